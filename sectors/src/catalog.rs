@@ -11,7 +11,9 @@ mod reader;
 mod writer;
 
 use std::collections::HashMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 use crate::extents::{ExtentsBuilder, ExtentsSpill};
 use crate::ids::SectorId;
@@ -48,7 +50,7 @@ impl SectorTable {
 
     /// The number of a sector. An unknown sector gets the next one.
     pub fn number(&self, id: SectorId) -> u32 {
-        let mut table = self.table.write().unwrap_or_else(|e| e.into_inner());
+        let mut table = self.table.write();
         if let Some(number) = table.numbers.get(&id) {
             return *number;
         }
@@ -60,7 +62,7 @@ impl SectorTable {
 
     /// The sector behind a number.
     pub fn id(&self, number: u32) -> Option<SectorId> {
-        self.table.read().unwrap_or_else(|e| e.into_inner()).ids.get(number as usize).copied()
+        self.table.read().ids.get(number as usize).copied()
     }
 }
 

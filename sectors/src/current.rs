@@ -1,7 +1,8 @@
 //! The name of the item in progress, for a display. It is copied only when the display asks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// The path of a file, told by those who work and asked by a display.
 #[derive(Debug, Default)]
@@ -14,7 +15,7 @@ impl CurrentPath {
     /// Work on this path begins.
     pub fn tell(&self, path: &[u8]) {
         if self.wanted.load(Ordering::Relaxed) && self.wanted.swap(false, Ordering::Relaxed) {
-            let mut current = self.path.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut current = self.path.lock();
             current.clear();
             current.extend_from_slice(path);
         }
@@ -23,7 +24,7 @@ impl CurrentPath {
     /// The path that was told since this was last asked, or before; empty if none was.
     pub fn ask(&self) -> Vec<u8> {
         self.wanted.store(true, Ordering::Relaxed);
-        self.path.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.path.lock().clone()
     }
 }
 

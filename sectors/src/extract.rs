@@ -31,8 +31,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, RwLock};
 use rustix::fs::{Mode, OFlags, openat};
 
 use crate::above::ParentFolder;
@@ -242,7 +243,7 @@ impl ExtractRoot {
 
     /// Records the file system of a directory, for [`Self::sync`].
     fn enter_disk(&self, dir: &OwnedFd, device: u64) {
-        let mut disks = self.disks.lock().unwrap_or_else(|e| e.into_inner());
+        let mut disks = self.disks.lock();
         let known = disks.entry(device).or_default();
         if known.is_none() {
             // An `O_PATH` descriptor cannot be synced.
@@ -254,7 +255,7 @@ impl ExtractRoot {
     /// Makes everything placed so far durable, on whichever disk it lies.
     pub fn sync(&self) -> Result<(), ExtractError> {
         gate(FileCall::Sync).map_err(ExtractError::of("sync"))?;
-        let disks = self.disks.lock().unwrap_or_else(|e| e.into_inner());
+        let disks = self.disks.lock();
         if disks.values().any(Option::is_none) {
             // This user can read no directory on one of the file systems, so all are synced.
             rustix::fs::sync();

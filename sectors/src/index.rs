@@ -17,7 +17,6 @@ use std::fs::File;
 use std::io;
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::catalog::SectorTable;
 use crate::ids::{SectorId, SourceId};
@@ -25,6 +24,7 @@ use crate::{fsx, scratch};
 
 use coverage::Coverage;
 use filter::BloomFilter;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use run::IndexRun;
 
 /// Chunks kept in memory before they become a run: about 12 MiB.
@@ -126,11 +126,11 @@ impl ChunkIndex {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Chunks> {
-        self.chunks.read().unwrap_or_else(PoisonError::into_inner)
+        self.chunks.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Chunks> {
-        self.chunks.write().unwrap_or_else(PoisonError::into_inner)
+        self.chunks.write()
     }
 
     /// Whether the index has the chunks that a source has in a sector.

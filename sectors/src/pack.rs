@@ -341,7 +341,7 @@ const REPORT_MAX: usize = 1000;
 
 /// A pool of buffers. Faulting in fresh pages costs as much as the copying that they are for.
 struct Buffers {
-    spare: std::sync::Mutex<Vec<Vec<u8>>>,
+    spare: parking_lot::Mutex<Vec<Vec<u8>>>,
     most: usize,
 }
 
@@ -351,7 +351,7 @@ impl Buffers {
     }
 
     fn pop(&self) -> Option<Vec<u8>> {
-        self.spare.lock().unwrap_or_else(|e| e.into_inner()).pop()
+        self.spare.lock().pop()
     }
 
     /// A buffer of exactly `len` bytes, of any content. All of one pool are of one length.
@@ -371,7 +371,7 @@ impl Buffers {
 
     /// Gives a buffer back.
     fn give(&self, buf: Vec<u8>) {
-        let mut all = self.spare.lock().unwrap_or_else(|e| e.into_inner());
+        let mut all = self.spare.lock();
         if buf.capacity() > 0 && all.len() < self.most {
             all.push(buf);
         }

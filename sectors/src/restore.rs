@@ -22,8 +22,8 @@ mod strays;
 mod window;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex};
 
 use crate::catalog::CatalogError;
 use crate::current::CurrentPath;
@@ -38,6 +38,7 @@ pub use dry_run::{DryRunFindings, PathFate, dry_run};
 pub use in_order::{FilePiece, InOrder};
 pub use judge::has_content;
 pub use limits::{LackGroup, LackGroups};
+use parking_lot::Mutex;
 pub use rights::WithoutRights;
 use spare::HomeFilter;
 pub use strays::{StrayScope, UnlistableDir, strays};

@@ -9,7 +9,9 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::crypto::Secret32;
 use crate::frames::{FrameError, FrameReader, SeekTable};
@@ -339,7 +341,7 @@ impl SectorReader {
         if i >= self.own.layout.segments() || out.len() != self.own.layout.segment_len(i) {
             return Err(SectorReadError::Range);
         }
-        let gone = || self.gone.lock().unwrap_or_else(|e| e.into_inner());
+        let gone = || self.gone.lock();
         if gone().contains(&i) {
             return Err(SectorReadError::Segment(i));
         }

@@ -7,11 +7,12 @@
 //! again. A wrong answer would accuse a healthy target, so a missing or repeated record gives no answers at all.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 pub use zoneward_base::stripes::{
     ANSWER_LEN, BLOCK_LEN, PART_WINDOWS, ROUNDS, StripeAnswer, StripeDigest, StripeSpan, answer_of, block_of, tag_of,
 };
+
+use parking_lot::Mutex;
 
 use crate::crypto::{Secret32, hkdf32};
 use crate::ids::{CopyId, Digest};
@@ -91,7 +92,7 @@ impl Stripes {
             tag_of(key, bytes.get(at as usize..).and_then(|b| b.get(..n)).unwrap_or_default())
         };
         let tags: Vec<_> = self.keys.iter().map(tag).collect();
-        let mut passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut passed = self.passed.lock();
         let passed = &mut *passed;
         if offset < passed.next {
             passed.broken = true;
@@ -118,7 +119,7 @@ impl Stripes {
 
     /// The answers in the order of their keys; `None` if not all `len` bytes of the sector passed once.
     pub fn answers(&self, len: u64) -> Option<Vec<StripeAnswer>> {
-        let passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
+        let passed = self.passed.lock();
         if passed.broken || passed.next != len || !passed.waiting.is_empty() {
             return None;
         }

@@ -10,8 +10,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
-
+use parking_lot::RwLock;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::crypto::{GcmKey, NotAuthentic, Secret32, TAG_LEN, fill_random, hkdf_into, hkdf32};
@@ -138,24 +137,20 @@ impl ZoneKeys {
         }
     }
 
-    fn ring(&self) -> RwLockReadGuard<'_, Ring> {
-        self.ring.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The secrets that are known.
     pub fn secrets(&self) -> ZoneSecrets {
-        self.ring().secrets.clone()
+        self.ring.read().secrets.clone()
     }
 
     /// Replaces the known secrets. The active epoch stays.
     pub fn learn(&self, secrets: ZoneSecrets) {
-        let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ring = self.ring.write();
         *ring = Ring::new(self.zone, secrets, ring.active);
     }
 
     /// Seals under this epoch from now on, or under the newest before it that is known.
     pub fn activate(&self, epoch: u32) {
-        self.ring.write().unwrap_or_else(PoisonError::into_inner).active = epoch;
+        self.ring.write().active = epoch;
     }
 
     /// The zone these keys belong to.
@@ -165,7 +160,7 @@ impl ZoneKeys {
 
     /// The epoch whose secret seals now.
     pub fn epoch(&self) -> u32 {
-        self.ring().active().epoch
+        self.ring.read().active().epoch
     }
 
     /// Key of the keyed BLAKE3 that fingerprints chunks.
@@ -193,7 +188,7 @@ impl ZoneKeys {
     /// The possible data keys of a side backup's record, one for each epoch. The first is the one for a new record.
     /// They are derived, so that a member can open a record that is not in the zone's state.
     pub fn record_deks(&self, copy: CopyId) -> Vec<Secret32> {
-        let ring = self.ring();
+        let ring = self.ring.read();
         let mut secrets: Vec<&ZoneSecret> = ring.secrets.iter().collect();
         secrets.sort_by_key(|s| s.epoch != ring.active().epoch);
         secrets.iter().map(|s| hkdf32(&s.secret.0, &self.zone.0, &[b"zoneward/1 side", &copy.0])).collect()
@@ -208,7 +203,7 @@ impl ZoneKeys {
         let (text, tag) = rest.split_at_mut(32);
         head.copy_from_slice(&nonce);
         text.copy_from_slice(&dek.0);
-        let ring = self.ring();
+        let ring = self.ring.read();
         let seals = ring.active();
         tag.copy_from_slice(&seals.deks.seal(nonce, &aad(&copy.0, seals.epoch), text));
         out
@@ -216,7 +211,7 @@ impl ZoneKeys {
 
     /// Opens a data key that was sealed for `copy` under the secret of any epoch.
     pub fn open_dek(&self, copy: CopyId, sealed: &[u8]) -> Result<Secret32, OpenDekError> {
-        let ring = self.ring();
+        let ring = self.ring.read();
         let refused = OpenDekError { copy, epoch: ring.secrets.newest() };
         let Some((nonce, rest)) = sealed.split_first_chunk::<NONCE_LEN>() else { return Err(refused) };
         let mut dek = Secret32([0; 32]);
@@ -242,7 +237,7 @@ impl ZoneKeys {
         let mut nonce = [0u8; NONCE_LEN];
         fill_random(&mut nonce);
         let mut out = nonce.to_vec();
-        let ring = self.ring();
+        let ring = self.ring.read();
         let seals = ring.active();
         out.extend_from_slice(&key(seals).seal_vec(nonce, &aad(whose, seals.epoch), plain));
         out
@@ -265,7 +260,7 @@ impl ZoneKeys {
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, NotAuthentic> {
         let (nonce, rest) = sealed.split_first_chunk::<NONCE_LEN>().ok_or(NotAuthentic)?;
-        let ring = self.ring();
+        let ring = self.ring.read();
         for seals in ring.all() {
             if let Ok(plain) = key(seals).open(*nonce, &aad(whose, seals.epoch), rest) {
                 return Ok(Zeroizing::new(plain));

@@ -52,10 +52,10 @@ fn every_flipped_byte_of_the_header_is_noticed() {
     let file = Memory::of(sector(&c, 5000));
     for flip in [0x01u8, 0x80] {
         for i in 0..HEADER_LEN {
-            file.0.lock().unwrap()[i] ^= flip;
+            file.0.lock()[i] ^= flip;
             let r = c.open_in(file.clone());
             assert!(matches!(r, Err(SectorReadError::Header(_))), "byte {i}: {r:?}");
-            file.0.lock().unwrap()[i] ^= flip;
+            file.0.lock()[i] ^= flip;
         }
     }
     c.open_in(file).unwrap();
@@ -70,7 +70,7 @@ fn flipped_bytes_of_the_body_give_an_error_and_never_wrong_bytes() {
     let (l, file) = (layout(&good), Memory::of(good.clone()));
     assert_eq!(l.segments(), 2);
     let reader = c.open_in(file.clone()).unwrap();
-    let flip = |i: usize| file.0.lock().unwrap()[i] ^= 1 << (i % 8);
+    let flip = |i: usize| file.0.lock()[i] ^= 1 << (i % 8);
     let mut scratch = Vec::new();
     for i in 0..2 {
         let mut plain = vec![0; l.segment_len(i)];

@@ -11,11 +11,12 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
+use parking_lot::Mutex;
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias, hex};
 
@@ -194,10 +195,6 @@ fn writer_id() -> String {
 }
 
 impl RemoteServer {
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn fetch_document(&self) -> Result<ServerDocument, TargetError> {
         let document: ServerDocument = self
             .ask(Op::Ask, &self.url, LinkRequest::new(Method::GET, format!("{ROOT}/")))?
@@ -206,13 +203,13 @@ impl RemoteServer {
             let reason = format!("the server keeps the target {}, not {}", document.target, self.id);
             return Err(TargetError::Unplugged { op: Op::Ask, what: self.url.clone(), reason });
         }
-        *self.known() = Known { at: Instant::now(), document: document.clone(), answered: true };
+        *self.known.lock() = Known { at: Instant::now(), document: document.clone(), answered: true };
         Ok(document)
     }
 
     /// Refuses a change on a server of a release before 0.5.0. Such a server is only read from.
     fn check_writable(&self, op: Op, what: &str) -> Result<(), TargetError> {
-        let is_current = self.known().document.kept;
+        let is_current = self.known.lock().document.kept;
         // It may have been updated since it was opened.
         if is_current || self.fetch_document()?.kept {
             return Ok(());
@@ -295,10 +292,10 @@ impl Target for ServerTarget {
     }
 
     fn capabilities(&self) -> Capabilities {
-        let mut known = self.shared.known().clone();
+        let mut known = self.shared.known.lock().clone();
         if known.at.elapsed() >= if known.answered { FRESH } else { SILENT } {
             known.answered = self.document().is_ok();
-            let mut last = self.shared.known();
+            let mut last = self.shared.known.lock();
             (last.at, last.answered) = (Instant::now(), known.answered);
             known.document = last.document.clone();
         }
@@ -317,12 +314,12 @@ impl Target for ServerTarget {
     }
 
     fn protection(&self) -> Result<Protection, TargetError> {
-        let kept_days = self.shared.known().document.lock_days;
+        let kept_days = self.shared.known.lock().document.lock_days;
         Ok(Protection { kept_days: (kept_days > 0).then_some(kept_days), ..Protection::default() })
     }
 
     fn offer(&self) -> OperatorOffer {
-        let d = self.shared.known().document.clone();
+        let d = self.shared.known.lock().document.clone();
         OperatorOffer { quota_bytes: d.quota_bytes, price: d.price, ends_ms: d.expires_ms }
     }
 
@@ -421,7 +418,7 @@ impl Target for ServerTarget {
     }
 
     fn journals(&self) -> JournalSupport {
-        if self.shared.known().document.journals { JournalSupport::Appends } else { JournalSupport::None }
+        if self.shared.known.lock().document.journals { JournalSupport::Appends } else { JournalSupport::None }
     }
 
     fn append_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
@@ -454,7 +451,7 @@ impl Target for ServerTarget {
         // Each server has room for short system data. Whole MiB spare most requests.
         let is_short = system_len <= crate::limits::SYSTEM_LEN_MAX / 2;
         let len = if is_short { 0 } else { system_len.next_multiple_of(1 << 20) };
-        let announced = self.shared.known().document.system_bytes;
+        let announced = self.shared.known.lock().document.system_bytes;
         if announced.is_some_and(|announced| announced != len) {
             let ask = LinkRequest::new(Method::PUT, format!("{ROOT}/zones/{alias}/reserve/{len}"));
             self.shared.ask(Op::Ask, &self.shared.url, ask)?;
@@ -476,7 +473,7 @@ impl Target for ServerTarget {
     }
 
     fn is_outdated(&self) -> bool {
-        !self.shared.known().document.kept
+        !self.shared.known.lock().document.kept
     }
 
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
@@ -514,7 +511,7 @@ impl Target for ServerTarget {
     }
 
     fn prove(&self, alias: ZoneAlias, copy: CopyId, challenge: &Challenge) -> Result<Option<Digest>, TargetError> {
-        if !self.shared.known().document.proofs.iter().any(|p| p == STRIPES) {
+        if !self.shared.known.lock().document.proofs.iter().any(|p| p == STRIPES) {
             return Ok(None);
         }
         let op = Op::Prove;

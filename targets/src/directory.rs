@@ -31,9 +31,10 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
@@ -488,7 +489,7 @@ impl Target for DirectoryTarget {
     }
 
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
-        let _alone = self.shared.disk.objects.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.shared.disk.objects.lock();
         self.replace_object(alias, name, bytes)
     }
 

@@ -12,13 +12,15 @@ mod governed;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 pub(crate) use bandwidth::TransferDirection;
 pub use bandwidth::{Bandwidth, TransferRates};
 pub(crate) use governed::{GovernedIncoming, GovernedReader, PacedFile, read_paced};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::errors::{Op, TargetError};
 
@@ -73,7 +75,7 @@ impl Flow {
     }
 
     fn stop(&self) -> Option<MutexGuard<'_, Stop>> {
-        Some(self.shared.as_ref()?.stop.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(self.shared.as_ref()?.stop.lock())
     }
 
     /// Transfers fail soon after this flag is set. Returns the flag that counted so far.

@@ -9,8 +9,8 @@ use std::io::{self, IsTerminal, Read};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags, StatVfsMountFlags, fcntl_setfl, makedev, statvfs};
 use zeroize::Zeroizing;
@@ -31,7 +31,7 @@ static PIPES: Mutex<BTreeMap<PipeId, Zeroizing<Vec<u8>>>> = Mutex::new(BTreeMap:
 /// Reads a file or a pipe of at most `len_max` bytes. `-` is standard input.
 pub fn read(path: &Path, len_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     let Some(pipe) = pipe_of(path) else { return read_once(path, len_max, &WRITER_WAIT) };
-    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pipes = PIPES.lock();
     if let Some(bytes) = pipes.get(&pipe) {
         return Ok(bytes.clone());
     }

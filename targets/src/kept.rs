@@ -4,8 +4,9 @@
 //! change, so the version that was stored first is the true one. [`KeptTarget`] shows those, and refuses every write.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use crate::errors::{Op, TargetError};
@@ -80,7 +81,7 @@ impl KeptTarget {
     }
 
     fn versions(&self, alias: ZoneAlias) -> Result<Arc<Versions>, TargetError> {
-        let mut zones = self.zones.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut zones = self.zones.lock();
         if let Some(known) = zones.get(&alias) {
             return Ok(known.clone());
         }

@@ -9,10 +9,11 @@ mod tests;
 mod wire;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
 use serde::de::DeserializeOwned;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
@@ -69,10 +70,12 @@ struct Reads {
 
 impl Reads {
     fn in_turn<T>(&self, read: impl FnOnce() -> T) -> T {
-        let count = || self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.ended.wait_while(count(), |count| *count == READS_MAX).unwrap_or_else(PoisonError::into_inner) += 1;
+        let mut count = self.under_way.lock();
+        self.ended.wait_while(&mut count, |count| *count == READS_MAX);
+        *count += 1;
+        drop(count);
         let result = read();
-        *count() -= 1;
+        *self.under_way.lock() -= 1;
         self.ended.notify_one();
         result
     }

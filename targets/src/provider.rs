@@ -1,8 +1,9 @@
 //! The rules of hosted providers that their protocols do not tell.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::url::Url;
 
@@ -64,7 +65,7 @@ impl StorageProvider {
     /// and the other half comes back evenly.
     pub(crate) fn wait(&self, now: Instant) -> Duration {
         let Some((count, time)) = self.requests else { return Duration::ZERO };
-        let mut all = SPENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = SPENT.lock();
         let whole_at = all.entry(self.domain).or_insert(now);
         *whole_at = now.max(*whole_at) + time / (count / 2);
         whole_at.saturating_duration_since(now + time)

@@ -13,9 +13,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_base::child::start_script;
 use zoneward_base::ids::CopyId;
 
@@ -51,10 +52,6 @@ const NO_TRASH: [(&str, &str); 8] = [
     ("RCLONE_YANDEX_HARD_DELETE", "true"),
 ];
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// A server that is started when it is needed, and again after it has died.
 pub(crate) struct Rclone {
     /// The last one is the option that takes the socket.
@@ -76,7 +73,7 @@ pub(crate) struct Upload {
 
 impl Drop for Upload {
     fn drop(&mut self) {
-        lock(&self.server.throttle).end_upload(Instant::now());
+        self.server.throttle.lock().end_upload(Instant::now());
         if self.flow.was_cut()
             && let Ok(runtime) = crate::runtime::runtime()
         {
@@ -133,7 +130,7 @@ impl Rclone {
     /// The WebDAV server of a remote. All handles of this process share it.
     pub fn webdav(url: &RcloneUrl) -> Arc<Self> {
         static ALL: Mutex<BTreeMap<String, Weak<Rclone>>> = Mutex::new(BTreeMap::new());
-        let mut all = lock(&ALL);
+        let mut all = ALL.lock();
         let top = url.top();
         all.retain(|_, server| server.strong_count() > 0);
         all.get(&top).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -148,27 +145,27 @@ impl Rclone {
 
     /// rclone's own words for its last failure.
     pub fn last_error(&self) -> String {
-        lock(&self.log).last_error.clone()
+        self.log.lock().last_error.clone()
     }
 
     /// The drive's words, if it had no room for this file or folder. They are given once.
     pub fn take_no_room(&self, path: &Path) -> Option<String> {
-        lock(&self.log).take_no_room(path)
+        self.log.lock().take_no_room(path)
     }
 
     /// Sets the limits for the next request, and all after it.
     pub fn limit(&self, rates: TransferRates) {
-        self.must_restart.fetch_or(lock(&self.throttle).set(rates), Ordering::SeqCst);
+        self.must_restart.fetch_or(self.throttle.lock().set(rates), Ordering::SeqCst);
     }
 
     pub fn begin_upload(self: &Arc<Self>) -> Upload {
-        self.must_restart.fetch_or(lock(&self.throttle).begin_upload(Instant::now()), Ordering::SeqCst);
+        self.must_restart.fetch_or(self.throttle.lock().begin_upload(Instant::now()), Ordering::SeqCst);
         Upload { server: self.clone(), flow: Flow::current() }
     }
 
     /// The sockets of a server that runs. It may wait for the start.
     pub fn sockets(&self) -> Result<RcloneSockets, String> {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         let must_restart = self.must_restart.swap(false, Ordering::SeqCst);
         running.take_if(|it| must_restart || !matches!(it.watchdog.try_wait(), Ok(None)));
         let it = running.take().map_or_else(|| self.start(), Ok)?;
@@ -177,7 +174,7 @@ impl Rclone {
 
     /// Ends the server, which may hang. The next request starts another.
     pub fn end(&self) {
-        lock(&self.running).take();
+        self.running.lock().take();
     }
 
     fn start(&self) -> Result<Running, String> {
@@ -193,7 +190,7 @@ impl Rclone {
         let started = start_script("rclone", &mut self.command(&folder, &socket));
         let started = started.inspect_err(|_| drop(std::fs::remove_dir(&folder)));
         let mut running = Running { watchdog: started.map_err(|e| unstarted(&e))?, sockets };
-        lock(&self.log).last_error.clear();
+        self.log.lock().last_error.clear();
         let listener = log::listen(&mut running.watchdog, self.log.clone()).map_err(|e| unstarted(&e))?;
         let begun = Instant::now();
         while std::os::unix::net::UnixStream::connect(&socket).is_err() {
@@ -221,7 +218,7 @@ impl Rclone {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", WATCHDOG, "zoneward-guard"]).arg(folder).args(&self.arguments);
         command.arg(format!("unix://{}", socket.display()));
-        command.args(lock(&self.throttle).arguments());
+        command.args(self.throttle.lock().arguments());
         if self.is_target {
             command.args(["--rc", "--rc-no-auth", "--rc-addr"]);
             command.arg(format!("unix://{}", folder.join(CONTROL).display()));

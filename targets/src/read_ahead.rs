@@ -5,9 +5,10 @@
 //! caller, who so gets the error of exactly this piece. But a caller that waited for an unreachable target does not wait again.
 
 use std::ops::Range;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::errors::{Op, TargetError};
 use crate::net::BufferPool;
@@ -120,7 +121,7 @@ impl ReadAhead {
             let started = std::thread::Builder::new().name("read-ahead".into()).spawn(move || plan.fetch_all());
             started.inspect_err(|error| tracing::warn!(%error, "no thread to read ahead")).ok()?;
         }
-        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plans = self.plans.lock();
         plans.retain(|plan| plan.strong_count() > 0);
         plans.push(Arc::downgrade(&announced.0));
         Some(announced)
@@ -128,7 +129,7 @@ impl ReadAhead {
 
     /// Waits for an announced piece. Of two plans that have it, the one that is nearer to it serves it.
     fn fetched(&self, range: &Range<u64>) -> Option<Result<Bytes, TargetError>> {
-        let plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        let plans = self.plans.lock();
         let offers = plans.iter().filter_map(Weak::upgrade).filter_map(|plan| Some((plan.find(range)?, plan)));
         let ((_, index), plan) = offers.min_by_key(|(place, _)| *place)?;
         drop(plans);
@@ -156,7 +157,7 @@ impl TargetReader for ReadAhead {
 
 impl Drop for Announced {
     fn drop(&mut self) {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock();
         state.ended = true;
         for piece in state.pieces.iter_mut() {
             if piece.waiting == 0 {
@@ -169,18 +170,16 @@ impl Drop for Announced {
 }
 
 impl Plan {
-    fn state(&self) -> MutexGuard<'_, ReadAheadState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until something holds, or the plan ends.
     fn wait_until(&self, mut holds: impl FnMut(&mut ReadAheadState) -> bool) -> MutexGuard<'_, ReadAheadState> {
-        self.changed.wait_while(self.state(), |s| !s.ended && !holds(s)).unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, |s| !s.ended && !holds(s));
+        state
     }
 
     /// How far ahead a piece lies, and its index.
     fn find(&self, range: &Range<u64>) -> Option<(usize, usize)> {
-        let state = self.state();
+        let state = self.state.lock();
         let index = state.pieces.binary_search_by_key(&range.start, |p| p.range.start).ok()?;
         let piece = &state.pieces[index];
         let ahead = index.saturating_sub(state.front);
@@ -188,7 +187,7 @@ impl Plan {
     }
 
     fn take(&self, index: usize) -> Option<Result<Bytes, TargetError>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let piece = &mut state.pieces[index];
         piece.reads = piece.reads.checked_sub(1)?;
         piece.waiting += 1;
@@ -228,7 +227,7 @@ impl Plan {
                 tracing::debug!(%error, streamed, "reading ahead failed; smaller requests follow");
             }
             // What a stream did not bring is fetched in batches, and what a batch did not bring is left to its reader.
-            let mut state = self.state();
+            let mut state = self.state.lock();
             for index in run {
                 if matches!(state.pieces[index].content, Content::Coming) {
                     state.pieces[index].content = match &fetched {
@@ -276,7 +275,7 @@ impl Plan {
         self.reader.read_at(&mut bytes, range.start)?;
         let mut bytes = self.buffers.share(bytes);
         for index in run {
-            let len = self.state().pieces[index].len();
+            let len = self.state.lock().pieces[index].len();
             self.deliver(index, bytes.split_to(len));
         }
         Ok(())
@@ -297,7 +296,7 @@ impl Plan {
     }
 
     fn deliver(&self, index: usize, bytes: Bytes) {
-        let piece = &mut self.state().pieces[index];
+        let piece = &mut self.state.lock().pieces[index];
         piece.content = Content::Here(bytes);
         piece.free_if_unused();
         self.changed.notify_all();

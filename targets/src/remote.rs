@@ -6,8 +6,10 @@ mod resume;
 mod smb;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 pub use self::address::{AddressError, RemoteAddress};
 pub use self::resume::{OVERLAP_LEN, ReadBookmark, VersionedSink};
@@ -65,7 +67,7 @@ impl Remote {
 
     /// The connection. One that is `broken` is replaced, unless another thread has done that.
     fn client(&self, broken: Option<&Arc<dyn RemoteClient>>) -> Result<Arc<dyn RemoteClient>, RemoteFault> {
-        let mut slot = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.client.lock();
         slot.take_if(|now| now.as_ref().is_ok_and(|now| broken.is_some_and(|broken| Arc::ptr_eq(now, broken))));
         let connect = || match self.connect() {
             // What was right a moment ago is no wrong setting.
@@ -107,7 +109,7 @@ impl Remote {
         }
         let at = path.iter().rposition(|byte| *byte == b'/');
         let (folder, name) = at.map_or((&b""[..], path), |at| (&path[..at], &path[at + 1..]));
-        let last = || self.listed_again.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || self.listed_again.lock();
         // One listing does for all files that were deleted together.
         if last().as_ref().is_some_and(|(listed, names)| listed == folder && !names.contains(name)) {
             return fault;

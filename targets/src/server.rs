@@ -34,10 +34,11 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
@@ -203,7 +204,7 @@ impl TargetServer {
     /// When each account that has a token last stored something, in ms since 1970. One that has stored nothing counts from
     /// its oldest token.
     pub fn last_stored(&self) -> Result<BTreeMap<String, u64>, TargetError> {
-        let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner).tokens.clone();
+        let tokens = self.tokens.read().tokens.clone();
         let mut all = BTreeMap::new();
         for token in tokens {
             all.entry(token.account).and_modify(|ms| *ms = token.created_ms.min(*ms)).or_insert(token.created_ms);
@@ -213,10 +214,6 @@ impl TargetServer {
             *ms = times.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().max().unwrap_or(*ms);
         }
         Ok(all)
-    }
-
-    fn clock(&self) -> MutexGuard<'_, CreditedClock> {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock_ms(&self) -> u64 {

@@ -19,15 +19,16 @@ mod session;
 pub(crate) mod tests;
 mod wire;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
 
 use self::folder::{RemoteDisk, RemoteFolder};
 use self::handles::Handles;
 use self::incoming::SftpIncoming;
-use self::line::{SshConnection, give_up, lock};
+use self::line::{SshConnection, give_up};
 use self::packet::SftpError;
 use self::wire::{READ, SftpEntries};
 use crate::credentials::Credentials;
@@ -271,14 +272,14 @@ impl TargetReader for SftpReader {
         }
         let path = self.place.sector(self.which);
         let read = self.place.line.with(op, &what, |main| {
-            let other = lock(&self.open).less_busy(&self.place.line, main, &path, READ);
+            let other = self.open.lock().less_busy(&self.place.line, main, &path, READ);
             if let Some((extra, handle)) = other {
                 match extra.read(&handle, offset, buf) {
                     done @ (Ok(()) | Err(SftpError::End(_))) => return done,
                     Err(e) => give_up(&extra, e),
                 }
             }
-            let handle = lock(&self.open).open(main, &path, READ)?;
+            let handle = self.open.lock().open(main, &path, READ)?;
             main.read(&handle, offset, buf)
         });
         read.map_err(|e| match e {

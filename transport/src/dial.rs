@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -143,7 +144,7 @@ impl DialedPeer {
 
     fn with<T>(&self, f: impl FnOnce(&mut PeerState) -> T) -> T {
         // Only plain assignments run under the lock, so a panic cannot leave the state half changed.
-        f(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.state.lock())
     }
 
     fn open_link(&self) -> Option<Arc<Link>> {
@@ -184,7 +185,7 @@ impl Dialer {
     /// The peer, if it is a member now. Nothing is stored for other nodes.
     pub fn peer(&self, node: NodeId) -> Result<Arc<DialedPeer>, CallError> {
         let members = self.core.members.snapshot();
-        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock();
         peers.retain(|node, _| members.get(*node).is_some());
         if members.get(node).is_none() {
             return Err(CallError::NotMember(node));

@@ -3,7 +3,9 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::limits::{
     MEMBER_HANDSHAKES_MAX, MEMBER_IPS_MAX, STRANGER_HANDSHAKES_CHEAP, STRANGER_HANDSHAKES_MAX,
@@ -75,8 +77,7 @@ impl HandshakeGate {
     }
 
     fn lock(&self) -> MutexGuard<'_, Room> {
-        // Only counters change under the lock, so a panic cannot leave them half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::{RecvStream, SendStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -197,8 +198,7 @@ impl InviteDesk {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TokenHash, Open>> {
-        // Each change is one assignment, so a panic cannot leave the table half changed.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

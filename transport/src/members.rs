@@ -5,8 +5,9 @@
 //! node are closed, and none can be opened.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::ids::{NodeId, ZoneId};
 
 use crate::limits::MEMBERS_MAX;
@@ -222,8 +223,7 @@ impl MemberView {
     }
 
     fn lock(&self) -> MutexGuard<'_, MemberViewState> {
-        // No code under the lock can leave the state half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

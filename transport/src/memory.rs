@@ -5,9 +5,10 @@
 //! It carries calls, but no bulk streams.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 use zoneward_base::ids::NodeId;
 
@@ -139,8 +140,7 @@ impl MemoryNet {
     }
 
     fn lock(&self) -> MutexGuard<'_, MemoryNetworkState> {
-        // Each change is one assignment, so a panic cannot leave the state half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -228,7 +228,7 @@ mod tests {
 
     impl RpcHandler for Log {
         fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
-            self.0.lock().unwrap().push((from, body.clone()));
+            self.0.lock().push((from, body.clone()));
             Box::pin(async move { Ok(body) })
         }
     }
@@ -253,7 +253,7 @@ mod tests {
         let start = tokio::time::Instant::now();
         assert_eq!(link.send(id(2), KIND, vec![5], 1000 * MS).await.unwrap(), [5]);
         assert_eq!(start.elapsed(), 40 * MS);
-        assert_eq!(*log.0.lock().unwrap(), [(id(1), vec![5])]);
+        assert_eq!(*log.0.lock(), [(id(1), vec![5])]);
         let e = link.send(id(2), 9, vec![], 1000 * MS).await.unwrap_err();
         assert!(matches!(&e, CallError::Refused { source, .. } if source.status == CallStatus::UnknownKind), "{e}");
         let e = link.send(id(3), KIND, vec![], 1000 * MS).await.unwrap_err();
@@ -266,11 +266,11 @@ mod tests {
         net.cut(id(1), id(2));
         let e = link.send(id(2), KIND, vec![1], 100 * MS).await.unwrap_err();
         assert_eq!(e, CallError::Deadline { node: id(2), after: 100 * MS });
-        assert!(log.0.lock().unwrap().is_empty());
+        assert!(log.0.lock().is_empty());
         net.heal();
         net.cut(id(2), id(1));
         assert!(link.send(id(2), KIND, vec![2], 100 * MS).await.unwrap_err().outcome_unknown());
-        assert_eq!(*log.0.lock().unwrap(), [(id(1), vec![2])]);
+        assert_eq!(*log.0.lock(), [(id(1), vec![2])]);
         net.partition(&[id(1)], &[id(2)]);
         assert!(link.send(id(2), KIND, vec![3], 100 * MS).await.is_err());
         net.heal();
@@ -289,7 +289,7 @@ mod tests {
         }
         sleep(1000 * MS).await; // On the paused clock, so that the doubled calls end.
         assert_eq!(net.lock().under_way, 0);
-        let seen = log.0.lock().unwrap().clone();
+        let seen = log.0.lock().clone();
         (ended, seen)
     }
 

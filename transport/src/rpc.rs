@@ -6,10 +6,11 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use quinn::{RecvStream, SendStream, VarInt};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -100,21 +101,21 @@ impl RpcServices {
 
     /// From now on, `handler` serves calls of `kind`.
     pub fn serve(&self, kind: u16, handler: Arc<dyn RpcHandler>) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).calls.insert(kind, handler);
+        self.0.write().calls.insert(kind, handler);
     }
 
     /// From now on, `handler` receives bulk streams of `purpose`.
     pub fn receive(&self, purpose: u16, handler: Arc<dyn BulkHandler>) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).bulk.insert(purpose, handler);
+        self.0.write().bulk.insert(purpose, handler);
     }
 
     pub(crate) fn handler(&self, kind: u16) -> Result<Arc<dyn RpcHandler>, CallRefusal> {
-        let found = self.0.read().unwrap_or_else(PoisonError::into_inner).calls.get(&kind).cloned();
+        let found = self.0.read().calls.get(&kind).cloned();
         found.ok_or_else(|| unknown("calls of kind", kind))
     }
 
     pub(crate) fn bulk_handler(&self, purpose: u16) -> Result<Arc<dyn BulkHandler>, CallRefusal> {
-        let found = self.0.read().unwrap_or_else(PoisonError::into_inner).bulk.get(&purpose).cloned();
+        let found = self.0.read().bulk.get(&purpose).cloned();
         found.ok_or_else(|| unknown("bulk streams of purpose", purpose))
     }
 }

@@ -5,8 +5,8 @@
 //! If no member that it knows is left, a newcomer shows that roster at the door (decision 0135).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::ids::{NodeId, ZoneId};
 
 use crate::model::{Standing, State};
@@ -36,7 +36,7 @@ pub(super) fn is_newcomer(state: &State, node: NodeId) -> bool {
 
 impl RosterAdmission {
     fn list(&self) -> MutexGuard<'_, Option<List>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Takes the roster of the node's own state.

@@ -9,10 +9,11 @@
 //! costs another round.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::{Membership, Raft};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zoneward_base::ids::NodeId;
@@ -81,10 +82,6 @@ impl Contacts {
         Self { seen: Mutex::default(), lease, histories, doze: Arc::default() }
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a leader spoke to this node.
     pub fn led(&self, leader: NodeId) {
         self.led_for(leader, Duration::ZERO);
@@ -92,7 +89,7 @@ impl Contacts {
 
     /// Like [`Self::led`], and the leader counts as heard for so much longer.
     pub fn led_for(&self, leader: NodeId, promised: Duration) {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         seen.leader = Some((leader, Instant::now() + promised));
         seen.outdone = false;
         seen.awaits_leader = false;
@@ -103,13 +100,13 @@ impl Contacts {
 
     /// For how long a heartbeat that this node sends now counts.
     pub fn promised(&self) -> Duration {
-        Duration::from_millis(if self.seen().rests { REST_MS } else { 0 })
+        Duration::from_millis(if self.seen.lock().rests { REST_MS } else { 0 })
     }
 
     /// Records that a leader is needed. A leader ends its rest. A follower calls a resting leader, and waits for it only
     /// as long as for one at work.
     pub fn need_leader(&self) {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         seen.calls += 1;
         let latest = Instant::now() + Duration::from_millis(ELECTION_MS.0);
         if let Some((leader, heard_until)) = seen.leader
@@ -123,7 +120,7 @@ impl Contacts {
 
     /// True unless the lead has moved to or from this node a short time ago. It then counts as moved.
     pub fn may_yield(&self) -> bool {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         let may = seen.yielded.max(seen.called).is_none_or(|at| at.elapsed() >= Duration::from_millis(LEAD_KEPT_MS));
         seen.yielded = if may { Some(Instant::now()) } else { seen.yielded };
         may
@@ -131,24 +128,24 @@ impl Contacts {
 
     /// Records that a node waits for its disk.
     pub fn writes(&self, node: NodeId) {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         seen.writing.retain(|_, at| at.elapsed() < Duration::from_millis(WRITE_MS_MAX));
         seen.writing.insert(node, Instant::now());
     }
 
     pub fn is_writing(&self, node: NodeId) -> bool {
-        self.seen().writing.get(&node).is_some_and(|at| at.elapsed() < self.lease)
+        self.seen.lock().writing.get(&node).is_some_and(|at| at.elapsed() < self.lease)
     }
 
     /// Records that a voter has a newer log than this candidate.
     pub fn outdone(&self) {
-        self.seen().outdone = true;
+        self.seen.lock().outdone = true;
     }
 
     /// True while an election may still wait for a disk. Afterwards the nodes stand in their order again. One that met
     /// a newer log comes last: otherwise its own slow tries would hold the others back for ever.
     fn awaits_disk(&self, ahead: usize) -> bool {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         let place = if seen.outdone { NODES_MAX } else { ahead.min(NODES_MAX) };
         let wait = self.lease + self.lease / 2 * place as u32;
         seen.writing.values().any(|at| at.elapsed() < wait)
@@ -156,7 +153,7 @@ impl Contacts {
 
     /// The leader that spoke to this node last, and how long ago.
     pub fn last_leader(&self) -> Option<(NodeId, Duration)> {
-        self.seen().leader.map(|(id, at)| (id, at.elapsed()))
+        self.seen.lock().leader.map(|(id, at)| (id, at.elapsed()))
     }
 
     /// Records that another node answered this one as its leader.
@@ -166,17 +163,17 @@ impl Contacts {
 
     /// Like [`Self::answered`], and the node counts as heard for so much longer.
     pub fn answered_for(&self, node: NodeId, promised: Duration) {
-        self.seen().answers.insert(node, Instant::now() + promised);
+        self.seen.lock().answers.insert(node, Instant::now() + promised);
     }
 
     /// How long ago a node last answered this one as its leader.
     pub fn silence(&self, node: NodeId) -> Option<Duration> {
-        self.seen().answers.get(&node).map(Instant::elapsed)
+        self.seen.lock().answers.get(&node).map(Instant::elapsed)
     }
 
     /// Records that a node has this leader's log up to an entry.
     pub fn acknowledges(&self, node: NodeId, vote: Vote, upto: Option<LogId>) {
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         let known = seen.acknowledged.entry(node).or_insert((vote, upto));
         if (vote, upto) > *known {
             *known = (vote, upto);
@@ -185,35 +182,35 @@ impl Contacts {
 
     /// The last entry that a node acknowledged under this vote.
     pub fn acknowledged(&self, node: NodeId, vote: Vote) -> Option<LogId> {
-        self.seen().acknowledged.get(&node).filter(|(then, _)| *then == vote)?.1
+        self.seen.lock().acknowledged.get(&node).filter(|(then, _)| *then == vote)?.1
     }
 
     pub fn forgot(&self) {
-        self.seen().forgot = true;
+        self.seen.lock().forgot = true;
         self.doze.rouse();
     }
 
     pub fn has_forgotten(&self) -> bool {
-        self.seen().forgot
+        self.seen.lock().forgot
     }
 
     /// Records that the leader asked this node to take over.
     pub fn called(&self) {
-        self.seen().called = Some(Instant::now());
+        self.seen.lock().called = Some(Instant::now());
     }
 
     /// True if this node was just asked to take over. It then stands before all others.
     fn is_called(&self) -> bool {
-        self.seen().called.is_some_and(|at| at.elapsed() < Duration::from_millis(crate::limits::WAIT_MS))
+        self.seen.lock().called.is_some_and(|at| at.elapsed() < Duration::from_millis(crate::limits::WAIT_MS))
     }
 
     pub fn hears_leader(&self) -> bool {
-        self.seen().leader.is_some_and(|(_, at)| at.elapsed() < self.lease)
+        self.seen.lock().leader.is_some_and(|(_, at)| at.elapsed() < self.lease)
     }
 
     /// True if this node, as the leader, has a majority behind it.
     pub fn has_majority(&self, me: NodeId, membership: &Membership<NodeId, Peer>) -> bool {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         let fresh = |id: &NodeId| *id == me || seen.answers.get(id).is_some_and(|at| at.elapsed() < self.lease);
         majority(membership, fresh)
     }
@@ -230,7 +227,7 @@ impl Contacts {
     /// The membership that other members report, if it is newer than that of entry `own`. An older one would admit
     /// nodes that were removed since.
     pub fn vouched(&self, own: Option<u64>) -> Option<Vouched> {
-        let seen = self.seen();
+        let seen = self.seen.lock();
         (seen.vouched.since > own).then(|| seen.vouched.clone())
     }
 }
@@ -271,7 +268,7 @@ impl ElectionWatchdog {
             // A leader without a vote falls silent, so that the voters elect another one.
             let speaks = !leads_without_a_vote(&self.raft.metrics().borrow());
             let rests = rest.look(self.scene());
-            self.contacts.seen().rests = rests;
+            self.contacts.seen.lock().rests = rests;
             self.raft.runtime_config().heartbeat(speaks && !rests);
             if speaks && rests && rest.beats() && self.raft.trigger().heartbeat().await.is_err() {
                 break;
@@ -309,14 +306,14 @@ impl ElectionWatchdog {
 
     /// The moment by which a resting leader will have spoken again, if that lies ahead.
     fn promised_until(&self) -> Option<Instant> {
-        let until = self.contacts.seen().leader?.1;
+        let until = self.contacts.seen.lock().leader?.1;
         (until > Instant::now()).then_some(until)
     }
 
     /// True if this node does not lead, and has long heard neither a leader nor a voter.
     fn is_cut_off(&self, began: Instant) -> bool {
         let leads = self.raft.metrics().borrow().current_leader == Some(self.me);
-        let unanswered = self.contacts.seen().voter_answered.unwrap_or(began).elapsed();
+        let unanswered = self.contacts.seen.lock().voter_answered.unwrap_or(began).elapsed();
         !leads && unanswered.min(self.quiet(began)) >= Duration::from_millis(REST_AFTER_MS)
     }
 
@@ -336,7 +333,7 @@ impl ElectionWatchdog {
         let last_log =
             Some(&*self.raft.metrics().borrow()).filter(|m| m.current_leader == Some(self.me))?.last_log_index;
         let is_idle = self.storage.view().leases.is_empty();
-        let seen = self.contacts.seen();
+        let seen = self.contacts.seen.lock();
         let answering = seen.answers.iter().filter(|(_, at)| at.elapsed() < self.contacts.lease).map(|(id, _)| *id);
         is_idle.then(|| IdleScene { last_log, answering: answering.collect(), calls: seen.calls })
     }
@@ -381,7 +378,7 @@ impl ElectionWatchdog {
         }
         if leads || self.contacts.hears_leader() || self.contacts.has_forgotten() {
             *stranded = None;
-            let awaits_leader = self.contacts.seen().awaits_leader;
+            let awaits_leader = self.contacts.seen.lock().awaits_leader;
             if awaits_leader && !leads {
                 // The question ends the leader's rest, and has the other voters call it too.
                 self.ask_all(membership, last, self.period).await;
@@ -394,7 +391,7 @@ impl ElectionWatchdog {
             self.storage.admission().hear(roster);
         }
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
-            self.contacts.seen().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
+            self.contacts.seen.lock().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
         }
         let ahead = if self.contacts.is_called() { 0 } else { ahead(self.me, last, &answers) };
         // A leader may have spoken while the others answered.
@@ -429,7 +426,7 @@ impl ElectionWatchdog {
                 // This node led before its start. The heartbeat of a rest would keep all waiting for it.
                 heard.leader &= heard.follows != Some(self.me) || heard.last > last;
                 answers.insert(id, heard);
-                self.contacts.seen().voter_answered = Some(Instant::now());
+                self.contacts.seen.lock().voter_answered = Some(Instant::now());
             }
             // A dead node will not answer, so there is no need to wait for it.
             if agree(self.me, membership, &answers) {

@@ -4,10 +4,11 @@
 //! the ids that it has used. A true leader has every entry that any node applied, so the end of a log tells.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::EntryPayload;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 use zoneward_base::crypto::sha256;
@@ -122,7 +123,7 @@ impl Histories {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Has the next call compare again.

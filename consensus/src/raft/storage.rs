@@ -6,13 +6,14 @@ mod reader;
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
     AnyError, LogState, OptionalSend, RaftLogReader, RaftSnapshotBuilder, Snapshot, StorageError, StorageHelper,
     StorageIOError,
 };
+use parking_lot::{Mutex, MutexGuard};
 use redb::{Database, Durability, ReadableDatabase};
 use zoneward_base::ids::NodeId;
 
@@ -71,9 +72,9 @@ struct Inner {
 impl Inner {
     /// Publishes the members and the progress after entries were applied.
     fn applied(&self, ledger: &StoreLedger) {
-        self.admission.see(&lock(&self.state), ledger.head.node);
+        self.admission.see(&self.state.lock(), ledger.head.node);
         {
-            let mut members = lock(&self.members);
+            let mut members = self.members.lock();
             if **members != ledger.head.membership {
                 *members = Arc::new(ledger.head.membership.clone());
             }
@@ -81,12 +82,6 @@ impl Inner {
         // Waiters that this wakes must see the members of that entry.
         self.progress.change(|p| p.applied = ledger.head.applied.map(|id| id.index));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // If a panic leaves the ledger half changed, the ledger marks that itself. The state is only replaced, or changed
-    // by pure code.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The full text of an error with all its causes. openraft keeps nothing else.
@@ -179,7 +174,7 @@ impl RaftStorage {
 
     /// The newest state that this node has applied.
     pub(crate) fn view(&self) -> Arc<State> {
-        Arc::clone(&lock(&self.0.state))
+        Arc::clone(&self.0.state.lock())
     }
 
     /// Waits for an entry after `applied`.
@@ -199,7 +194,7 @@ impl RaftStorage {
 
     /// Makes all that is applied durable. This blocks.
     pub(crate) fn sync_state(&self) -> Result<(), StoreError> {
-        lock(&self.0.ledger).write(Durability::Immediate, |_| Ok(()))
+        self.0.ledger.lock().write(Durability::Immediate, |_| Ok(()))
     }
 
     /// Files that were found damaged at the start and made again.
@@ -209,7 +204,7 @@ impl RaftStorage {
 
     /// The members of the zone as of the last applied entry.
     pub(crate) fn members(&self) -> Arc<Membership> {
-        Arc::clone(&lock(&self.0.members))
+        Arc::clone(&self.0.members.lock())
     }
 
     /// The nodes that the owner let in.
@@ -224,7 +219,7 @@ impl RaftStorage {
 
     /// The vote and the end of the log.
     pub(crate) fn last(&self) -> (Option<Vote>, Option<LogId>) {
-        let ledger = lock(&self.0.ledger);
+        let ledger = self.0.ledger.lock();
         (ledger.head.vote, ledger.head.last)
     }
 
@@ -257,7 +252,7 @@ impl RaftStorage {
     /// The ledger, for tests.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn ledger(&self) -> MutexGuard<'_, StoreLedger> {
-        lock(&self.0.ledger)
+        self.0.ledger.lock()
     }
 
     /// The speed of the simulated disk.
@@ -310,7 +305,7 @@ impl RaftStorage {
         &self,
         call: impl FnOnce(&mut StoreLedger) -> Result<(), StoreError> + Send + 'static,
     ) -> Result<(), RaftStorageError> {
-        let write = self.run(move |inner| call(&mut lock(&inner.ledger)));
+        let write = self.run(move |inner| call(&mut inner.ledger.lock()));
         // No other task runs during a call in place.
         let done = if self.0.inline { write.await } else { self.0.writes.during(write).await };
         done.map_err(write_failed)
@@ -320,7 +315,7 @@ impl RaftStorage {
         &self,
         get: impl FnOnce(&tables::StoreHeader) -> T + Send + 'static,
     ) -> Result<T, RaftStorageError> {
-        self.run(move |inner| Ok(get(&lock(&inner.ledger).head))).await.map_err(read_failed)
+        self.run(move |inner| Ok(get(&inner.ledger.lock().head))).await.map_err(read_failed)
     }
 
     async fn read(&self, range: (Bound<u64>, Bound<u64>), len_max: usize) -> Result<Vec<LogEntry>, RaftStorageError> {
@@ -442,8 +437,8 @@ impl RaftStateMachine<RaftTypes> for RaftStorage {
     {
         let entries: Vec<LogEntry> = entries.into_iter().collect();
         let applied = self.run(move |inner| {
-            let mut ledger = lock(&inner.ledger);
-            let (replies, changes) = ledger::run(ledger.head.node, Arc::make_mut(&mut lock(&inner.state)), &entries)?;
+            let mut ledger = inner.ledger.lock();
+            let (replies, changes) = ledger::run(ledger.head.node, Arc::make_mut(&mut inner.state.lock()), &entries)?;
             // This need not be durable. The log is, and it is in the same file, so these entries are applied again
             // after a crash.
             ledger.write(Durability::None, |batch| changes.put(batch))?;
@@ -459,7 +454,7 @@ impl RaftStateMachine<RaftTypes> for RaftStorage {
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, RaftStorageError> {
         self.0.progress.change(|p| p.receiving = true);
-        let file = self.run(|inner| inner.snapshots.incoming(lock(&inner.ledger).head.snapshots)).await;
+        let file = self.run(|inner| inner.snapshots.incoming(inner.ledger.lock().head.snapshots)).await;
         Ok(Box::new(SnapshotFile::new(file.map_err(write_failed)?, self.0.inline)))
     }
 
@@ -471,12 +466,12 @@ impl RaftStateMachine<RaftTypes> for RaftStorage {
         let file = snapshot.into_std().await.map_err(|e| StorageIOError::write(AnyError::new(&e)))?;
         let meta = meta.clone();
         let installed = self.run(move |inner| {
-            let mut ledger = lock(&inner.ledger);
-            let known = Arc::clone(&lock(&inner.state));
+            let mut ledger = inner.ledger.lock();
+            let known = Arc::clone(&inner.state.lock());
             let credit_max_ms = inner.clock.get().and_then(|clock| clock.credit_max_ms());
             let state = inner.snapshots.install(&mut ledger, &meta, file, &known, credit_max_ms)?;
             crate::watch::installed(ledger.head.node, &state);
-            *lock(&inner.state) = Arc::new(state);
+            *inner.state.lock() = Arc::new(state);
             inner.applied(&ledger);
             Ok(())
         });
@@ -485,7 +480,7 @@ impl RaftStateMachine<RaftTypes> for RaftStorage {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<RaftTypes>>, RaftStorageError> {
         let found = self.run(|inner| {
-            let Some(meta) = lock(&inner.ledger).head.snapshot.clone() else { return Ok(None) };
+            let Some(meta) = inner.ledger.lock().head.snapshot.clone() else { return Ok(None) };
             Ok(Some((inner.snapshots.read(&meta)?, meta)))
         });
         let found = found.await.map_err(read_failed)?;
@@ -497,7 +492,7 @@ impl RaftSnapshotBuilder<RaftTypes> for RaftStorage {
     async fn build_snapshot(&mut self) -> Result<Snapshot<RaftTypes>, RaftStorageError> {
         let built = self.run(|inner| {
             // The number is taken first. If the build fails, its name is never used again.
-            let mut ledger = lock(&inner.ledger);
+            let mut ledger = inner.ledger.lock();
             let n = ledger.head.snapshots;
             ledger.write(Durability::Immediate, |batch| {
                 batch.head.snapshots = n + 1;
@@ -505,7 +500,7 @@ impl RaftSnapshotBuilder<RaftTypes> for RaftStorage {
             })?;
             drop(ledger);
             let meta = inner.snapshots.build(&inner.db, n)?;
-            let mut ledger = lock(&inner.ledger);
+            let mut ledger = inner.ledger.lock();
             let old = ledger.head.snapshot.clone();
             ledger.publish(meta.clone())?;
             inner.snapshots.remove(old.as_ref())?;

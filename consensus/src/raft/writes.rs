@@ -1,9 +1,9 @@
 //! The writes that a node's raft core has in progress. Other tasks can read this while the core and the store wait for
 //! the disk.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ impl Writing {
 
 impl CoreWrites {
     fn lock(&self) -> MutexGuard<'_, Writing> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        self.now.lock()
     }
 
     pub fn now(&self) -> Writing {

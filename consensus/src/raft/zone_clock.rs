@@ -1,8 +1,8 @@
 //! The zone's time and the releases of its members, as one running node knows them. The caller reads the clocks.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::ids::NodeId;
 
 use super::Consensus;
@@ -20,7 +20,7 @@ fn is_alone(node: &Consensus) -> bool {
 
 impl ZoneClock {
     fn clocks(&self) -> MutexGuard<'_, Clocks> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records the answers after all other nodes were asked.

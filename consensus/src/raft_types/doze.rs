@@ -4,9 +4,9 @@
 //! until something rouses the node. Only the election watchdog begins a doze. A missed event delays work by one period
 //! of that timer, so nothing may depend on being roused for its safety.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -32,23 +32,19 @@ impl Default for Doze {
 }
 
 impl Doze {
-    fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn is_on(&self) -> bool {
-        matches!(*self.phase(), Phase::DozingSince(_))
+        matches!(*self.phase.lock(), Phase::DozingSince(_))
     }
 
     /// Ends the doze, and keeps the next one off for a moment. Other nodes are not told.
     pub fn rouse(&self) {
-        *self.phase() = Phase::RousedAt(Instant::now());
+        *self.phase.lock() = Phase::RousedAt(Instant::now());
         self.roused.notify_waiters();
     }
 
     /// Begins or continues the doze. False if the node was roused a moment ago.
     pub(crate) fn begin(&self) -> bool {
-        let mut phase = self.phase();
+        let mut phase = self.phase.lock();
         if let Phase::RousedAt(at) = *phase {
             if at.elapsed() < Duration::from_millis(ROUSED_MS) {
                 return false;
@@ -72,7 +68,7 @@ impl Doze {
     }
 
     fn rest_of_period(&self, period_ms: u64) -> Duration {
-        let Phase::DozingSince(since) = *self.phase() else { return Duration::ZERO };
+        let Phase::DozingSince(since) = *self.phase.lock() else { return Duration::ZERO };
         Duration::from_millis(period_ms - since.elapsed().as_millis() as u64 % period_ms)
     }
 

@@ -10,10 +10,11 @@
 mod device;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::{LayerId, NodeId};
@@ -59,7 +60,7 @@ pub(super) async fn run(plan: Plan) -> Report {
     let mut run = Run { cluster, house: Arc::default(), tasks: BTreeMap::new(), begun: Instant::now() };
     run.found().await;
     let mut report = Report { seed: plan.seed, nodes: 3, ..Report::default() };
-    while run.begun.elapsed().as_secs() < plan.minutes * 60 && run.house.lock().unwrap().broken.is_none() {
+    while run.begun.elapsed().as_secs() < plan.minutes * 60 && run.house.lock().broken.is_none() {
         *report.faults.entry(run.fault().await).or_default() += 1;
     }
     run.tasks.values().flatten().for_each(JoinHandle::abort);
@@ -67,7 +68,7 @@ pub(super) async fn run(plan: Plan) -> Report {
         drop(node.shutdown().await);
     }
     run.cluster.net.release_nodes();
-    let (house, at_ms) = (run.house.lock().unwrap(), run.begun.elapsed().as_millis() as u64);
+    let (house, at_ms) = (run.house.lock(), run.begun.elapsed().as_millis() as u64);
     house.moves.iter().for_each(|(_, how)| *report.work.entry(how).or_default() += 1);
     let broken = house.broken.clone().map(|(invariant, what)| Broken { invariant, what, at_ms });
     let messages = run.cluster.net.messages();
@@ -123,7 +124,7 @@ impl Run {
             }
             3 => {
                 net.freeze(n(id), Instant::now() + time);
-                self.house.lock().unwrap().paused.insert(n(id), Instant::now() + time);
+                self.house.lock().paused.insert(n(id), Instant::now() + time);
                 "node stands still"
             }
             4 => {
@@ -138,7 +139,7 @@ impl Run {
             }
             6 => {
                 let (auto, end) = (Duration::from_secs(AUTO_S.into()), Instant::now() + time);
-                self.house.lock().unwrap().mute.insert(n(id), end + auto);
+                self.house.lock().mute.insert(n(id), end + auto);
                 let is_challenged = || self.cluster.node(id).view().sources.values().any(|s| s.mirrors.is_challenged);
                 while !is_challenged() && Instant::now() < end {
                     sleep(Duration::from_millis(100)).await;

@@ -6,8 +6,9 @@
 //! even though all clones of a state share one cache.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId, TargetId};
 
 use super::table::RecordTable;
@@ -36,7 +37,7 @@ impl std::fmt::Debug for DerivedIndexes {
 
 /// Runs a query under the index's lock. After a panic the index is built anew.
 fn with<I: Default, T>(slot: &Mutex<Option<I>>, query: impl FnOnce(&mut I) -> T) -> T {
-    let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut slot = slot.lock();
     let mut index = slot.take().unwrap_or_default();
     let answer = query(&mut index);
     *slot = Some(index);

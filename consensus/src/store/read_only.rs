@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use zoneward_base::fsx;
@@ -56,10 +57,6 @@ impl Overlay {
         Ok(Self { file, header, written: Mutex::new(Written { pages: BTreeMap::new(), len, file_len: len }) })
     }
 
-    fn written(&self) -> MutexGuard<'_, Written> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn read_through(&self, written: &Written, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let in_file = written.file_len.saturating_sub(offset).min(out.len() as u64);
         let (stored, beyond) = out.split_at_mut(in_file as usize);
@@ -87,11 +84,11 @@ fn copy_overlap(from: &[u8], from_offset: u64, to: &mut [u8], to_offset: u64) {
 
 impl StorageBackend for Overlay {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.written().len)
+        Ok(self.written.lock().len)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let written = self.written();
+        let written = self.written.lock();
         if offset.saturating_add(out.len() as u64) > written.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -100,7 +97,7 @@ impl StorageBackend for Overlay {
 
     /// redb's lengths are whole pages.
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut written = self.written();
+        let mut written = self.written.lock();
         written.pages.retain(|start, _| *start < len);
         written.file_len = written.file_len.min(len);
         written.len = len;
@@ -112,7 +109,7 @@ impl StorageBackend for Overlay {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut written = self.written();
+        let mut written = self.written.lock();
         for start in (offset - offset % PAGE_LEN..offset + data.len() as u64).step_by(PAGE_LEN as usize) {
             let mut page = vec![0; PAGE_LEN as usize];
             self.read_through(&written, start, &mut page)?;

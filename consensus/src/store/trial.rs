@@ -1,9 +1,10 @@
 //! A disk for tests. It knows which bytes were not synced, and can fail at a chosen call.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 
 /// How slow a simulated disk is.
@@ -132,7 +133,7 @@ impl Trial {
     }
 
     pub(crate) fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     fn change(&self, change: Change) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! RFC 4648 base32 in small letters, without padding, for codes that people type: no letter is taken for a digit, and capitals make
 //! a small QR code.
 
+use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
 use zeroize::Zeroizing;
 
 /// Why a text is not base32.
@@ -15,45 +16,19 @@ pub enum Base32Error {
 
 /// Appends the text of these bytes.
 pub fn encode(bytes: &[u8], out: &mut String) {
-    const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-    let mut put = |bits: u32| out.extend(ALPHABET.get((bits & 31) as usize).copied().map(char::from));
-    let mut bits = 0u32;
-    let mut have = 0u32;
-    for b in bytes {
-        bits = bits << 8 | u32::from(*b);
-        have += 8;
-        while have >= 5 {
-            have -= 5;
-            put(bits >> have);
-        }
-    }
-    if have > 0 {
-        put(bits << (5 - have));
-    }
+    let start = out.len();
+    BASE32.encode_append(bytes, out);
+    out.split_at_mut(start).1.make_ascii_lowercase();
 }
 
 /// The bytes of a text; capitals count as small letters. Each text of bytes has one spelling: the bits that fill the last
 /// letter are zero, and fewer than a letter.
 pub fn decode(text: &str) -> Result<Zeroizing<Vec<u8>>, Base32Error> {
-    let mut out = Zeroizing::new(Vec::with_capacity(text.len() * 5 / 8 + 1));
-    let mut bits = 0u32;
-    let mut have = 0u32;
-    for (at, c) in text.bytes().enumerate() {
-        let value = match c.to_ascii_lowercase() {
-            c @ b'a'..=b'z' => c - b'a',
-            c @ b'2'..=b'7' => c - b'2' + 26,
-            _ => return Err(Base32Error::Character { at }),
-        };
-        bits = bits << 5 | u32::from(value);
-        have += 5;
-        if have >= 8 {
-            have -= 8;
-            out.push((bits >> have & 255) as u8);
-        }
+    if let Some(at) = text.bytes().position(|c| !matches!(c.to_ascii_lowercase(), b'a'..=b'z' | b'2'..=b'7')) {
+        return Err(Base32Error::Character { at });
     }
-    if have >= 5 || bits & ((1 << have) - 1) != 0 {
-        return Err(Base32Error::Rest);
-    }
+    let mut out = Zeroizing::new(vec![0; BASE32.decode_len(text.len()).map_err(|_| Base32Error::Rest)?]);
+    BASE32.decode_mut(text.as_bytes(), &mut out).map_err(|_| Base32Error::Rest)?;
     Ok(out)
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// An unchanged line is logged again after this time, ms.
 const AGAIN_MS: u64 = 3_600_000;
@@ -45,7 +46,7 @@ impl Repeats {
     pub fn say(&self, subject: impl Hash, what: impl Hash, now_ms: u64) -> Option<u64> {
         let subject = hash(subject);
         let what = hash(what);
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         // A clock that was set back makes no subject silent for years.
         let is_old = |s: &Said| s.since_ms.abs_diff(now_ms) >= AGAIN_MS;
         let new = Said { what, since_ms: now_ms, lines: 1, held: 0 };
@@ -100,6 +101,6 @@ mod tests {
         for subject in 0..2 * SUBJECTS_MAX {
             said.say(subject, 0, 1);
         }
-        assert!(said.0.lock().unwrap().len() <= SUBJECTS_MAX);
+        assert!(said.0.lock().len() <= SUBJECTS_MAX);
     }
 }

@@ -11,8 +11,9 @@ mod foretell;
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustix::fs::{AtFlags, Mode, OFlags, chmod, fstat, mkdirat, openat, statat, unlinkat};
 use rustix::io::Errno;
 
@@ -99,19 +100,15 @@ impl AsideFolders {
         Self { name: format!("{KEPT_PREFIX}{date}"), now: Mutex::default() }
     }
 
-    fn now(&self) -> MutexGuard<'_, AsideState> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn told(&self) -> AsideReport {
-        std::mem::take(&mut self.now().told)
+        std::mem::take(&mut self.now.lock().told)
     }
 }
 
 impl Drop for AsideFolders {
     /// Removes the markers, unless some entries are still unreported or the thread is panicking.
     fn drop(&mut self) {
-        let now = self.now.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let now = self.now.get_mut();
         if now.told.count == 0 && !std::thread::panicking() {
             for folder in &now.folders {
                 cut::unmark(&folder.fd);
@@ -342,7 +339,7 @@ impl Extractor<'_> {
         gate(FileCall::Rename).map_err(ExtractError::of(WHAT))?;
         let (above, _) = split(path);
         let mut why = Errno::XDEV;
-        let mut now = aside.now();
+        let mut now = aside.now.lock();
         for top in tops(self.root.top_of(above), above) {
             let base = self.dirs.open(self.root, top)?;
             if base.device != dir.device {

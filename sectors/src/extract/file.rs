@@ -8,8 +8,8 @@ mod copy;
 mod shared;
 
 use std::fs::File;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustix::fs::fstat;
 
 use super::metadata::{CurrentMeta, apply_metadata};
@@ -51,7 +51,7 @@ impl PlacedFile {
         if self.is_clone {
             return self.write_difference(content, offset).map_err(ExtractError::of("write the file"));
         }
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.turn.lock();
         for run in runs(content) {
             self.write_run(run, offset).map_err(ExtractError::of("write the file"))?;
         }

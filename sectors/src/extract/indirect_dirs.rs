@@ -5,9 +5,10 @@
 //! symlink that another user could have planted must never pass: it would let them direct the restore's writes.
 
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLock};
 
+use parking_lot::RwLock;
 use rustix::fs::{Mode, OFlags, Stat, fstat, openat};
 use rustix::io::Errno;
 
@@ -26,7 +27,7 @@ pub(super) struct IndirectDirs {
 
 impl IndirectDirs {
     pub fn add(&self, path: &[u8], fd: OwnedFd) {
-        let mut all = self.all.write().unwrap_or_else(|e| e.into_inner());
+        let mut all = self.all.write();
         all.retain(|(p, _)| p != path);
         all.push((path.to_vec(), Arc::new(fd)));
         self.any.store(true, Ordering::Release);
@@ -37,7 +38,7 @@ impl IndirectDirs {
         if !self.any.load(Ordering::Acquire) {
             return None;
         }
-        let all = self.all.read().unwrap_or_else(|e| e.into_inner());
+        let all = self.all.read();
         let rest = |at: &[u8]| match path.strip_prefix(at)? {
             b"" => Some(&path[path.len()..]),
             rest => rest.strip_prefix(b"/"),

@@ -10,8 +10,8 @@ use std::ffi::{OsStr, OsString};
 use std::ops::Bound;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
-use std::sync::{PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use rustix::fs::{lstat, readlink, stat};
 use rustix::io::Errno;
 
@@ -207,7 +207,7 @@ impl LinkPolicy {
 
     /// Whether the restore may follow this route.
     pub(super) fn allow(&self, route: &LinkRoute) -> bool {
-        let now = self.now.read().unwrap_or_else(PoisonError::into_inner);
+        let now = self.now.read();
         let Some((link, _)) = route.links.first() else { return false };
         if let Some(id) = now.followed.get(link) {
             return *id == route.id;
@@ -245,7 +245,7 @@ impl LinkPolicy {
 
     /// Notes that a link is followed from now on.
     pub(super) fn follow(&self, route: LinkRoute) {
-        let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
+        let mut now = self.now.write();
         let Some((first, _)) = route.links.first().cloned() else { return };
         now.followed.insert(first.clone(), route.id);
         now.folders.entry(route.folder).or_insert_with(|| first.clone());
@@ -256,13 +256,13 @@ impl LinkPolicy {
 
     /// Whether moving the entry at `path` would break a followed link.
     fn lead_to(&self, path: &Path) -> bool {
-        let now = self.now.read().unwrap_or_else(PoisonError::into_inner);
+        let now = self.now.read();
         first_in(&now.folders, path).is_some() || first_in(&now.links, path).is_some()
     }
 
     /// Refuses to move or replace a folder that a followed link leads to, or through.
     pub(super) fn refuse_moving(&self, path: &Path) -> Result<(), ExtractError> {
-        let now = self.now.read().unwrap_or_else(PoisonError::into_inner);
+        let now = self.now.read();
         let led_to = |link: &Path| ExtractError::LedTo(show_path(link.as_os_str().as_bytes()));
         if let Some((_, followed)) = first_in(&now.folders, path) {
             return Err(led_to(followed));
@@ -278,7 +278,7 @@ impl LinkPolicy {
 
     /// Whether no link is followed yet.
     pub(super) fn are_none(&self) -> bool {
-        self.now.read().unwrap_or_else(PoisonError::into_inner).folders.is_empty()
+        self.now.read().folders.is_empty()
     }
 }
 

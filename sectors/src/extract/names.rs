@@ -7,9 +7,9 @@
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
-use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::RwLock;
 use rustix::fs::{AtFlags, Mode, OFlags, openat, statat};
 use rustix::io::Errno;
 
@@ -46,7 +46,7 @@ impl OtherNames {
             return false;
         }
         let (above, name) = split(path);
-        let now = self.now.read().unwrap_or_else(|e| e.into_inner());
+        let now = self.now.read();
         !now.names.contains_key(path) && now.taken.contains(&lowercase_path(above, name))
     }
 }
@@ -101,7 +101,7 @@ impl ExtractDir {
 impl ExtractRoot {
     /// The stored path and the new name of each entry that was renamed because of a collision.
     pub fn other_names(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let now = self.others.now.read().unwrap_or_else(|e| e.into_inner());
+        let now = self.others.now.read();
         let mut all: Vec<_> = now.names.iter().map(|(p, n)| (p.clone(), n.clone())).collect();
         all.sort();
         all
@@ -110,7 +110,7 @@ impl ExtractRoot {
     /// The name that an entry has in its directory.
     pub(super) fn name_of<'p>(&self, path: &'p [u8]) -> Cow<'p, [u8]> {
         if self.others.any.load(Ordering::Acquire) {
-            let now = self.others.now.read().unwrap_or_else(|e| e.into_inner());
+            let now = self.others.now.read();
             if let Some(name) = now.names.get(path) {
                 return Cow::Owned(name.clone());
             }
@@ -134,7 +134,7 @@ impl Extractor<'_> {
                 return Ok(false);
             }
         }
-        let mut now = others.now.write().unwrap_or_else(|e| e.into_inner());
+        let mut now = others.now.write();
         for n in 2..NAMES_MAX {
             let new = numbered(name, n);
             if now.taken.contains(&lowercase_path(above, &new)) {

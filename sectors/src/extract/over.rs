@@ -105,24 +105,24 @@ fn temp_name_for(name: &[u8]) -> Vec<u8> {
 impl ExtractRoot {
     /// Records that a checkpoint holds the entry at `path`, as long as it has this metadata.
     pub fn note_stored(&self, path: Vec<u8>, meta: Meta) {
-        self.stored.write().unwrap_or_else(|e| e.into_inner()).insert(path, meta);
+        self.stored.write().insert(path, meta);
     }
 
     /// Forgets which paths are stored, and which are lent.
     pub fn forget_stored(&self) {
-        self.stored.write().unwrap_or_else(|e| e.into_inner()).clear();
-        self.lent.write().unwrap_or_else(|e| e.into_inner()).clear();
+        self.stored.write().clear();
+        self.lent.write().clear();
     }
 
     /// Whether the file at `path` stays only to be read, and goes when the new one is complete.
     pub(crate) fn is_lent(&self, path: &[u8]) -> bool {
-        self.lent.read().unwrap_or_else(|e| e.into_inner()).contains(path)
+        self.lent.read().contains(path)
     }
 
     /// Notes that the hard links of a replaced file are stored too, although losing a link changes their metadata.
     fn note_further_names(&self, now: &Meta) {
         if now.nlink > 1 {
-            self.shared.write().unwrap_or_else(|e| e.into_inner()).insert(now.ino, (now.size, now.mtime));
+            self.shared.write().insert(now.ino, (now.size, now.mtime));
         }
     }
 
@@ -138,7 +138,7 @@ impl ExtractRoot {
 
     /// Whether the entry at `path` can be replaced without loss: a checkpoint holds it, or it is half written.
     pub fn is_stored(&self, path: &[u8], now: &Meta) -> bool {
-        let stored = self.stored.read().unwrap_or_else(|e| e.into_inner());
+        let stored = self.stored.read();
         if self.is_half(now) || self.is_link_of_replaced(now) {
             return true;
         }
@@ -148,7 +148,7 @@ impl ExtractRoot {
 
     /// Whether this is another name of a stored file that the restore has replaced, and still has its size and mtime.
     fn is_link_of_replaced(&self, now: &Meta) -> bool {
-        let shared = self.shared.read().unwrap_or_else(|e| e.into_inner());
+        let shared = self.shared.read();
         now.kind != EntryKind::Dir && shared.get(&now.ino) == Some(&(now.size, now.mtime))
     }
 
@@ -182,7 +182,7 @@ impl Extractor<'_> {
         let needed = len.saturating_add(len / 4);
         let has_room = fstatvfs(&dir.fd).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= needed);
         if has_room {
-            self.root.lent.write().unwrap_or_else(|e| e.into_inner()).insert(path.to_vec());
+            self.root.lent.write().insert(path.to_vec());
         }
         has_room
     }

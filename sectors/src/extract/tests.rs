@@ -357,7 +357,7 @@ fn each_disk_that_something_was_made_on_is_synced() {
         clean(p.write_small(&at.as_os_str().as_bytes()[1..], b"x", &meta(EntryKind::File, 0o644), &none()));
     }
     root.sync().unwrap();
-    let disks = root.disks.lock().unwrap();
+    let disks = root.disks.lock();
     for dir in all {
         assert!(disks[&fs::metadata(dir.path()).unwrap().dev()].is_some(), "{}", dir.path().display());
     }

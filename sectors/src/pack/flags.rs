@@ -3,8 +3,8 @@
 
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustix::fs::{IFlags, ioctl_getflags};
 use rustix::io::Errno;
 
@@ -42,7 +42,7 @@ impl FlaggedEntries {
         }
         match ioctl_getflags(file) {
             Ok(flags) if !letters(flags.bits()).is_empty() => {
-                let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut found = self.found.lock();
                 found.0 |= flags.bits();
                 found.1.add(&seen.path);
             }
@@ -55,7 +55,7 @@ impl FlaggedEntries {
     }
 
     pub fn report(&self) -> Option<OmittedAttributes> {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = self.found.lock();
         let why = format!("a restore does not set them again (+{})", letters(found.0));
         if found.0 == 0 { None } else { Some(found.1.report("chattr flags", why)) }
     }

@@ -14,8 +14,9 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
 
 use super::*;
 use crate::catalog::{CatalogError, CatalogLine, MergedEntries, PartReader};
@@ -45,7 +46,7 @@ struct Bytes(Mutex<Vec<u8>>, AtomicU64);
 
 impl SectorOut for Bytes {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let (from, mut all) = (offset as usize, self.0.lock().unwrap());
+        let (from, mut all) = (offset as usize, self.0.lock());
         let len = all.len().max(from + bytes.len());
         all.resize(len, 0);
         all[from..from + bytes.len()].copy_from_slice(bytes);
@@ -55,12 +56,12 @@ impl SectorOut for Bytes {
 
 impl SectorIn for Bytes {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.lock().unwrap().len() as u64)
+        Ok(self.0.lock().len() as u64)
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.1.fetch_add(1, Ordering::SeqCst);
-        let all = self.0.lock().unwrap();
+        let all = self.0.lock();
         let from = all.get(offset as usize..offset as usize + buf.len());
         buf.copy_from_slice(from.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -103,7 +104,7 @@ impl DatabaseCopier for Writer {
         _: bool,
         _: &AtomicBool,
     ) -> Result<Option<fs::File>, database::NoDatabaseCopy> {
-        let mut calls = self.calls.lock().unwrap();
+        let mut calls = self.calls.lock();
         *calls += 1;
         (self.write)(&seen.place().unwrap(), *calls).map(|()| None)
     }
@@ -347,7 +348,7 @@ fn many_sectors_come_back_and_what_is_right_is_left_alone() {
     assert!(shelf.sectors.len() >= 5, "4 MiB of small files alone need as many: {}", shelf.sectors.len());
     for (header, _, bytes) in shelf.sectors.values() {
         // Segments carry 16 bytes each, besides header, leaf table and trailer.
-        let (class, len) = (1usize << header.core().class_log2, bytes.0.lock().unwrap().len());
+        let (class, len) = (1usize << header.core().class_log2, bytes.0.lock().len());
         assert!(len <= class + class / (1 << 14) + (9 << 10), "{len} bytes in a class of {class}");
     }
     let first = bring_back(&shelf, &[layer], out.path(), true);
@@ -504,7 +505,7 @@ fn damage_loses_only_the_files_it_hits_and_is_not_taken_for_absence() {
     shelf.away = None;
     // One byte in the middle of the file's third segment.
     let (_, _, bytes) = shelf.sectors.values().next().unwrap();
-    bytes.0.lock().unwrap()[4096 + 2 * ((1 << 20) + 16) + 1000] ^= 1;
+    bytes.0.lock()[4096 + 2 * ((1 << 20) + 16) + 1000] ^= 1;
     let hit = bring_back(&shelf, &[layer], out.path(), false);
     assert!((1..=2).contains(&hit.damage_count), "{hit:?}");
     assert_eq!((hit.unreachable_count, hit.files), (0, 8 - hit.damage_count));

@@ -2,7 +2,8 @@
 //! way, so the report has one line for each reason, with a count and the first path.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::attrs::PartialXattrs;
 use crate::entry::Xattrs;
@@ -52,7 +53,7 @@ impl MissingXattrs {
     /// Returns the attributes that were read, and notes the error if some are missing.
     pub fn take(&self, path: &[u8], mut told: PartialXattrs) -> Xattrs {
         if let Some(e) = told.missing {
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.lock();
             let why = e.to_string();
             if all.len() < REASONS_MAX || all.contains_key(&why) {
                 all.entry(why).or_default().add(path);
@@ -64,7 +65,7 @@ impl MissingXattrs {
     }
 
     pub fn all(&self) -> Vec<OmittedAttributes> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.iter().map(|(why, r)| r.report("extended attributes that cannot be read", why.clone())).collect()
     }
 }

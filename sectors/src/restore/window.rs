@@ -7,8 +7,10 @@
 //! A failed entry is reported, and does not stop the others. An interrupted window must never count as done.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use super::database::{LogOwners, StoredLogs, refuse_log_of_used};
 use super::judge::{DestinationState, EntryJudge, LinkTarget, is_right};
@@ -196,7 +198,7 @@ impl RestoreWindow {
                 run.complete(&mut extractor, wanted);
             }
         }
-        self.unmade = std::mem::take(&mut *unmade.lock().unwrap_or_else(|e| e.into_inner()));
+        self.unmade = std::mem::take(&mut *unmade.lock());
         let mut heirs = HashSet::new();
         for (wish, at, holder) in links {
             match self.inherit(wish, at, holder) {
@@ -246,7 +248,7 @@ struct WindowRun<'a, 'r> {
 
 impl WindowRun<'_, '_> {
     fn with_report(&self, update: impl FnOnce(&mut RestoreReport)) {
-        update(&mut self.report.lock().unwrap_or_else(|e| e.into_inner()));
+        update(&mut self.report.lock());
     }
 
     fn fail(&self, path: &[u8], why: String, cause: FailureCause) {
@@ -267,7 +269,7 @@ impl WindowRun<'_, '_> {
 
     fn remember(&self, entry: &Entry, at: &[u8], why: &str, cause: FailureCause) {
         if entry.meta.nlink > 1 {
-            let mut unmade = self.unmade.lock().unwrap_or_else(|e| e.into_inner());
+            let mut unmade = self.unmade.lock();
             if unmade.len() < UNMADE_MAX {
                 let what = match cause {
                     FailureCause::Destination => Unmade::Free(Box::new(entry.clone())),

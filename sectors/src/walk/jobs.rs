@@ -9,8 +9,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::fs::{AtFlags, Mode, OFlags, RawDir};
 
 use super::names::{NameBatch, NameSorter, NameSpill};
@@ -92,11 +93,12 @@ impl DirJob {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(|e| e.into_inner())
+        self.inner.lock()
     }
 
-    fn wait<'a>(&self, guard: MutexGuard<'a, Inner>) -> MutexGuard<'a, Inner> {
-        self.changed.wait(guard).unwrap_or_else(|e| e.into_inner())
+    fn wait<'a>(&self, mut guard: MutexGuard<'a, Inner>) -> MutexGuard<'a, Inner> {
+        self.changed.wait(&mut guard);
+        guard
     }
 }
 
@@ -141,13 +143,9 @@ impl ScanPool {
         }
     }
 
-    fn jobs(&self) -> MutexGuard<'_, Jobs> {
-        self.jobs.lock().unwrap_or_else(|e| e.into_inner())
-    }
-
     /// Changes the jobs, and wakes the threads if they can go on.
     fn change(&self, change: impl FnOnce(&mut Jobs)) {
-        let mut jobs = self.jobs();
+        let mut jobs = self.jobs.lock();
         change(&mut jobs);
         let may_list = jobs.ahead < AHEAD_MAX && !jobs.lists.is_empty();
         let has_work = may_list || !jobs.batches.is_empty();
@@ -164,13 +162,13 @@ impl ScanPool {
     /// Jobs and names that wait.
     #[cfg(test)]
     pub fn waiting(&self) -> usize {
-        let jobs = self.jobs();
+        let jobs = self.jobs.lock();
         jobs.lists.len() + jobs.batches.len() + jobs.ahead
     }
 
     /// The loop of a scanning thread. Batches go first, because the consumer is in their directory.
     pub fn work(&self) {
-        let mut jobs = self.jobs();
+        let mut jobs = self.jobs.lock();
         while !jobs.stopped {
             if !jobs.batches.is_empty() {
                 let (dir, i) = jobs.batches.remove(0);
@@ -183,17 +181,17 @@ impl ScanPool {
                 self.list_if_todo(&dir);
             } else {
                 jobs.idle += 1;
-                jobs = self.more.wait(jobs).unwrap_or_else(|e| e.into_inner());
+                self.more.wait(&mut jobs);
                 jobs.idle -= 1;
                 continue;
             }
-            jobs = self.jobs();
+            jobs = self.jobs.lock();
         }
     }
 
     /// Lists a directory, or waits for the thread that does.
     pub fn list(&self, dir: &Arc<DirJob>) -> io::Result<()> {
-        self.jobs().lists.remove(&dir.order());
+        self.jobs.lock().lists.remove(&dir.order());
         self.list_if_todo(dir);
         let mut inner = dir.lock();
         loop {
@@ -221,7 +219,7 @@ impl ScanPool {
             Ok((fd, listed)) => (Some(fd), listed),
             Err(e) => (None, Inner { list: ListState::Failed(Some(e)), ..Inner::default() }),
         };
-        self.jobs().ahead += listed.names;
+        self.jobs.lock().ahead += listed.names;
         *dir.lock() = listed;
         dir.changed.notify_all();
         self.stat(dir, 0, fd);

@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags, fstatfs, openat};
 
 /// `f_type` of statfs(2), from the kernel's `magic.h`: proc, sysfs, debugfs, tracefs, securityfs, selinuxfs, cgroup,
@@ -63,7 +63,7 @@ impl VirtualDevices {
     /// Whether a directory is on such a file system. One that cannot be opened is left to the listing, which reports
     /// the error.
     pub fn is_made_up(&self, dev: u64, dir: &OwnedFd, name: &[u8]) -> bool {
-        let mut known = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        let mut known = self.0.lock();
         if let Some(answer) = known.get(&dev) {
             return *answer;
         }

@@ -6,7 +6,9 @@
 //! begins while the file is being closed.
 
 use std::fs::File;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Device and inode.
 type Key = (u64, u64);
@@ -21,7 +23,7 @@ struct Files {
 static FILES: Mutex<Files> = Mutex::new(Files { claimed: Vec::new(), closing: Vec::new() });
 
 fn files() -> MutexGuard<'static, Files> {
-    FILES.lock().unwrap_or_else(PoisonError::into_inner)
+    FILES.lock()
 }
 
 /// Keeps claims away from a file while it is closed.

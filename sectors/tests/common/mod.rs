@@ -2,8 +2,9 @@
 #![allow(dead_code)] // Each test binary uses its own part.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
 use zoneward_sectors::entry::{EntryKind, Meta, Stamp, Xattrs};
@@ -42,13 +43,13 @@ impl Memory {
     }
 
     pub fn bytes(&self) -> Vec<u8> {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 }
 
 impl SectorOut for Memory {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut all = self.0.lock().unwrap();
+        let mut all = self.0.lock();
         let (from, to) = (offset as usize, offset as usize + bytes.len());
         if all.len() < to {
             all.resize(to, 0);
@@ -60,11 +61,11 @@ impl SectorOut for Memory {
 
 impl SectorIn for Memory {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.lock().unwrap().len() as u64)
+        Ok(self.0.lock().len() as u64)
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        let all = self.0.lock().unwrap();
+        let all = self.0.lock();
         let from = usize::try_from(offset).map_err(io::Error::other)?;
         let part = from.checked_add(buf.len()).and_then(|to| all.get(from..to));
         buf.copy_from_slice(part.ok_or(io::ErrorKind::UnexpectedEof)?);

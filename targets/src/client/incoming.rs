@@ -5,13 +5,14 @@
 //! a restart of the server, the client asks for the offset and sends the rest.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::Method;
+use parking_lot::{Condvar, Mutex};
 use tokio::task::AbortHandle;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
@@ -295,10 +296,6 @@ impl ServerIncoming {
         Ok(Self { way, offset, overlaps, state: Mutex::new(state), moved: Condvar::new(), signs })
     }
 
-    fn state(&self) -> MutexGuard<'_, UploadState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until at most `keep` appends are in flight. After a failure none is.
     fn settle(&self, state: &mut UploadState, keep: usize) -> Result<(), TargetError> {
         let patience = if state.leaving { REQUEST_TIME } else { Duration::MAX };
@@ -375,7 +372,7 @@ impl ServerIncoming {
 
     #[cfg(test)]
     pub fn seal_unheard(&self, len: u64) {
-        self.seal_whole(&mut self.state(), len, REQUEST_TIME).unwrap().unwrap();
+        self.seal_whole(&mut self.state.lock(), len, REQUEST_TIME).unwrap().unwrap();
     }
 
     fn gather(&self, state: &mut UploadState, mut bytes: &[u8]) -> Result<(), TargetError> {
@@ -426,7 +423,7 @@ impl IncomingSector for ServerIncoming {
         if end > SECTOR_LEN_MAX {
             return Err(TargetError::TooLarge { op, what: what(), len: end, limit: SECTOR_LEN_MAX });
         }
-        let mut state = wait_for_turn(self.state(), &self.moved, offset, |s| (!s.failed).then_some(s.end));
+        let mut state = wait_for_turn(self.state.lock(), &self.moved, offset, |s| (!s.failed).then_some(s.end));
         if state.failed {
             return Err(TargetError::Poisoned { op, what: what() });
         }
@@ -445,7 +442,7 @@ impl IncomingSector for ServerIncoming {
     fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError> {
         let op = Op::Seal;
         let what = self.way.what.clone();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.failed {
             return Err(TargetError::Poisoned { op, what });
         }
@@ -468,7 +465,7 @@ impl IncomingSector for ServerIncoming {
     }
 
     fn abandon(self: Box<Self>) -> Result<(), TargetError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // An append in flight must not arrive after the sector was discarded.
         let _ = self.settle(&mut state, 0);
         state.over = true;
@@ -483,7 +480,7 @@ impl Drop for ServerIncoming {
         if let Some(signs) = self.signs.take() {
             signs.abort();
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.over {
             return;
         }

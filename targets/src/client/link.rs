@@ -1,6 +1,6 @@
 //! Connections to one server: pinned TLS 1.3, HTTP/1.1, a few at a time, a timeout for each exchange.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -10,6 +10,7 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -304,7 +305,7 @@ impl ServerLink {
 
     /// Keeps a connection for later requests.
     fn keep(&self, sender: Sender) {
-        let mut idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.0.idle.lock();
         if idle.len() < LINKS_MAX && !sender.is_closed() {
             idle.push(sender);
             self.0.freed.notify_one();
@@ -331,7 +332,7 @@ impl ServerLink {
     /// A connection that is open and has nothing to do.
     async fn idle(&self) -> Option<Sender> {
         loop {
-            let mut sender = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).pop()?;
+            let mut sender = self.0.idle.lock().pop()?;
             if sender.ready().await.is_ok() {
                 return Some(sender);
             }

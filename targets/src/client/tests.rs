@@ -119,7 +119,7 @@ fn an_unreachable_server_is_reported_within_the_deadline() {
     let e = err(target.list_zones());
     assert!(matches!(&e, TargetError::Unreachable { .. }) && e.retry() == crate::TargetRetry::Later, "{e:?}");
     // Known capabilities stay, and unknown ones are not made up.
-    target.shared.known().at -= FRESH;
+    target.shared.known.lock().at -= FRESH;
     assert_eq!(target.capabilities().free_bytes, None);
     // One that takes the connection and says nothing.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -340,7 +340,7 @@ fn a_failed_request_for_capabilities_is_not_repeated_at_each_call() {
     });
     let target = ServerTarget::open(&liar.url, None, Some(&credentials("t"))).unwrap();
     assert_eq!(target.capabilities().free_bytes, Some(1_000_000));
-    target.shared.known().at -= FRESH;
+    target.shared.known.lock().at -= FRESH;
     for _ in 0..5 {
         assert_eq!(target.capabilities().free_bytes, None);
     }

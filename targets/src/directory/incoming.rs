@@ -5,9 +5,10 @@
 //! never overwritten, and a file whose sync has failed is never sealed.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 use zoneward_base::{fsx, page_cache, planted};
@@ -132,7 +133,7 @@ impl DirectoryIncoming {
     }
 
     fn add_to_parity(&self, bytes: &[u8], offset: u64) {
-        let mut parity = self.parity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parity = self.parity.lock();
         if let Some(new) = &mut *parity
             && !new.add(bytes, offset)
         {
@@ -205,7 +206,7 @@ impl DirectoryIncoming {
         }
         fsx::point("target-seal:before");
         // Written before the sector's sync, so that one commit of the file system's journal serves both.
-        let mut parity = self.parity.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let mut parity = self.parity.lock().take();
         if let Some(new) = &mut parity
             && !new.complete_or_tell(&self.file, len)
         {
@@ -249,7 +250,7 @@ impl IncomingSector for DirectoryIncoming {
             return Err(TargetError::TooLarge { op: Op::Write, what, len: end, limit: SECTOR_LEN_MAX });
         }
         self.add_to_parity(bytes, offset);
-        let mut handed = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handed = self.writing.lock();
         let write = || fsx::write_all_at(&self.file, bytes, offset).map_err(|e| self.write_error(e, end));
         if let Err(e) = self.with_room(write) {
             self.failed.store(true, Ordering::SeqCst);
@@ -283,7 +284,7 @@ impl IncomingSector for DirectoryIncoming {
     }
 
     fn abandon(self: Box<Self>) -> Result<(), TargetError> {
-        drop(self.parity.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.parity.lock().take());
         self.remove().and_then(|()| self.incoming.sync()).map_err(self.io(Op::Abandon))?;
         self.shared.keep_reserve();
         Ok(())

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
@@ -38,7 +38,7 @@ struct Met {
 /// It belongs to the process, because a zone opens its targets again and again.
 fn met() -> MutexGuard<'static, VecDeque<Met>> {
     static MET: Mutex<VecDeque<Met>> = Mutex::new(VecDeque::new());
-    MET.lock().unwrap_or_else(PoisonError::into_inner)
+    MET.lock()
 }
 
 pub(super) fn note(url: &str, place: Place) {

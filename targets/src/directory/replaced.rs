@@ -6,8 +6,6 @@
 //! a key: at the limit the put is refused. Only the head, which changes with each backup, loses its oldest version
 //! then.
 
-use std::sync::PoisonError;
-
 use zoneward_base::ids::ZoneAlias;
 
 use super::dir::{TakenFile, TargetDir, sync_each};
@@ -55,7 +53,7 @@ impl DirectoryTarget {
         bytes: &[u8],
         (now_ms, lock_ms): (u64, u64),
     ) -> Result<UsageChange, TargetError> {
-        let _alone = self.shared.disk.objects.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.shared.disk.objects.lock();
         let old = match self.get_object(alias, name, OBJECT_LEN_MAX) {
             Ok(old) => Some(old),
             Err(e) if e.is_not_found() => None,

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::medium::Medium;
 use zoneward_base::page_cache::prefetch;
 
@@ -40,7 +41,7 @@ impl Spindle {
             return None;
         }
         let dev = rustix::fs::fstat(file).ok()?.st_dev;
-        let mut all = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = IN_USE.lock();
         all.retain(|_, spindle| spindle.strong_count() > 0);
         let spindle = all.get(&dev).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Self(Mutex::new(()))));
         all.insert(dev, Arc::downgrade(&spindle));
@@ -49,7 +50,7 @@ impl Spindle {
 
     /// The right to queue requests.
     pub fn turn(&self) -> MutexGuard<'_, ()> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -99,7 +100,7 @@ impl SectorPrefetch {
     /// Comes before each read of a sector that has `len` bytes.
     pub fn before(&self, read: Range<u64>, sector: &File, len: u64, parity: Option<&Parity>) {
         // Held to the end, so that no read of this sector overtakes its prefetch.
-        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut runs = self.runs.lock();
         let stride = runs.stride_for(if len <= SHORT_LEN { 0..len } else { read });
         if stride.start >= stride.end.min(len) {
             return;

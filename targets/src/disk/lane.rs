@@ -4,11 +4,13 @@
 //! question either. From then on every call fails at once, until the calls that were left behind have returned.
 
 use std::any::Any;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::errors::{Op, TargetError};
 use crate::limits::SLOWEST_BYTES_PER_S;
@@ -54,7 +56,7 @@ impl DiskLane {
     }
 
     fn is_stuck(&self) -> bool {
-        let mut stuck = self.stuck.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stuck = self.stuck.lock();
         stuck.retain(|thread| !thread.is_finished());
         !stuck.is_empty()
     }
@@ -104,7 +106,7 @@ impl DiskLane {
             let ask = self.question.clone();
             question = Some(self.spawn(op, move || ask())?);
         }
-        self.stuck.lock().unwrap_or_else(PoisonError::into_inner).push(thread);
+        self.stuck.lock().push(thread);
         Err(self.silent(op))
     }
 }
@@ -184,7 +186,7 @@ impl TargetReader for LanedSector<dyn TargetReader> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::RwLock;
+    use parking_lot::RwLock;
     use std::sync::mpsc::channel;
 
     use super::*;

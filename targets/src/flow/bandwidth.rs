@@ -3,8 +3,9 @@
 //! A piece reserves the next free stretch of time, and passes when that begins. So the connections take turns, and none
 //! is silent for so long that its server hangs up.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Unused time that may be made up for: a thread wakes late, or a request waits for its answer.
 const CATCH_UP: Duration = Duration::from_millis(250);
@@ -75,7 +76,7 @@ impl Bandwidth {
     pub(super) fn reserve(&self, direction: TransferDirection, wanted: usize, now: Instant) -> Option<Slot> {
         let rate = self.rate(direction)?;
         let piece_len = direction.piece_len(rate);
-        let mut both = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut both = self.latest.lock();
         let latest = &mut both[direction as usize];
         let start = match *latest {
             Some(before) if before.rate == rate => before.end().max(now.checked_sub(CATCH_UP).unwrap_or(now)),

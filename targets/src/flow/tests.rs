@@ -46,12 +46,12 @@ fn a_running_download_is_repeated_in_pieces_when_a_limit_comes() {
     let flow = Flow::new(bandwidth);
     let asked = Mutex::new(Vec::new());
     let read = |piece: &mut [u8], at| {
-        asked.lock().unwrap().push((at, piece.len()));
+        asked.lock().push((at, piece.len()));
         rate.store(200_000, Ordering::SeqCst);
         if Flow::current().is_interrupted() { Err(FlowStopped.named(Op::Read, "x")) } else { Ok(()) }
     };
     read_paced(&flow, &mut vec![0; 150_000], 7, read).unwrap();
-    assert_eq!(*asked.lock().unwrap(), [(7, 150_000), (7, 100_000), (100_007, 50_000)]);
+    assert_eq!(*asked.lock(), [(7, 150_000), (7, 100_000), (100_007, 50_000)]);
     assert!(!flow.was_cut());
 }
 

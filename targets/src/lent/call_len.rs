@@ -3,8 +3,9 @@
 //! The calls share their link with the zone's heartbeats, which fail if they wait a second in a router's queue. And each
 //! call has a deadline, which the lender enforces too. So calls grow only while they take little longer than the quickest.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 pub(super) const LEN_MIN: usize = 1 << 10;
 const FIRST_LEN: usize = 4 << 10;
@@ -34,17 +35,13 @@ impl CallLen {
         if url.starts_with("file:") { Self::new(FIRST_LEN, max, DISK_DELAY) } else { Self::new(max, max, SERVER_DELAY) }
     }
 
-    fn window(&self) -> MutexGuard<'_, Window> {
-        self.window.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn get(&self) -> usize {
-        self.window().len
+        self.window.lock().len
     }
 
     /// Learns from a call of `len` bytes, answered or late.
     pub fn note(&self, len: usize, took: Duration) {
-        let mut window = self.window();
+        let mut window = self.window.lock();
         window.base = window.base.min(took);
         if len <= LEN_MIN && window.len == LEN_MIN {
             // Shorter calls cannot help: the way is long, or others fill the queue.

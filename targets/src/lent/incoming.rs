@@ -4,11 +4,12 @@
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::wire::{LenderCall, LenderError, LenderRequest};
@@ -101,10 +102,6 @@ fn deliver(
 }
 
 impl Writer {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until at most `most` batches are under way, or one has failed.
     fn settle(&self, queue: &mut Queue, most: usize) -> Result<(), LenderError> {
         while self.failed.get().is_none() && queue.under_way.len() > most {
@@ -171,7 +168,7 @@ impl Writer {
 
     /// Sends the rest, and waits for all answers.
     fn flush(&self, seal: Option<u64>) -> Result<(), LenderError> {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         if seal.is_some() || !queue.bytes.is_empty() {
             self.send(&mut queue, seal)?;
         }
@@ -200,8 +197,8 @@ impl IncomingSector for Writer {
         }
         // The lender writes one batch after another. For a target that only appends, the order is made here.
         let early = |q: &mut Queue| !self.target.can.direct_write && q.end < offset && self.failed.get().is_none();
-        let waited = self.turn.wait_timeout_while(self.queue(), TURN_TIME, early);
-        let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
+        self.turn.wait_while_for(&mut queue, early, TURN_TIME);
         let done = self.gather(&mut queue, offset, bytes);
         self.turn.notify_all();
         done.map_err(|e| self.target.error(Op::Write, e))

@@ -1,9 +1,10 @@
 //! Answers the calls of [`super::LentTarget`] from a target that is open here. Its caller decides who may ask what.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use zoneward_base::ids::NodeId;
 
 use super::wire::{LenderCall, LenderError, LenderRequest, answer, unreadable};
@@ -40,10 +41,6 @@ struct Progress {
     used: Instant,
 }
 
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn closed() -> LenderError {
     LenderError::Lost("the device with the target no longer has this sector open, so it must be begun again".into())
 }
@@ -66,11 +63,11 @@ impl Lender {
                 answer(self.open((from, writer), epoch, open)?, &[])
             }
             LenderRequest::Write { writer, n, pieces, seal } => {
-                let writer = lock(&self.writers).get(&(from, writer)).cloned().ok_or_else(closed)?;
+                let writer = self.writers.lock().get(&(from, writer)).cloned().ok_or_else(closed)?;
                 writer.write(n, &pieces, bytes, seal).map(done)?
             }
             LenderRequest::Close { writer, abandon } => {
-                let writer = lock(&self.writers).remove(&(from, writer));
+                let writer = self.writers.lock().remove(&(from, writer));
                 let incoming = writer.and_then(|w| w.close());
                 if abandon && let Some(incoming) = incoming {
                     incoming.abandon()?;
@@ -133,16 +130,16 @@ impl Lender {
         epoch: Option<u64>,
         open: impl FnOnce() -> Result<Box<dyn IncomingSector>, TargetError>,
     ) -> Result<u64, TargetError> {
-        if let Some(known) = lock(&self.writers).get(&key) {
+        if let Some(known) = self.writers.lock().get(&key) {
             return Ok(known.offset);
         }
-        if lock(&self.writers).keys().filter(|(node, _)| *node == key.0).count() >= WRITERS_MAX {
+        if self.writers.lock().keys().filter(|(node, _)| *node == key.0).count() >= WRITERS_MAX {
             return Err(TargetError::Throttled { op: Op::Open, what: "one more sector".into(), wait_ms: None });
         }
         let incoming = open()?;
         let offset = incoming.offset();
         let progress = Mutex::new(Progress { incoming: Some(incoming), next: 0, failed: None, used: Instant::now() });
-        lock(&self.writers).insert(key, Arc::new(Writer { epoch, offset, progress, turn: Condvar::new() }));
+        self.writers.lock().insert(key, Arc::new(Writer { epoch, offset, progress, turn: Condvar::new() }));
         Ok(offset)
     }
 
@@ -150,9 +147,9 @@ impl Lender {
     pub fn sweep(&self, has_ended: impl Fn(u64) -> bool) {
         // A writer that waits for its disk is left for the next time.
         let is_left = |w: &Writer| {
-            w.progress.try_lock().is_ok_and(|p| w.epoch.map_or_else(|| p.used.elapsed() > IDLE, &has_ended))
+            w.progress.try_lock().is_some_and(|p| w.epoch.map_or_else(|| p.used.elapsed() > IDLE, &has_ended))
         };
-        let left: Vec<_> = lock(&self.writers).extract_if(|_, w| is_left(w)).collect();
+        let left: Vec<_> = self.writers.lock().extract_if(|_, w| is_left(w)).collect();
         for (_, writer) in left {
             drop(writer.close());
         }
@@ -163,9 +160,8 @@ impl Writer {
     /// Writes each batch once, and in order. So an interruption leaves no gap.
     fn write(&self, n: u64, pieces: &[(u64, usize)], bytes: &[u8], seal: Option<u64>) -> Result<(), LenderError> {
         let early = |p: &mut Progress| p.next < n && p.failed.is_none() && p.incoming.is_some();
-        let waited = self.turn.wait_timeout_while(lock(&self.progress), CALL_TIME, early);
-        let (mut p, wait) = waited.unwrap_or_else(PoisonError::into_inner);
-        if wait.timed_out() {
+        let mut p = self.progress.lock();
+        if self.turn.wait_while_for(&mut p, early, CALL_TIME).timed_out() {
             return Err(LenderError::Late);
         }
         if n >= p.next && p.failed.is_none() {
@@ -178,7 +174,7 @@ impl Writer {
     }
 
     fn close(&self) -> Option<Box<dyn IncomingSector>> {
-        let incoming = lock(&self.progress).incoming.take();
+        let incoming = self.progress.lock().incoming.take();
         self.turn.notify_all();
         incoming
     }

@@ -1,6 +1,6 @@
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Condvar, Mutex};
 
+use parking_lot::{Condvar, Mutex};
 use zoneward_base::ids::NodeId;
 
 use super::incoming::{BATCH_LEN, UNDER_WAY_MAX};
@@ -92,12 +92,12 @@ fn small_writes_share_calls_and_batches_do_not_wait_for_answers() {
     let (arrived, more) = (Mutex::new(0), Condvar::new());
     let (device, target) = lent(move |device, i, call| {
         if let LenderRequest::Write { n, .. } = LenderCall::parse(call)?.ask {
-            let mut count = arrived.lock().unwrap();
+            let mut count = arrived.lock();
             *count += 1;
             more.notify_all();
             // The first batch is held back until the others have set out.
             let held = |count: &mut usize| n == 0 && *count < UNDER_WAY_MAX;
-            assert!(!more.wait_timeout_while(count, Duration::from_secs(300), held).unwrap().1.timed_out());
+            assert!(!more.wait_while_for(&mut count, held, Duration::from_secs(300)).timed_out());
         }
         serve(device, i, call)
     });
@@ -117,11 +117,11 @@ fn announced_reads_overlap_but_only_so_many_share_the_line() {
     let (device, target) = lent(move |device, i, call| {
         seen.fetch_max(under_way.fetch_add(1, SeqCst) + 1, SeqCst);
         if let LenderRequest::Read { .. } = LenderCall::parse(call)?.ask {
-            let mut count = arrived.lock().unwrap();
+            let mut count = arrived.lock();
             *count += 1;
             more.notify_all();
             let held = |count: &mut usize| *count < READS_MAX;
-            assert!(!more.wait_timeout_while(count, Duration::from_secs(300), held).unwrap().1.timed_out());
+            assert!(!more.wait_while_for(&mut count, held, Duration::from_secs(300)).timed_out());
         }
         serve(device, i, call).inspect(|_| _ = under_way.fetch_sub(1, SeqCst))
     });
@@ -223,7 +223,7 @@ fn late_batches_are_repeated_one_after_another() {
     let stored = AtomicUsize::new(0);
     let (device, target) = lent(move |device, i, call| {
         if let LenderRequest::Write { n, .. } = LenderCall::parse(call)?.ask {
-            if tried.lock().unwrap().insert(n) {
+            if tried.lock().insert(n) {
                 return Err(LenderError::Late);
             }
             assert_eq!(stored.load(SeqCst), n as usize);

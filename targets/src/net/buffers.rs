@@ -1,9 +1,8 @@
 //! Large buffers that are used again. The allocator keeps freed memory for each thread apart, so buffers that many
 //! threads allocate anew take several times the room.
 
-use std::sync::{Mutex, PoisonError};
-
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// Holds as many buffers as were in use at once.
 #[derive(Default)]
@@ -12,7 +11,7 @@ pub(crate) struct BufferPool(Mutex<Vec<Bytes>>);
 impl BufferPool {
     /// An empty buffer: one that nobody uses any more, or a new one.
     pub fn take(&self) -> Vec<u8> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let mut buffer: Vec<u8> =
             all.iter().position(Bytes::is_unique).map(|i| all.swap_remove(i).into()).unwrap_or_default();
         buffer.clear();
@@ -22,7 +21,7 @@ impl BufferPool {
     /// Shares a filled buffer. It can be taken again when all its users have dropped it.
     pub fn share(&self, buffer: Vec<u8>) -> Bytes {
         let bytes = Bytes::from(buffer);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(bytes.clone());
+        self.0.lock().push(bytes.clone());
         bytes
     }
 }

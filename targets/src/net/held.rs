@@ -4,8 +4,8 @@
 //! leaves, so that two writers of one copy write the same, and the zone lets one node work on a copy at a time.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 type Key = (String, ZoneAlias, CopyId);
@@ -13,7 +13,7 @@ type Key = (String, ZoneAlias, CopyId);
 static HELD: Mutex<BTreeSet<Key>> = Mutex::new(BTreeSet::new());
 
 fn all() -> MutexGuard<'static, BTreeSet<Key>> {
-    HELD.lock().unwrap_or_else(|e| e.into_inner())
+    HELD.lock()
 }
 
 /// A sector in the hands of one writer, until it is dropped.

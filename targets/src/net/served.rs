@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 /// A whole request.
 pub(crate) struct Request {
@@ -191,7 +193,7 @@ impl Relay {
         let shared = log.clone();
         let served = Served::start(move |request| {
             let fault = {
-                let mut log = shared.lock().unwrap();
+                let mut log = shared.lock();
                 let seen = (request.method.clone(), log.plain(&request.path), request.body.len());
                 log.seen.push(seen.clone());
                 let again = log.broke.first().is_some_and(|broke| *broke == seen);
@@ -221,17 +223,17 @@ impl Relay {
 
     /// Begins to count anew, and breaks the request of this number, from 1, in these ways, one each time that it comes.
     pub fn breaks(&self, request: usize, faults: &[Fault]) {
-        *self.log.lock().unwrap() = Log { faults: (request, faults.to_vec()), ..Log::default() };
+        *self.log.lock() = Log { faults: (request, faults.to_vec()), ..Log::default() };
     }
 
     /// Begins to count anew, and breaks the first try of every request.
     pub fn breaks_all(&self, fault: Fault) {
-        *self.log.lock().unwrap() = Log { everywhere: Some(fault), ..Log::default() };
+        *self.log.lock() = Log { everywhere: Some(fault), ..Log::default() };
     }
 
     /// The logged requests, sorted, and the broken ones, once for each break.
     pub fn seen(&self) -> (Vec<Seen>, Vec<Seen>) {
-        let log = self.log.lock().unwrap();
+        let log = self.log.lock();
         let mut seen = log.seen.clone();
         seen.sort();
         (seen, log.broke.clone())

@@ -1,6 +1,6 @@
 //! Puts the writes of several threads in order, for stores that only append.
 
-use std::sync::{Condvar, MutexGuard, PoisonError};
+use parking_lot::{Condvar, MutexGuard};
 
 use crate::limits::TURN_TIME;
 
@@ -13,9 +13,7 @@ pub(crate) fn wait_for_turn<'a, S>(
     end: impl Fn(&S) -> Option<u64>,
 ) -> MutexGuard<'a, S> {
     while let Some(before) = end(&state).filter(|end| *end < offset) {
-        let waited;
-        (state, waited) = moved.wait_timeout(state, TURN_TIME).unwrap_or_else(PoisonError::into_inner);
-        if waited.timed_out() && end(&state) == Some(before) {
+        if moved.wait_for(&mut state, TURN_TIME).timed_out() && end(&state) == Some(before) {
             break;
         }
     }

@@ -1,7 +1,9 @@
 //! The timeout of a request. It counts from the last progress, so a slow line or a low limit never causes it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::limits::{PROGRESS_LEN, REQUEST_TIME};
 
@@ -23,10 +25,6 @@ struct Progress {
     received_since: usize,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Watchdog {
     pub fn new(server: &LastHeard) -> Self {
         Self {
@@ -37,7 +35,7 @@ impl Watchdog {
 
     /// The connection took a piece of the request.
     pub fn sent(&self) {
-        lock(&self.progress).at = Instant::now();
+        self.progress.lock().at = Instant::now();
     }
 
     /// The head of the answer came.
@@ -50,18 +48,18 @@ impl Watchdog {
     }
 
     fn received_at(&self, len: usize, now: Instant) {
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         progress.received_since += len;
         if progress.received_since >= PROGRESS_LEN {
             *progress = Progress { at: now, received_since: 0 };
-            *lock(&self.server.0) = Some(now);
+            *self.server.0.lock() = Some(now);
         }
     }
 
     fn deadline(&self, silence: Duration) -> Instant {
-        let own = lock(&self.progress).at + silence;
+        let own = self.progress.lock().at + silence;
         let extension = silence.min(REQUEST_TIME);
-        match *lock(&self.server.0) {
+        match *self.server.0.lock() {
             Some(heard) => (heard + extension).clamp(own, own + extension * EXTENSIONS_MAX),
             None => own,
         }

@@ -5,10 +5,11 @@
 //! beside the parts, so that whoever opens the sector next goes on at the very byte; a writer that is killed loses only them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::cadence::Cadence;
@@ -92,7 +93,7 @@ struct PartUpload {
 
 impl PartUpload {
     fn lock(&self) -> MutexGuard<'_, WriterState> {
-        self.state.lock().unwrap_or_else(|e| e.into_inner())
+        self.state.lock()
     }
 
     fn wait_until<'a>(
@@ -101,7 +102,7 @@ impl PartUpload {
         fits: impl Fn(&WriterState) -> bool,
     ) -> MutexGuard<'a, WriterState> {
         while !fits(&state) {
-            state = self.moved.wait(state).unwrap_or_else(|e| e.into_inner());
+            self.moved.wait(&mut state);
         }
         state
     }

@@ -2,13 +2,14 @@
 
 use std::io::{self, Read, Write};
 use std::process::{ChildStdout, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use zoneward_base::child::{ChildRole, ProcessGroup};
 
 use super::log::{self, RcloneLog};
-use super::{lock, make_child, unstarted};
+use super::{make_child, unstarted};
 use crate::limits::OPEN_TIME;
 use crate::remote_client::PIECE_LEN;
 use crate::url::RcloneUrl;
@@ -61,6 +62,6 @@ impl Cat {
             // Without it, only rclone's words are missing.
             let _ = listener.join();
         }
-        Err(lock(&self.log).last_error.clone())
+        Err(self.log.lock().last_error.clone())
     }
 }

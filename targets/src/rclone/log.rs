@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::Child;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use super::lock;
+use parking_lot::Mutex;
+
 use crate::said;
 
 /// Bytes of a line of its log.
@@ -68,7 +69,7 @@ pub(super) fn listen(program: &mut Child, log: Arc<Mutex<RcloneLog>>) -> io::Res
     std::thread::Builder::new().name("rclone-log".into()).spawn(move || {
         let mut line = Vec::new();
         while (&mut lines).take(LINE_LEN_MAX).read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
-            lock(&log).note(&String::from_utf8_lossy(&line));
+            log.lock().note(&String::from_utf8_lossy(&line));
             line.clear();
         }
     })

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::lock;
+use parking_lot::Mutex;
 
 /// After this time, the listing counts as it is.
 const LAG_MAX: Duration = Duration::from_secs(60);
@@ -16,23 +15,23 @@ pub(crate) struct UnlistedFiles(Mutex<BTreeMap<PathBuf, Instant>>);
 
 impl UnlistedFiles {
     pub fn add(&self, path: &Path, now: Instant) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         all.retain(|_, until| now < *until);
         all.insert(path.to_owned(), now + LAG_MAX);
     }
 
     pub fn remove(&self, path: &Path) {
-        lock(&self.0).remove(path);
+        self.0.lock().remove(path);
     }
 
     pub fn has(&self, path: &Path, now: Instant) -> bool {
-        lock(&self.0).get(path).is_some_and(|until| now < *until)
+        self.0.lock().get(path).is_some_and(|until| now < *until)
     }
 
     /// Those that a request for a path depends on: the folders above it, itself, and its entries. The outermost is first.
     pub fn around(&self, path: &Path, now: Instant) -> Vec<PathBuf> {
         let mut found = Vec::new();
-        for (written, until) in lock(&self.0).iter() {
+        for (written, until) in self.0.lock().iter() {
             if now < *until && (path.starts_with(written) || written.parent() == Some(path)) {
                 found.push(written.clone());
             }

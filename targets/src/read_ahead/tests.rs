@@ -25,16 +25,15 @@ struct Log {
 
 impl Store {
     fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.0.lock().unwrap()
+        self.log.0.lock()
     }
 
     fn request(&self, range: Range<u64>) {
         self.log().requests.push(range);
         self.log.1.notify_all();
         let hang = Duration::from_secs(120);
-        let waited = self.log.1.wait_timeout_while(self.log(), hang, |l| l.requests.len() < l.hold_until);
-        let (mut log, timeout) = waited.unwrap();
-        if timeout.timed_out() {
+        let mut log = self.log();
+        if self.log.1.wait_while_for(&mut log, |l| l.requests.len() < l.hold_until, hang).timed_out() {
             log.hold_until = 0;
         }
     }
@@ -128,7 +127,7 @@ fn reads_may_depart_from_the_plan_and_skipped_pieces_are_not_kept() {
     let (_, reader) = open(ReadAccess::Streams, None);
     let ahead = announce(&reader, 0..200).unwrap();
     assert!([199, 250].into_iter().chain((0..200).step_by(7)).chain([0, 1]).all(|at| reads(&reader, at)));
-    let kept = ahead.0.state().pieces.iter().filter(|p| matches!(p.content, Content::Here(_))).count();
+    let kept = ahead.0.state.lock().pieces.iter().filter(|p| matches!(p.content, Content::Here(_))).count();
     assert!(kept <= DISORDER + WINDOW, "{kept}");
     drop(ahead);
     assert!(reads(&reader, 198));

@@ -4,8 +4,6 @@
 //! and in whether a PUT may carry a condition. Each says so when it is asked wrongly. So every request is made for the path of
 //! the usual kind, and gets its last shape, and its signature, here.
 
-use std::sync::{Mutex, MutexGuard};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -17,6 +15,7 @@ use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::ANSWER_LEN_MAX;
@@ -88,7 +87,7 @@ impl BucketClient {
 
     /// The dialect as a text, if the bucket corrected it.
     pub fn dialect(&self, url: &str) -> Option<String> {
-        let dialect = Some(self.current().clone()).filter(|dialect| *dialect != self.first)?;
+        let dialect = Some(self.dialect.lock().clone()).filter(|dialect| *dialect != self.first)?;
         serde_json::to_string(&SavedDialect { url: url.to_owned(), dialect }).ok()
     }
 
@@ -98,18 +97,14 @@ impl BucketClient {
             |w: &Dialect| w.host == self.first.host || Some(&w.host) == host_in(&self.first.host, &w.region).as_ref();
         let known = serde_json::from_str::<SavedDialect>(dialect).ok();
         let known = known.filter(|l| l.url == url && is_name(&l.dialect.region) && may_be(&l.dialect));
-        known.map(|l| *self.current() = l.dialect).is_some()
-    }
-
-    fn current(&self) -> MutexGuard<'_, Dialect> {
-        self.dialect.lock().unwrap_or_else(|e| e.into_inner())
+        known.map(|l| *self.dialect.lock() = l.dialect).is_some()
     }
 
     /// Sends a request in the way that the bucket is known to want; where it names another way, in that.
     pub async fn ask(&self, request: &BucketRequest) -> Result<HttpAnswer, WireError> {
         let mut left = LESSONS_MAX;
         loop {
-            let dialect = self.current().clone();
+            let dialect = self.dialect.lock().clone();
             let failed = match self.wire.ask(&self.shape(&dialect, request)?).await {
                 Ok(answer) => return Ok(answer),
                 Err(e) => e,
@@ -118,7 +113,7 @@ impl BucketClient {
                 return Err(failed);
             }
             let Some(better) = learn(&dialect, request, &failed) else { return Err(failed) };
-            *self.current() = better;
+            *self.dialect.lock() = better;
             left -= 1;
         }
     }
@@ -169,13 +164,13 @@ impl BucketClient {
 
     /// A request in the way that the bucket is known to want, for a caller that sends it itself.
     pub fn signed(&self, request: &BucketRequest) -> Result<WireRequest, WireError> {
-        let dialect = self.current().clone();
+        let dialect = self.dialect.lock().clone();
         self.shape(&dialect, request)
     }
 
     /// The address that the storage library is given. Only what follows it counts.
     pub fn base(&self) -> String {
-        format!("http://{}", self.current().host)
+        format!("http://{}", self.dialect.lock().host)
     }
 }
 

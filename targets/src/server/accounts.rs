@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zoneward_base::fsx;
 use zoneward_base::ids::ZoneAlias;
@@ -89,7 +89,7 @@ impl ServerAccounts {
         let dir = own.join("zones");
         fsx::create_dir_all(&dir, 0o700)?;
         let accounts = Self::read(dir, target)?;
-        for (alias, len) in &accounts.inner().system_lens {
+        for (alias, len) in &accounts.inner.lock().system_lens {
             target.reserve_for(*alias, *len).map_err(std::io::Error::other)?;
         }
         Ok(accounts)
@@ -112,21 +112,17 @@ impl ServerAccounts {
         Ok(Self { dir, inner: Mutex::new(inner) })
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the zone is this account's. Another account's zone is refused. One without an owner counts only if the
     /// operator gave it to this account.
     pub fn mine(&self, who: &TokenBearer, alias: ZoneAlias) -> Result<bool, ServerRefusal> {
-        let has_claimed = self.inner().has_claimed(who, alias)?;
+        let has_claimed = self.inner.lock().has_claimed(who, alias)?;
         Ok(has_claimed || who.account.zones.contains(&alias))
     }
 
     /// Makes the zone this account's, if it is nobody's.
     pub fn claim(&self, target: &DirectoryTarget, who: &TokenBearer, alias: ZoneAlias) -> Result<(), ServerRefusal> {
         // One lock covers the check and the claim: several first requests for a zone may arrive at once.
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         if inner.has_claimed(who, alias)? {
             return Ok(());
         }
@@ -168,7 +164,7 @@ impl ServerAccounts {
         self.claim(target, who, alias)?;
         // An account must not block more of the disk than it may fill.
         let len = len.min(RESERVED_SYSTEM_LEN_MAX).min(who.account.quota_bytes.unwrap_or(u64::MAX) / RESERVE_SYSTEMS);
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         if inner.system_lens.get(&alias) != Some(&len) {
             target.urgently(|| self.write_claim(who, alias, len)).map_err(|e| ServerRefusal::from_io(&e))?;
             inner.system_lens.insert(alias, len);
@@ -180,7 +176,7 @@ impl ServerAccounts {
     /// The announced bytes of system data, of all zones of an account.
     pub fn system_len(&self, account: &str) -> u64 {
         let zones = self.zones_of(account);
-        let inner = self.inner();
+        let inner = self.inner.lock();
         zones.iter().filter_map(|alias| inner.system_lens.get(alias)).sum()
     }
 
@@ -190,15 +186,15 @@ impl ServerAccounts {
     }
 
     pub fn zones_of(&self, account: &str) -> Vec<ZoneAlias> {
-        self.inner().owners.iter().filter(|(_, owner)| *owner == account).map(|(alias, _)| *alias).collect()
+        self.inner.lock().owners.iter().filter(|(_, owner)| *owner == account).map(|(alias, _)| *alias).collect()
     }
 
     pub fn zones(&self) -> Vec<(ZoneAlias, String)> {
-        self.inner().owners.iter().map(|(alias, owner)| (*alias, owner.clone())).collect()
+        self.inner.lock().owners.iter().map(|(alias, owner)| (*alias, owner.clone())).collect()
     }
 
     pub fn used(&self, account: &str) -> u64 {
-        self.inner().used.get(account).copied().unwrap_or(0)
+        self.inner.lock().used.get(account).copied().unwrap_or(0)
     }
 
     /// Takes room for `bytes` within the account's quota. System data may go beyond it.
@@ -207,7 +203,7 @@ impl ServerAccounts {
         let limit = |quota: u64| {
             if is_system { quota.saturating_add(SYSTEM_BEYOND_QUOTA) } else { quota.saturating_sub(held_back) }
         };
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         let used = inner.used.entry(who.name.clone()).or_default();
         let wanted = used.saturating_add(bytes);
         if let Some(quota) = who.account.quota_bytes
@@ -223,12 +219,12 @@ impl ServerAccounts {
 
     /// Adds to an account's usage, even beyond its quota.
     pub fn charge(&self, account: &str, bytes: u64) {
-        *self.inner().used.entry(account.to_owned()).or_default() += bytes;
+        *self.inner.lock().used.entry(account.to_owned()).or_default() += bytes;
     }
 
     /// Subtracts from an account's usage.
     pub fn give_back(&self, account: &str, bytes: u64) {
-        if let Some(used) = self.inner().used.get_mut(account) {
+        if let Some(used) = self.inner.lock().used.get_mut(account) {
             *used = used.saturating_sub(bytes);
         }
     }
@@ -282,7 +278,7 @@ mod tests {
                 let threads: Vec<_> = names.iter().map(|name| scope.spawn(move || claim(name))).collect();
                 threads.into_iter().map(|thread| thread.join().unwrap()).collect()
             });
-            let owner = accounts.inner().owners[&alias].clone();
+            let owner = accounts.inner.lock().owners[&alias].clone();
             assert_eq!(granted, names.map(|name| name == owner));
         }
     }

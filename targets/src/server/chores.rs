@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use zoneward_base::fsx;
 use zoneward_base::ids::ZoneAlias;
@@ -70,7 +71,7 @@ impl ServerChores {
 
 impl Drop for ServerChores {
     fn drop(&mut self) {
-        *self.stop.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.stop.0.lock() = true;
         self.stop.1.notify_all();
         for thread in self.threads.drain(..) {
             let _ = thread.join();
@@ -84,9 +85,9 @@ struct Stop(Arc<(Mutex<bool>, Condvar)>);
 impl Stop {
     /// Waits; true if it is time to end.
     fn after(&self, time: Duration) -> bool {
-        let held = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.0.1.wait_timeout_while(held, time, |stop| !*stop);
-        *waited.unwrap_or_else(PoisonError::into_inner).0
+        let mut stop = self.0.0.lock();
+        self.0.1.wait_while_for(&mut stop, |stop| !*stop, time);
+        *stop
     }
 }
 
@@ -107,7 +108,7 @@ fn chores(server: &TargetServer, stop: &Stop) {
 fn scrubs(server: &TargetServer, stop: &Stop) {
     while !stop.after(CHORES_EVERY) {
         server.rewrite_mended();
-        let ended_ms = server.scrubbed().state.ended_ms;
+        let ended_ms = server.scrubbed.lock().state.ended_ms;
         let is_due = match ended_ms {
             Some(ended_ms) => server.now_ms().saturating_sub(ended_ms) >= SCRUB_EVERY_DAYS * 86_400_000,
             None => true,
@@ -120,7 +121,7 @@ fn scrubs(server: &TargetServer, stop: &Stop) {
 
 impl TargetServer {
     pub(super) fn now_ms(&self) -> u64 {
-        self.clock().now_ms()
+        self.clock.lock().now_ms()
     }
 
     /// Milliseconds of credited time until a file that went to the trash at `mark` may be purged.
@@ -128,21 +129,17 @@ impl TargetServer {
         mark.saturating_add(self.lock_ms()).saturating_sub(now_ms)
     }
 
-    fn scrubbed(&self) -> MutexGuard<'_, ScrubFindings> {
-        self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reads the tokens again when their file changed. If it cannot be read, those that were known stay.
     pub(super) fn take_up_tokens(&self) {
         let file = TokenFile::of(&self.data);
-        let mut stamp = self.tokens_stamp.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stamp = self.tokens_stamp.lock();
         let now = std::fs::metadata(file.path()).ok().and_then(|m| Some((m.len(), m.modified().ok()?)));
         if now.is_some() && now == *stamp {
             return;
         }
         match file.load() {
             Ok(tokens) => {
-                *self.tokens.write().unwrap_or_else(PoisonError::into_inner) = tokens;
+                *self.tokens.write() = tokens;
                 *stamp = now;
             }
             Err(e) => (self.tell)(ServerEvent::Failed(e.to_string())),
@@ -150,8 +147,8 @@ impl TargetServer {
     }
 
     fn credit_time(&self) {
-        let jump = self.clock().tick();
-        let saved = self.target.urgently(|| self.clock().save());
+        let jump = self.clock.lock().tick();
+        let saved = self.target.urgently(|| self.clock.lock().save());
         if let Some(jump) = jump {
             (self.tell)(ServerEvent::ClockJumped(jump));
         }
@@ -227,7 +224,7 @@ impl TargetServer {
     pub(super) fn scrub_report(&self, alias: ZoneAlias) -> ScrubReport {
         let now = self.now_ms();
         let mended = self.tend(alias, ParityWork::Look);
-        let scrubbed = self.scrubbed();
+        let scrubbed = self.scrubbed.lock();
         let mut report = scrubbed.state.zones.get(&alias).cloned().unwrap_or_default();
         report.age_s = scrubbed.state.ended_ms.map(|e| now.saturating_sub(e) / 1000);
         ScrubReport { mended, ..report }
@@ -277,7 +274,7 @@ impl TargetServer {
             state.zones.insert(alias, report);
         }
         state.ended_ms = Some(self.now_ms());
-        let mut scrubbed = self.scrubbed();
+        let mut scrubbed = self.scrubbed.lock();
         scrubbed.state = state;
         fsx::write_durably(&scrubbed.path, &serde_json::to_vec(&scrubbed.state)?, 0o600)
     }

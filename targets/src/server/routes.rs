@@ -8,7 +8,7 @@ mod journals;
 
 use std::fmt::Display;
 use std::str::FromStr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use actix_web::body::MessageBody;
@@ -203,7 +203,7 @@ impl TargetServer {
     }
 
     fn bearer_of(&self, token: &str) -> Option<TokenBearer> {
-        let look_up = || self.tokens.read().unwrap_or_else(PoisonError::into_inner).who(token, wall_ms());
+        let look_up = || self.tokens.read().who(token, wall_ms());
         if let Some(who) = look_up() {
             return Some(who);
         }

@@ -40,7 +40,7 @@ impl Home {
     fn with_port(dir: TempDir, settings: ServerSettings, port: u16) -> Home {
         let (tell, told) = channel();
         let tell = Mutex::new(tell);
-        let say = move |e| drop(tell.lock().unwrap().send(e));
+        let say = move |e| drop(tell.lock().send(e));
         let server = TargetServer::open(&dir.path().join("data"), settings, Box::new(say)).unwrap();
         let running = Some(server.start(TcpListener::bind(("127.0.0.1", port)).unwrap()).unwrap());
         Home { dir, server, running, told: Mutex::new(told) }
@@ -109,7 +109,7 @@ impl TargetServer {
 
     /// As if so much credited time had passed.
     pub(crate) fn let_time_pass(&self, time: Duration) {
-        self.clock().credit(time);
+        self.clock.lock().credit(time);
         self.purge_due();
     }
 
@@ -398,13 +398,13 @@ fn a_removed_sector_is_kept_until_its_lock_ends_by_credited_time() {
     assert_eq!(read(&target, alias, copy), data);
     assert!(target.take_back(alias, copy).unwrap_err().is_not_found());
     target.remove(alias, copy).unwrap();
-    home.server.clock().credit(Duration::from_secs(7 * 86_400 - 3600));
+    home.server.clock.lock().credit(Duration::from_secs(7 * 86_400 - 3600));
     home.server.purge_due();
     assert_eq!(target.list_removed(alias).unwrap().len(), 1);
-    home.server.clock().credit(Duration::from_secs(3601));
+    home.server.clock.lock().credit(Duration::from_secs(3601));
     home.server.purge_due();
     assert!(target.list_removed(alias).unwrap().is_empty());
-    assert_eq!(home.told.lock().unwrap().try_recv(), Ok(ServerEvent::Purged(alias, copy)));
+    assert_eq!(home.told.lock().try_recv(), Ok(ServerEvent::Purged(alias, copy)));
     assert_eq!(target.document().unwrap().used_bytes, 4);
     assert_eq!(read(&target, alias, kept), b"kept");
     assert!(target.purge(alias, copy).unwrap_err().is_not_found());
@@ -444,7 +444,7 @@ fn a_scrub_without_keys_finds_what_is_not_as_it_was_received() {
     let mut want = vec![all[0], all[1]];
     want.sort_unstable();
     assert_eq!((report.sectors, report.unknown, report.damaged), (6, 1, want.clone()));
-    let told: Vec<ServerEvent> = home.told.lock().unwrap().try_iter().collect();
+    let told: Vec<ServerEvent> = home.told.lock().try_iter().collect();
     assert_eq!(told, want.iter().map(|c| ServerEvent::Damaged(alias, *c)).collect::<Vec<_>>());
 }
 

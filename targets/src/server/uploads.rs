@@ -7,9 +7,10 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
@@ -129,7 +130,7 @@ fn busy() -> ServerRefusal {
 
 impl Uploads {
     fn map(&self) -> MutexGuard<'_, HashMap<UploadKey, UploadHold>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// For tests: as if no sign had come for so long.

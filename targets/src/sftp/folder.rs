@@ -2,13 +2,13 @@
 //!
 //! Links above the folder are the operator's own, and are followed. Nothing is written or removed through a link below it.
 
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::{TargetId, hex};
 
-use super::line::{SshConnection, lock};
+use super::line::SshConnection;
 use super::packet::{Attrs, NO_SUCH_FILE, SftpError};
 use super::session::{SftpAnswer, SftpSession};
 use super::wire::{CREATE, READ, TRUNCATE, WRITE, unless, wait_all};
@@ -45,7 +45,7 @@ impl RemoteFolder {
     }
 
     pub fn disk(&self) -> RemoteDisk {
-        if let Some((_, known)) = lock(&self.disk).filter(|(at, _)| at.elapsed() < FRESH) {
+        if let Some((_, known)) = self.disk.lock().filter(|(at, _)| at.elapsed() < FRESH) {
             return known;
         }
         let mut real_files = false;
@@ -58,7 +58,7 @@ impl RemoteFolder {
 
     /// Spares the next callers of [`Self::disk`] their round trip.
     pub fn note(&self, disk: RemoteDisk) -> RemoteDisk {
-        lock(&self.disk).insert((Instant::now(), disk)).1
+        self.disk.lock().insert((Instant::now(), disk)).1
     }
 
     fn free(&self, s: &SftpSession) -> Result<Option<u64>, SftpError> {

@@ -5,12 +5,14 @@
 //! order in which they come. Only a sector that is never resumed is spread over several sessions.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
+
+use parking_lot::{Condvar, Mutex};
 
 use super::folder::{Parents, RemoteDisk, RemoteFolder, file_len};
 use super::gaps::{self, AcknowledgedWrite};
 use super::handles::Handles;
-use super::line::{give_up, lock};
+use super::line::give_up;
 use super::packet::{Attrs, NO_SUCH_FILE, SftpError};
 use super::session::{SftpAnswer, SftpSession};
 use super::wire::{CREATE, SftpHandle, TRUNCATE, WRITE, unless, wait_all};
@@ -308,7 +310,7 @@ impl IncomingSector for SftpIncoming {
     }
 
     fn never_resumed(&self) {
-        lock(&self.state).spread = self.real_files;
+        self.state.lock().spread = self.real_files;
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
@@ -319,7 +321,7 @@ impl IncomingSector for SftpIncoming {
             return Err(TargetError::TooLarge { op, what, len: end, limit: SECTOR_LEN_MAX });
         }
         let turn = if self.real_files { 0 } else { offset };
-        let mut state = wait_for_turn(lock(&self.state), &self.moved, turn, |s| (!s.failed).then_some(s.end));
+        let mut state = wait_for_turn(self.state.lock(), &self.moved, turn, |s| (!s.failed).then_some(s.end));
         if state.failed {
             return Err(TargetError::Poisoned { op, what });
         }
@@ -343,7 +345,7 @@ impl IncomingSector for SftpIncoming {
     fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError> {
         let op = Op::Seal;
         let what = self.which.incoming();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let to = self.place.sector(self.which);
         let only = self.only_session(&state);
         let mut ahead = only.as_ref().map(|s| (s, self.ask(s, &mut state, &to)));
@@ -372,7 +374,7 @@ impl IncomingSector for SftpIncoming {
     }
 
     fn abandon(self: Box<Self>) -> Result<(), TargetError> {
-        lock(&self.state).close();
+        self.state.lock().close();
         self.place.remove(Op::Abandon, &self.which.incoming(), &self.path)
     }
 }
@@ -380,7 +382,7 @@ impl IncomingSector for SftpIncoming {
 impl Drop for SftpIncoming {
     /// Waits for what was written, so that the next writer goes on where this one ended.
     fn drop(&mut self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         // Nobody is left to be told: the next writer asks what is held.
         let _ = self.flush(Op::Abandon, &mut state, 0);
         state.close();

@@ -3,8 +3,10 @@
 //! SSH lets a session have 2 MiB in flight, which is 26 MB/s at 80 ms. So a large transfer gets extra sessions. Nothing
 //! depends on them: a server may refuse them, and the main session repeats what fails in one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::login::SftpLogin;
 use super::packet::{DENIED, NO_ROOM, NO_SUCH_FILE, SftpError};
@@ -41,10 +43,6 @@ struct Extra {
     started: Option<Instant>,
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl SshConnection {
     pub fn new(url: &SftpUrl, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         let login = Arc::new(SftpLogin::new(url, credentials)?);
@@ -65,10 +63,10 @@ impl SshConnection {
         what: &str,
         mut work: impl FnMut(&Arc<SftpSession>) -> Result<T, SftpError>,
     ) -> Result<T, TargetError> {
-        lock(&self.extra).sessions.retain(|s| !s.is_broken() && !s.is_idle_for(EXTRA_IDLE));
+        self.extra.lock().sessions.retain(|s| !s.is_broken() && !s.is_idle_for(EXTRA_IDLE));
         let mut trial = self.pauses.begin(RequestPatience::of(op));
         // A session may have died while it was idle. Then a new one is tried at once.
-        let mut at_once = lock(&self.main).as_ref().is_some_and(|s| !s.is_broken());
+        let mut at_once = self.main.lock().as_ref().is_some_and(|s| !s.is_broken());
         loop {
             if Flow::current().must_stop() {
                 return Err(FlowStopped.named(op, what));
@@ -93,12 +91,12 @@ impl SshConnection {
 
     fn main(&self) -> Result<Arc<SftpSession>, TargetError> {
         let asked = Instant::now();
-        let mut main = lock(&self.main);
+        let mut main = self.main.lock();
         if let Some(session) = main.as_ref().filter(|s| !s.is_broken()) {
             return Ok(session.clone());
         }
         // Threads that waited for the same login share its failure: each further one could cost a timeout.
-        let mut failed = lock(&self.failed_login);
+        let mut failed = self.failed_login.lock();
         if let Some((_, reason)) = failed.clone().filter(|(at, _)| *at > asked) {
             return Err(TargetError::Unreachable { op: Op::OpenTarget, what: self.url().to_owned(), reason });
         }
@@ -113,7 +111,7 @@ impl SshConnection {
     /// The extra session with the fewest bytes in flight, if it has fewer than the main one. Starts extra sessions when
     /// all windows are full.
     pub fn less_busy_than(&self, main: &SftpSession) -> Option<Arc<SftpSession>> {
-        let mut extra = lock(&self.extra);
+        let mut extra = self.extra.lock();
         let lighter = extra.sessions.iter().filter(|s| !s.is_broken() && s.load() < main.load());
         let best = lighter.min_by_key(|s| s.load()).cloned();
         let full = best.as_deref().unwrap_or(main).load() >= SSH_WINDOW && main.total() >= ALONE_LEN;
@@ -125,8 +123,8 @@ impl SshConnection {
 
     /// Starts extra sessions at once if so many bytes are worth them.
     pub fn prepare_for(&self, bytes: u64) {
-        if bytes >= LARGE_LEN && lock(&self.main).as_ref().is_some_and(|s| s.can_sync()) {
-            self.widen(&mut lock(&self.extra));
+        if bytes >= LARGE_LEN && self.main.lock().as_ref().is_some_and(|s| s.can_sync()) {
+            self.widen(&mut self.extra.lock());
         }
     }
 
@@ -143,7 +141,7 @@ impl SshConnection {
         let login = self.login.clone();
         let extra = self.extra.clone();
         let connect = move || match login.connect() {
-            Ok(session) => lock(&extra).sessions.push(Arc::new(session)),
+            Ok(session) => extra.lock().sessions.push(Arc::new(session)),
             Err(error) => tracing::info!(%error, "the server takes no further SSH session"),
         };
         if let Err(error) = std::thread::Builder::new().name("sftp-login".into()).spawn(connect) {
@@ -152,18 +150,18 @@ impl SshConnection {
     }
 
     pub fn extra_sessions(&self) -> Vec<Arc<SftpSession>> {
-        lock(&self.extra).sessions.clone()
+        self.extra.lock().sessions.clone()
     }
 
     #[cfg(test)]
     pub fn has_widened(&self) -> bool {
-        lock(&self.extra).started.is_some()
+        self.extra.lock().started.is_some()
     }
 
     /// The main session breaks, as when a network does.
     #[cfg(test)]
     pub fn break_now(&self) {
-        if let Some(session) = &*lock(&self.main) {
+        if let Some(session) = &*self.main.lock() {
             session.end(SftpError::Line(std::io::ErrorKind::ConnectionReset));
         }
     }

@@ -7,11 +7,12 @@
 use std::collections::HashMap;
 use std::io::{self, BufReader, Read, Write};
 use std::process::ChildStdout;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use zoneward_base::child::ProcessGroup;
 
 use super::packet::{PacketReader, PacketWriter, SftpError};
@@ -90,13 +91,13 @@ impl<T> SftpAnswer<T> {
     }
 
     fn is_overdue(&self) -> bool {
-        let progress = self.shared.state().last_progress.unwrap_or(self.sent);
+        let progress = self.shared.state.lock().last_progress.unwrap_or(self.sent);
         progress.max(self.sent).elapsed() >= self.silence
     }
 
     pub fn wait(self) -> Result<T, SftpError> {
         let (kind, body) = self.receive().map_err(|e| self.shared.end(e))?;
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.round_trips = state.round_trips.max(self.round_trip);
         drop(state);
         (self.parse)(kind, body)
@@ -108,21 +109,13 @@ fn broke(e: io::Error) -> SftpError {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, SessionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn ssh(&self) -> MutexGuard<'_, ProcessGroup> {
-        self.ssh.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Ends `ssh` and fails all open requests. Returns the first reason that was given.
     fn end(&self, why: SftpError) -> SftpError {
-        let why = self.state().broken.get_or_insert(why).clone();
-        let mut ssh = self.ssh();
+        let why = self.state.lock().broken.get_or_insert(why).clone();
+        let mut ssh = self.ssh.lock();
         // It may have ended by itself.
         let _ = ssh.kill();
-        self.state().open.clear();
+        self.state.lock().open.clear();
         why
     }
 
@@ -143,7 +136,7 @@ impl Shared {
             (GREETING, _) => return Err(OTHER_VERSION),
             (_, id) => id,
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if len > state.open.get(&id).ok_or(SftpError::Nonsense("an answer to another request"))?.answer_max {
             return Err(ABSURD);
         }
@@ -162,13 +155,13 @@ impl Shared {
     /// What `ssh` said before it ended, without control characters.
     fn last_words(&self) -> String {
         let mut words = Vec::new();
-        if let Some(said) = self.ssh().program.stderr.take() {
+        if let Some(said) = self.ssh.lock().program.stderr.take() {
             // It has ended, so this does not wait.
             let _ = said.take(WORDS_LEN_MAX).read_to_end(&mut words);
         }
         let text = String::from_utf8_lossy(&words).replace(['\r', '\n'], " ");
         let text: String = text.chars().filter(|c| !c.is_control()).collect();
-        match (text.trim(), &self.state().broken) {
+        match (text.trim(), &self.state.lock().broken) {
             ("", Some(SftpError::Line(io::ErrorKind::TimedOut))) => {
                 format!("it took longer than {} seconds", OPEN_TIME.as_secs())
             }
@@ -209,7 +202,7 @@ impl SftpSession {
 
     /// One thread sends and one receives. Both end with the session.
     fn start_threads(&self, packets: Receiver<Vec<u8>>) -> io::Result<()> {
-        let mut ssh = self.shared.ssh();
+        let mut ssh = self.shared.ssh.lock();
         let (mut input, output) =
             ssh.program.stdin.take().zip(ssh.program.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
         let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
@@ -236,7 +229,7 @@ impl SftpSession {
         parse: AnswerParser<T>,
     ) -> SftpAnswer<T> {
         let (tell, answer) = sync_channel(1);
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         if state.broken.is_none() {
             let id = state.next;
             state.next = id.wrapping_add(1);
@@ -266,7 +259,7 @@ impl SftpSession {
     }
 
     pub fn is_broken(&self) -> bool {
-        self.shared.state().broken.is_some()
+        self.shared.state.lock().broken.is_some()
     }
 
     pub fn knows(&self, extension: &[u8]) -> bool {
@@ -275,21 +268,21 @@ impl SftpSession {
 
     /// Bytes in flight.
     pub fn load(&self) -> u64 {
-        self.shared.state().load
+        self.shared.state.lock().load
     }
 
     /// Bytes of all requests so far.
     pub fn total(&self) -> u64 {
-        self.shared.state().total
+        self.shared.state.lock().total
     }
 
     pub fn is_idle_for(&self, time: Duration) -> bool {
-        let state = self.shared.state();
+        let state = self.shared.state.lock();
         state.open.is_empty() && state.last_answer.is_some_and(|at| at.elapsed() >= time)
     }
 
     pub fn round_trips(&self) -> u64 {
-        self.shared.state().round_trips
+        self.shared.state.lock().round_trips
     }
 }
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::ops::Range;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use parking_lot::{Mutex, MutexGuard};
 use quick_xml::events::Event;
 
 use crate::credentials::Credentials;
@@ -109,12 +109,8 @@ impl DavClient {
         &self.url
     }
 
-    fn made(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.made.lock().unwrap_or_else(|e| e.into_inner())
-    }
-
     pub fn stuck(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.stuck.lock().unwrap_or_else(|e| e.into_inner())
+        self.stuck.lock()
     }
 
     async fn ask(
@@ -217,7 +213,7 @@ impl DavClient {
                 Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 400 | 404 | 409 | 500) => {}
                 Err(e) => return Err(e.to_target(op, what)),
             }
-            self.made().clear();
+            self.made.lock().clear();
             self.make(op, what, folder).await?;
         }
         self.send(&put).await.map(|_| ()).map_err(|e| e.to_target(op, what))
@@ -258,7 +254,7 @@ impl DavClient {
     /// Removes a folder with all in it; nothing there is fine. Its address ends with a slash: some servers take it for
     /// nothing else's.
     pub async fn delete_folder(&self, op: Op, what: &str, path: &str) -> Result<(), TargetError> {
-        self.made().retain(|m| m != path && !m.starts_with(&format!("{path}/")));
+        self.made.lock().retain(|m| m != path && !m.starts_with(&format!("{path}/")));
         match self.ask("DELETE", &format!("{path}/"), &[], Bytes::new(), ANSWER_LEN_MAX).await {
             // 207 tells of what could not be removed.
             Ok(answer) if answer.status == StatusCode::MULTI_STATUS => {
@@ -272,7 +268,7 @@ impl DavClient {
 
     /// Makes a folder and those above it, below the target's own.
     pub async fn make(&self, op: Op, what: &str, folder: &str) -> Result<(), TargetError> {
-        if self.made().contains(folder) {
+        if self.made.lock().contains(folder) {
             return Ok(());
         }
         let mut path = String::new();
@@ -281,7 +277,7 @@ impl DavClient {
                 path.push('/');
             }
             path.push_str(name);
-            if self.made().contains(&path) {
+            if self.made.lock().contains(&path) {
                 continue;
             }
             let one = self.make_one(op, what, &format!("{}/{path}/", self.base.trim_end_matches('/'))).await;
@@ -289,7 +285,7 @@ impl DavClient {
             if one.is_err() && self.try_list(op, &path).await?.is_none() {
                 one?;
             }
-            let mut made = self.made();
+            let mut made = self.made.lock();
             if made.len() >= MADE_MAX {
                 made.clear();
             }

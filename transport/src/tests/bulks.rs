@@ -1,7 +1,6 @@
 //! Bulk streams: exact lengths, slow readers, and the receiver's answer.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, duplex};
 use tokio::sync::mpsc;
 
@@ -30,7 +29,7 @@ impl Sink {
             return Err(CallRefusal::new(CallRetry::Later, text));
         }
         let answer = bytes.len().to_le_bytes().to_vec();
-        *self.kept.lock().unwrap() = bytes;
+        *self.kept.lock() = bytes;
         Ok(answer)
     }
 
@@ -91,7 +90,7 @@ async fn bytes_of_all_lengths_arrive_and_the_receiver_answers() {
         let bytes = pattern(len);
         let answer = opened(&a, open(KEEP, len as u64)).await.send_all(&bytes[..]).await.unwrap();
         assert_eq!(answer, len.to_le_bytes());
-        assert!(*sink.kept.lock().unwrap() == bytes, "length {len}");
+        assert!(*sink.kept.lock() == bytes, "length {len}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Invites: who can join with one, and who cannot.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -14,7 +14,7 @@ struct Desk {
 impl JoinHost for Desk {
     fn consume(&self, token: TokenHash, joiner: Joiner) -> BoxFuture<'_, Result<(), CallRefusal>> {
         Box::pin(async move {
-            let mut used = self.used.lock().unwrap();
+            let mut used = self.used.lock();
             if self.refuse || used.iter().any(|(t, k)| *t == token && *k != joiner.key) {
                 return Err(CallRefusal::new(CallRetry::Operator, "the invite was used on another node"));
             }
@@ -69,7 +69,7 @@ async fn an_invite_lets_one_node_in_and_no_second() {
     let joined = within(join(&invite, id(8), joiner(8), drop)).await.unwrap();
     assert_eq!(joined.payload, [b"welcome ".as_slice(), &[8; 16], &[1]].concat());
     assert_eq!((joined.host.node, joined.addr), (id(1), node.addr()));
-    assert_eq!(*desk.used.lock().unwrap(), [(invite.token_hash(), joiner(8).public_key())]);
+    assert_eq!(*desk.used.lock(), [(invite.token_hash(), joiner(8).public_key())]);
     assert_eq!(status(&invite, 9).await, CallStatus::InviteUsed);
     // The same node may come back for data that it did not receive.
     assert_eq!(within(join(&invite, id(8), joiner(8), drop)).await.unwrap().payload, joined.payload);
@@ -100,7 +100,7 @@ async fn wrong_proofs_are_refused_and_too_many_close_the_invite() {
     }
     let e = within(join(&good, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::Broken { source: LinkFailure::NoJoins, .. }), "{e}");
-    assert!(desk.used.lock().unwrap().is_empty());
+    assert!(desk.used.lock().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -123,7 +123,7 @@ async fn expired_and_withdrawn_invites_are_refused() {
     // No invite is known any more, so the protocol itself is refused.
     let e = within(join(&invite, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::Broken { source: LinkFailure::NoJoins, .. }), "{e}");
-    assert!(desk.used.lock().unwrap().is_empty());
+    assert!(desk.used.lock().is_empty());
 }
 
 fn invite_until(node: &Node, expires_unix: u64) -> InviteCode {
@@ -139,7 +139,7 @@ async fn a_server_of_another_zone_gets_no_proof() {
     let other = InviteCode { zone: ZoneId([9; 16]), ..good };
     let e = within(join(&other, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::OtherZone { .. }), "{e}");
-    assert!(desk.used.lock().unwrap().is_empty());
+    assert!(desk.used.lock().is_empty());
 }
 
 /// A relay with a key of its own, between the new node and the member. It passes on everything that both send.
@@ -167,7 +167,7 @@ async fn a_relay_with_its_own_key_is_refused_by_the_new_node() {
     let through = InviteCode { addresses: vec![addr], ..good.clone() };
     let e = within(join(&through, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::OtherKey { .. }), "{e}");
-    assert!(desk.used.lock().unwrap().is_empty());
+    assert!(desk.used.lock().is_empty());
     assert!(within(join(&good, id(8), joiner(8), drop)).await.is_ok());
 }
 
@@ -224,7 +224,7 @@ async fn a_proof_counts_only_for_its_session_key_and_node() {
         };
         assert_eq!(ask_with(&node, &key, bent).await.unwrap_err().status, want);
     }
-    assert!(desk.used.lock().unwrap().is_empty());
+    assert!(desk.used.lock().is_empty());
     assert!(ask_with(&node, &key, |c| session(c).prove(&good)).await.is_ok());
 }
 
@@ -243,7 +243,7 @@ async fn random_bytes_of_joiners_do_not_disturb_the_host() {
         assert!(!matches!(answer, Ok(Ok(_))));
         within(connection.closed()).await;
     }
-    assert!(desk.used.lock().unwrap().is_empty());
+    assert!(desk.used.lock().is_empty());
     assert!(within(join(&good, id(8), joiner(8), drop)).await.is_ok());
 }
 

@@ -11,7 +11,7 @@ use rustix::fs::FileType;
 use zoneward_sectors::attrs::read_xattrs;
 use zoneward_sectors::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::restore::{RestoreProgress, RestoreReport, RestoreSettings, WantedEntry};
+use zoneward_sectors::restore::{RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights};
 use zoneward_sectors::walk::{ScanScope, ScannedEntry};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::MirrorContent;

@@ -1,8 +1,7 @@
 //! The progress of a store, for tasks that wait for it. They continue in the order in which they came, so a simulation
 //! can be repeated. A [`tokio::sync::watch`] wakes them in an order of its own.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The values that tasks wait for.
@@ -27,12 +26,12 @@ impl ProgressBoard {
     }
 
     pub fn change(&self, change: impl FnOnce(&mut Progress)) {
-        change(&mut self.progress.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.progress.lock());
         self.moved.notify_waiters();
     }
 
     fn now(&self) -> Progress {
-        *self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.progress.lock()
     }
 
     /// Waits until `so` holds. Returns `None` if there will be no more progress.

@@ -1,7 +1,8 @@
 //! One start of a device with a folder of the source: its program, its daemon, and a person who switches.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
@@ -47,14 +48,6 @@ fn reigns(source: &Source) -> impl Iterator<Item = u64> {
 }
 
 impl Daemon {
-    fn house(&self) -> MutexGuard<'_, House> {
-        self.house.lock().unwrap()
-    }
-
-    fn local(&self) -> MutexGuard<'_, Local> {
-        self.local.lock().unwrap()
-    }
-
     fn now_ms(&self) -> u64 {
         self.voice.device.here().steady_ms
     }
@@ -67,7 +60,7 @@ impl Daemon {
     async fn next(&self, most_ms: u64) -> Source {
         loop {
             self.voice.pause(most_ms / 2, most_ms).await;
-            let paused = self.house().paused.get(&self.voice.me()).copied();
+            let paused = self.house.lock().paused.get(&self.voice.me()).copied();
             if let Some(until) = paused.filter(|until| *until > Instant::now()) {
                 sleep_until(until).await;
             }
@@ -81,7 +74,7 @@ impl Daemon {
         let asked_ms = self.now_ms();
         self.voice.insist(&change(MirrorChange::Hold {})).await?;
         let source = self.source();
-        self.local().permit.renew(asked_ms, &source, self.voice.me());
+        self.local.lock().permit.renew(asked_ms, &source, self.voice.me());
         Ok(source)
     }
 
@@ -89,18 +82,18 @@ impl Daemon {
         loop {
             let source = self.next(200).await;
             let is_live = source.is_live_on(self.voice.me());
-            let may_run = is_live && self.local().permit.lasts(AUTO_S, self.now_ms());
-            let runs = self.local().runs.take();
-            let is_locked = self.local().is_locked;
+            let may_run = is_live && self.local.lock().permit.lasts(AUTO_S, self.now_ms());
+            let runs = self.local.lock().runs.take();
+            let is_locked = self.local.lock().is_locked;
             match runs {
                 Some(reign) if may_run => {
-                    self.local().runs = runs;
+                    self.local.lock().runs = runs;
                     self.write(&source, reign);
                 }
                 None if is_live && !is_locked => {
-                    self.local().is_locked = true;
+                    self.local.lock().is_locked = true;
                     let held = self.hold().await.ok().filter(|source| source.is_live_on(self.voice.me()));
-                    let mut local = self.local();
+                    let mut local = self.local.lock();
                     (local.runs, local.is_locked) = (held.and_then(|source| reigns(&source).next()), false);
                 }
                 _ => {}
@@ -110,7 +103,7 @@ impl Daemon {
 
     /// The program writes one number.
     fn write(&self, source: &Source, reign: u64) {
-        let (me, house) = (self.voice.me(), &mut *self.house());
+        let (me, house) = (self.voice.me(), &mut *self.house.lock());
         if house.written.range(reign + 1..).next().is_some() {
             house.broken.get_or_insert(("M1", format!("{me} writes although the program has run on its successor")));
         }
@@ -132,8 +125,8 @@ impl Daemon {
         let (me, mut vigil) = (self.voice.me(), ChallengeWait::default());
         loop {
             let source = self.next(500).await;
-            let is_mute = self.house().mute.get(&me).is_some_and(|until| *until > Instant::now());
-            let is_due = self.local().permit.is_due(AUTO_S, self.now_ms());
+            let is_mute = self.house.lock().mute.get(&me).is_some_and(|until| *until > Instant::now());
+            let is_due = self.local.lock().permit.is_due(AUTO_S, self.now_ms());
             // A busy device may miss an answer.
             let is_silent = |live| !self.voice.net.answers(me, live) || self.voice.net.roll(100) == 0;
             let command = match source.mirrors.folders.get(&me) {
@@ -144,7 +137,7 @@ impl Daemon {
                 Some(folder) if folder.auto_s.is_some() && source.is_live_on(me) => {
                     let asked_ms = self.now_ms();
                     if is_due && let Ok(state) = self.voice.node.linearizable().await {
-                        self.local().permit.renew(asked_ms, &state.sources[&source.id], me);
+                        self.local.lock().permit.renew(asked_ms, &state.sources[&source.id], me);
                     }
                     continue;
                 }
@@ -172,8 +165,8 @@ impl Daemon {
             let (source, state) = (self.next(1500).await, self.voice.state());
             let is_due = source.mirror_on(me).is_some_and(|folder| !state.is_ready(&source, folder));
             let Some(version) = state.newest_version(source.id).filter(|_| is_due) else { continue };
-            let content = self.house().backups[&version.layer].clone();
-            self.house().folders.insert(me, content);
+            let content = self.house.lock().backups[&version.layer].clone();
+            self.house.lock().folders.insert(me, content);
             let report =
                 MirrorReport { holds: Some(version), checked: Some(source.mirrors.turn), ..MirrorReport::default() };
             drop(self.voice.say(&change(MirrorChange::Report { report })).await);
@@ -184,17 +177,17 @@ impl Daemon {
     async fn operate(self) {
         loop {
             let source = self.next(12_000).await;
-            if !source.is_live_on(self.voice.me()) || self.local().runs.is_none() {
+            if !source.is_live_on(self.voice.me()) || self.local.lock().runs.is_none() {
                 continue;
             }
             if self.voice.net.roll(2) == 0 {
                 drop(self.back_up().await);
                 continue;
             }
-            self.local().runs = None;
-            self.local().is_locked = true;
+            self.local.lock().runs = None;
+            self.local.lock().is_locked = true;
             let late = self.switch().await;
-            self.local().is_locked = false;
+            self.local.lock().is_locked = false;
             // The command was killed, and its move is still on the way.
             if let Ok(Some(command)) = late {
                 self.voice.pause(10, 2000).await;
@@ -226,7 +219,7 @@ impl Daemon {
     async fn back_up(&self) -> Result<(), Lost> {
         let cut = self.voice.state().running().map(|c| Command::AbandonCheckpoint { checkpoint: c.id });
         let number = {
-            let house = &mut *self.house();
+            let house = &mut *self.house.lock();
             house.ids = house.ids.checked_add(1).ok_or(Lost::Gone)?;
             let content = house.folders.get(&self.voice.me()).cloned().unwrap_or_default();
             house.backups.insert(s::layer(house.ids), content);

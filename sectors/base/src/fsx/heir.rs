@@ -10,8 +10,8 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use rustix::fs::{
     AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, chownat, fchown, fstat, mkdirat, open, openat, statat,
 };
@@ -93,7 +93,7 @@ pub fn follow(top: &Path, mark: &str) {
     let Ok(dir) = open(top, FOLDER, Mode::empty()) else { return };
     let Some(heir) = FileHeir::of(&dir) else { return };
     let theirs = statat(&dir, mark, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|st| st.st_uid == heir.uid);
-    let mut trees = TREES.write().unwrap_or_else(PoisonError::into_inner);
+    let mut trees = TREES.write();
     // As it is named, and with the links on the way to it followed.
     for top in [std::path::absolute(top), top.canonicalize()].into_iter().flatten() {
         trees.retain(|t| t.top != top);
@@ -118,12 +118,12 @@ pub fn take_socket(dir: &File, name: &str) {
 }
 
 fn works_for(heir: FileHeir) -> bool {
-    TREES.read().unwrap_or_else(PoisonError::into_inner).iter().any(|t| t.heir.uid == heir.uid)
+    TREES.read().iter().any(|t| t.heir.uid == heir.uid)
 }
 
 /// The folder of `path`, opened, if it lies in one of the trees; no link below the tree's top is followed.
 fn in_tree(path: &Path) -> Option<OwnedFd> {
-    let trees = TREES.read().unwrap_or_else(PoisonError::into_inner);
+    let trees = TREES.read();
     if trees.is_empty() {
         return None;
     }
@@ -179,7 +179,7 @@ impl<'p> PendingFile<'p> {
 /// Makes the folders that are missing on the way to `path`, each for its heir. Those that have none, or that cannot be made, are
 /// left to the caller. `anywhere`: also outside the trees, where the folder around is that of somebody for whom this process works.
 pub(super) fn make_folders(path: &Path, mode: u32, anywhere: bool) {
-    if TREES.read().unwrap_or_else(PoisonError::into_inner).is_empty() {
+    if TREES.read().is_empty() {
         return;
     }
     let is_missing = |a: &&Path| !a.as_os_str().is_empty() && a.symlink_metadata().is_err();

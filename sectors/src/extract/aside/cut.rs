@@ -82,7 +82,7 @@ impl UnreportedFolder {
 impl AsideFolders {
     /// Records that the user has seen the folders of interrupted restores, so that no later restore names them.
     pub fn left_is_told(&self) {
-        let mut now = self.now();
+        let mut now = self.now.lock();
         for left in now.left.drain(..) {
             left.told();
         }
@@ -90,7 +90,7 @@ impl AsideFolders {
 
     /// Whether this restore has created a kept folder itself, or has already found it.
     fn knows(&self, dir: &ExtractDir, name: &[u8], path: &[u8]) -> bool {
-        let now = self.now();
+        let now = self.now.lock();
         now.folders.iter().any(|f| f.above == (dir.device, dir.inode) && f.name.as_bytes() == name)
             || now.left.iter().any(|left| left.path == path)
     }
@@ -108,7 +108,7 @@ impl Extractor<'_> {
                     let _ = unlinkat(&dir.fd, &name[..], AtFlags::REMOVEDIR);
                 }
             } else {
-                let mut now = aside.now();
+                let mut now = aside.now.lock();
                 now.told.left.push(left.path.clone());
                 now.left.push(left);
             }

@@ -73,7 +73,7 @@ fn a_sector_that_spares_nothing_has_the_hashes_of_the_first_release() {
     let hash = |bytes: &[u8]| *blake3::hash(bytes).as_bytes();
     let raw = reader.read_raw(0..done.raw_len).unwrap();
     assert_eq!(done.leaves, raw.chunks(crate::limits::SEGMENT_LEN).map(hash).collect::<Vec<_>>());
-    let (file, layout) = (shelf.sectors[sector].2.0.lock().unwrap().clone(), reader.layout());
+    let (file, layout) = (shelf.sectors[sector].2.0.lock().clone(), reader.layout());
     let pieces =
         (0..layout.pieces()).map(|k| layout.piece(k)).map(|at| hash(&file[at.start as usize..at.end as usize]));
     assert_eq!(done.pieces, Some(pieces.collect()));

@@ -112,7 +112,7 @@ impl History {
             packer.finish().unwrap();
         }
         let gone = old.sectors.iter().filter(|(id, _)| leaves.contains(&table.number(**id)));
-        gone.for_each(|(_, (_, _, bytes))| bytes.0.lock().unwrap().clear());
+        gone.for_each(|(_, (_, _, bytes))| bytes.0.lock().clear());
         (live, progress.stored.into_inner())
     }
 
@@ -366,7 +366,7 @@ fn a_restore_over_an_older_file_reads_only_the_sector_of_the_difference() {
     let (mut h, out) = (History::new("disk.img"), tempfile::tempdir().unwrap());
     bring_back(&h.shelf, &[h.kept[0].0], out.path(), true);
     let older = out.path().join("src/disk.img");
-    h.shelf.sectors.values().for_each(|(_, _, bytes)| bytes.0.lock().unwrap().clear());
+    h.shelf.sectors.values().for_each(|(_, _, bytes)| bytes.0.lock().clear());
     h.write(3 * MIB, b"x");
     h.back_up();
     // The older file has also grown since, in the place that is fetched anyway.
@@ -381,7 +381,7 @@ fn a_restore_over_an_older_file_reads_only_the_sector_of_the_difference() {
 fn a_restore_that_keeps_no_older_file_still_reads_it() {
     let (mut h, out) = (History::new("disk.img"), tempfile::tempdir().unwrap());
     bring_back(&h.shelf, &[h.kept[0].0], out.path(), true);
-    h.shelf.sectors.values().for_each(|(_, _, bytes)| bytes.0.lock().unwrap().clear());
+    h.shelf.sectors.values().for_each(|(_, _, bytes)| bytes.0.lock().clear());
     (0..LEN).step_by(100 << 10).for_each(|at| h.write(at, b"x"));
     h.back_up();
     let restore = |shelf: &Shelf, layer: LayerId| {
@@ -444,7 +444,7 @@ struct Counted<'a>(&'a Shelf, Mutex<(Vec<std::sync::Weak<SectorReader>>, usize)>
 
 impl OpenSectors for Counted<'_> {
     fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoReadableCopy> {
-        let (reader, mut counts) = (OpenSectors::open(self.0, sector)?, self.1.lock().unwrap());
+        let (reader, mut counts) = (OpenSectors::open(self.0, sector)?, self.1.lock());
         counts.0.retain(|open| open.strong_count() > 0);
         counts.0.push(Arc::downgrade(&reader));
         counts.1 = counts.1.max(counts.0.len());
@@ -472,7 +472,7 @@ fn a_restore_does_not_hold_the_sectors_of_all_patches_open() {
     let progress = restore::RestoreProgress::default();
     restore::restore(entries.into_iter().map(Ok), b"src", &place, &counted, &settings, &progress).unwrap();
     assert!(fs::read(out.path().join("src/file")).unwrap() == content);
-    assert_eq!(counted.1.lock().unwrap().1, 128);
+    assert_eq!(counted.1.lock().1, 128);
 }
 
 #[test]

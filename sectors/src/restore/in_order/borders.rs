@@ -5,7 +5,9 @@
 //! cached segment reads it under the entry's lock, and the others wait for that.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::sector_reader::{PrefetchGuard, SEGMENTS_AHEAD, SectorReadError, SectorReader};
 
@@ -40,7 +42,7 @@ impl BorderCache {
     /// Announces those of these ascending segments that are not in the cache. With `keeps`, the first and last of each
     /// run are cached for later windows.
     pub fn claim(&self, reader: &SectorReader, sector: u32, segments: &[u64], keeps: bool) -> SegmentClaim {
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.lock();
         let mut kept = Vec::new();
         let mut new = Vec::new();
         for run in segments.chunk_by(|a, b| a + 1 == *b) {
@@ -80,7 +82,7 @@ impl SegmentClaim {
         let Some((_, kept)) = self.kept.iter().find(|(of, _)| *of == segment) else {
             return reader.read_segment(segment, scratch, out);
         };
-        match &mut *kept.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *kept.lock() {
             Some(bytes) if bytes.len() == out.len() => out.copy_from_slice(bytes),
             none => {
                 reader.read_segment(segment, scratch, out)?;

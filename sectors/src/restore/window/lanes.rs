@@ -7,7 +7,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::restore::{NoReadableCopy, OpenSectors, RestoreError};
 use crate::sector_reader::{PrefetchGuard, SectorReader};
@@ -80,7 +82,7 @@ impl<'a> Lanes<'a> {
 
     /// The next task, and the handle that keeps its segments prefetched while it runs.
     pub fn next(&self) -> Option<(usize, Arc<PrefetchGuard>)> {
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = self.lanes.lock();
         let mut lane = lanes.pop_front()?;
         let next = (lane.tasks.next()?, lane.announced.clone());
         if lane.tasks.start < lane.announced_end {

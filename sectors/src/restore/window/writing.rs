@@ -77,7 +77,7 @@ impl WindowRun<'_, '_> {
 
     /// The unfinished file. The first call creates it.
     fn file(&self, extractor: &mut Extractor<'_>, wanted: &WantedFile) -> Result<Arc<PlacedFile>, ExtractError> {
-        let mut open = wanted.open.lock().unwrap_or_else(|e| e.into_inner());
+        let mut open = wanted.open.lock();
         if let Some(file) = &*open {
             return Ok(file.clone());
         }
@@ -106,7 +106,7 @@ impl WindowRun<'_, '_> {
     pub(super) fn give_up(&self) {
         let mut extractor = self.root.worker();
         for wanted in &self.window.files {
-            if let Some(file) = wanted.open.lock().unwrap_or_else(|e| e.into_inner()).take() {
+            if let Some(file) = wanted.open.lock().take() {
                 // Best effort: the next run knows it by its mode.
                 let _ = extractor.give_up(&wanted.at, &file);
             }
@@ -116,7 +116,7 @@ impl WindowRun<'_, '_> {
     /// Finishes a file whose stretches are all written. If one failed, removes the file.
     pub(super) fn complete(&self, extractor: &mut Extractor<'_>, wanted: &WantedFile) {
         if wanted.failed.load(Ordering::SeqCst) {
-            let open = wanted.open.lock().unwrap_or_else(|e| e.into_inner()).take();
+            let open = wanted.open.lock().take();
             if let Some(file) = open
                 && let Err(e) = extractor.give_up(&wanted.at, &file)
             {
@@ -126,7 +126,7 @@ impl WindowRun<'_, '_> {
         }
         let done = self.finish_and_land(extractor, wanted);
         wanted.failed.store(done.is_err(), Ordering::SeqCst);
-        wanted.open.lock().unwrap_or_else(|e| e.into_inner()).take();
+        wanted.open.lock().take();
         self.placed(&wanted.wish.entry, &wanted.at, done);
     }
 

@@ -1,6 +1,6 @@
 //! Appends that are in flight together.
 
-use std::sync::Condvar;
+use parking_lot::Condvar;
 
 use super::*;
 use crate::protocol::{AHEAD, PARTIAL_UPLOAD, UPLOAD_COMPLETE, UPLOAD_OFFSET};
@@ -18,11 +18,11 @@ fn appends(fields_of_begin: &'static str) -> Vec<(usize, bool)> {
         "PATCH" => {
             let at = asked.head.lines().find_map(|line| line.strip_prefix("upload-offset: "));
             let at: usize = at.unwrap().parse().unwrap();
-            let mut all = shared.0.lock().unwrap();
+            let mut all = shared.0.lock();
             all.push((asked.body_len, asked.head.contains(AHEAD)));
             shared.1.notify_all();
             let waits = |all: &mut Vec<(usize, bool)>| at > 0 && all.iter().map(|a| a.0).sum::<usize>() < LEN;
-            assert!(!shared.1.wait_timeout_while(all, HANG, waits).unwrap().1.timed_out());
+            assert!(!shared.1.wait_while_for(&mut all, waits, HANG).timed_out());
             vec![ok("204 No Content", &format!("upload-offset: {}\r\n", at + asked.body_len), b"")]
         }
         _ => liar::document(),
@@ -32,7 +32,7 @@ fn appends(fields_of_begin: &'static str) -> Vec<(usize, bool)> {
     let writer = target.open(ZoneAlias::random(), CopyId::random()).unwrap();
     write(&*writer, &vec![7; LEN], 0);
     writer.seal(LEN as u64).unwrap();
-    let mut all = seen.0.lock().unwrap().clone();
+    let mut all = seen.0.lock().clone();
     all.pop();
     all.sort_by_key(|(_, ahead)| *ahead);
     all
@@ -80,7 +80,7 @@ fn short_sector(cuts: usize) -> Vec<(usize, bool)> {
     let liar = Liar::start(move |asked| match asked.method.as_str() {
         "PUT" => vec![ok("201 Created", "upload-offset: 0\r\n", b"")],
         "PATCH" => {
-            let mut all = shared.lock().unwrap();
+            let mut all = shared.lock();
             all.push((asked.body_len, asked.head.contains("upload-complete: ?1")));
             vec![if all.len() <= cuts {
                 Part::Cut(Vec::new())
@@ -93,7 +93,7 @@ fn short_sector(cuts: usize) -> Vec<(usize, bool)> {
     let target = ServerTarget::open(&liar.url, None, Some(&credentials("t"))).unwrap();
     let writer = target.open(ZoneAlias::random(), CopyId::random()).unwrap();
     writer.write_at(0, b"short").and_then(|()| writer.seal(5)).unwrap();
-    seen.lock().unwrap().clone()
+    seen.lock().clone()
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! The table of what answers mean, and requests to servers that refuse, send on, or speak something else.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use super::*;
 use crate::limits::{PATIENCE, TRIES};
@@ -116,7 +118,7 @@ fn every_put_and_post_sends_its_length_even_if_empty() {
     let lens = Arc::new(Mutex::new(Vec::new()));
     let all = lens.clone();
     let served = Served::start(move |r| {
-        all.lock().unwrap().push((r.method.clone(), r.header("content-length").map(str::to_owned)));
+        all.lock().push((r.method.clone(), r.header("content-length").map(str::to_owned)));
         answer(200, &[], "")
     });
     let wire = wire("webdav+http://x");
@@ -128,7 +130,7 @@ fn every_put_and_post_sends_its_length_even_if_empty() {
     ] {
         let url = format!("http://127.0.0.1:{}/x", served.port);
         ask(&wire, RequestPatience::Short, method.clone(), url, body).unwrap();
-        assert_eq!(lens.lock().unwrap().pop(), Some((method.to_string(), len.map(str::to_owned))));
+        assert_eq!(lens.lock().pop(), Some((method.to_string(), len.map(str::to_owned))));
     }
 }
 
@@ -139,7 +141,7 @@ fn reads_follow_a_redirect_to_another_server_without_credentials_and_writes_do_n
         let heard = heard.clone();
         move |r: &Request| {
             let text = format!("{who} {} {:?} {:?}", r.path, r.header("authorization"), r.header("range"));
-            heard.lock().unwrap().push(text);
+            heard.lock().push(text);
         }
     };
     let hears = note("cloud", &heard);
@@ -159,7 +161,7 @@ fn reads_follow_a_redirect_to_another_server_without_credentials_and_writes_do_n
     let wire = wire("webdav+http://x");
     let url = |path: &str| format!("http://127.0.0.1:{}{path}", front.port);
     assert_eq!(get(&wire, RequestPatience::Short, &front).unwrap().body, "data");
-    let said = std::mem::take(&mut *heard.lock().unwrap());
+    let said = std::mem::take(&mut *heard.lock());
     let wanted = [
         r#"front /x Some("secret") Some("bytes=0-3")"#,
         r#"front /y Some("secret") Some("bytes=0-3")"#,
@@ -169,7 +171,7 @@ fn reads_follow_a_redirect_to_another_server_without_credentials_and_writes_do_n
     let e = ask(&wire, RequestPatience::Short, Method::PUT, url("/y"), "a").err().unwrap();
     let said = e.to_target(Op::Write, "x").to_string();
     assert!(said.contains(&format!("http://127.0.0.1:{port}")) && !said.contains("signed"), "{said}");
-    assert_eq!(heard.lock().unwrap().len(), 1, "nothing went on");
+    assert_eq!(heard.lock().len(), 1, "nothing went on");
     assert!(matches!(ask(&wire, RequestPatience::Short, Method::GET, url("/round"), ""), Err(WireError::Nonsense(_))));
 }
 

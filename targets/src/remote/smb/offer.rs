@@ -1,9 +1,10 @@
 //! Offers encryption to the server. The library names its ciphers, but lacks the bit without which Samba ignores them.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use smb2::Error;
 use smb2::client::connection::Connection;
 use smb2::crypto::kdf::PreauthHasher;
@@ -31,7 +32,7 @@ pub(super) struct SmbTransport {
 impl SmbTransport {
     /// The last request of the login. The library does not give out what it sends.
     pub fn take_login_request(&self) -> Option<Vec<u8>> {
-        self.login_request.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.login_request.lock().take()
     }
 }
 
@@ -39,7 +40,7 @@ impl SmbTransport {
 impl TransportSend for SmbTransport {
     async fn send(&self, data: &[u8]) -> Result<(), Error> {
         if data.starts_with(IN_CLEAR) && data.get(COMMAND_AT..COMMAND_AT + 2) == Some(SESSION_SETUP) {
-            *self.login_request.lock().unwrap_or_else(PoisonError::into_inner) = Some(data.to_vec());
+            *self.login_request.lock() = Some(data.to_vec());
         }
         if self.request.get().is_some() {
             return self.tcp.send(data).await;
