@@ -36,7 +36,9 @@ pub fn compare(former: &FileVersion, now: &FileVersion, is_renamed: bool) -> Ver
         return Verdict::Ordinary;
     }
     // An editor's backup copy has a longer name too, but it is older than the file.
-    let is_renamed = is_renamed && now.mtime.secs.saturating_add(2) >= former.mtime.secs;
+    let is_older = now.mtime.secs.saturating_add(2) < former.mtime.secs;
+    // A converter adds the extension of its format.
+    let is_renamed = is_renamed && !is_older && now.promise.is_none();
     let profile = now.profile().unwrap_or_default();
     match by_base64(former, now, &profile).max(by_kinds(former, now, &profile, is_renamed)) {
         Verdict::Unsure if is_renamed => Verdict::Damaged,
@@ -157,9 +159,12 @@ fn is_binary_damaged(former: &FileVersion, now: &FileVersion, change: &SectionCh
     if now.form.kind == Container || (former.is_container() && former.form.kind != Container) {
         return change.is_randomised((change.structured / 2).max(3));
     }
-    // A brighter picture or a louder sound is more random too, but it is no noise.
-    let may_be_amplified = former.holds_samples && 4 * change.noisy < 3 * change.changed();
+    // A brighter picture or a louder sound is more random too, but it is no noise. A new recording has another length.
+    let is_new_recording = now.size > former.size.saturating_add(1024);
+    let may_be_amplified = former.holds_samples && (4 * change.noisy < 3 * change.changed() || is_new_recording);
+    // Only a short signature keeps a head of noise from being garbled. It may be another container, or chance.
+    let may_be_converted = now.form.kind == Sound && now.is_media() && !now.begins_like(former) && change.is_head_noise;
     let count_min = if former.size >= LARGE_LEN { 3 } else { 1 };
     let has_more_noise = change.is_randomised(count_min) || change.has_risen();
-    (has_more_noise && !may_be_amplified) || (former.is_media() && change.is_striped())
+    (has_more_noise && !may_be_amplified && !may_be_converted) || (former.is_media() && change.is_striped())
 }

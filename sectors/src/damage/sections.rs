@@ -27,12 +27,14 @@ pub(super) struct SectionChanges {
     /// The last section became much more random, which appended bytes may have caused.
     pub is_end_randomised: bool,
     pub is_head_randomised: bool,
+    pub is_head_noise: bool,
 }
 
 impl SectionChanges {
     /// Each version is given as its profile and its size.
     pub fn between((then, former_size): (&Profile, u64), (now, size): (&Profile, u64)) -> Self {
-        let mut all = Self::default();
+        let is_head_noise = now.sections.first().is_some_and(|head| head.begins_with_noise());
+        let mut all = Self { is_head_noise, ..Self::default() };
         let mut is_in_run = false;
         let count = then.sections.len().min(now.sections.len());
         let pairs = then.sections.iter().zip(&now.sections);

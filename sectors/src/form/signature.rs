@@ -4,7 +4,7 @@ use file_format::FileFormat;
 
 use super::ContentKind;
 use super::names::{self, Promise};
-use super::profile::has_control;
+use super::profile::{NOISE_LEVEL, SAMPLE_LEN, has_control, level_of};
 use super::verify::{self, SQLITE};
 
 /// The bytes that are tested for noise at once.
@@ -76,6 +76,9 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
     let is_media = |ending: &[u8]| ending.eq_ignore_ascii_case(format.extension().as_bytes());
     let fits_name = needs_signature || promised == Some(Promise::Document) || names::endings(name).any(is_media);
     let is_git_object = head[0] == 0x78 && names::is_git_object(name);
+    if is_recognised && needs_signature && level_of(&head[..head.len().min(SAMPLE_LEN)]) < NOISE_LEVEL {
+        return ContentKind::Known;
+    }
     if (is_recognised && fits_name) || is_git_object || promised == Some(Promise::Noise) {
         return ContentKind::Sound;
     }

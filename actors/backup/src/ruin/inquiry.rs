@@ -160,7 +160,7 @@ struct Earlier {
     newest: FileVersion,
     verdict: Verdict,
     stored_at: HistoryPoint,
-    /// When the path appeared.
+    /// When the path appeared, or came back.
     first_seen: HistoryPoint,
     last_seen: HistoryPoint,
     /// When this version was replaced or deleted.
@@ -293,7 +293,9 @@ impl RuinInquiry {
         let mut verdict = Verdict::Ordinary;
         let mut first_seen = at;
         if let Some(earlier) = self.earlier.get_mut(&entry.path) {
-            first_seen = earlier.first_seen;
+            if earlier.gone.is_none() {
+                first_seen = earlier.first_seen;
+            }
             earlier.last_seen = at;
             earlier.gone = None;
             verdict = earlier.judge(&version);

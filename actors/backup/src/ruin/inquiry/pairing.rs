@@ -125,7 +125,7 @@ impl RuinInquiry {
         now: HistoryPoint,
     ) -> bool {
         let is_gone_in_time = |earlier: &Earlier| {
-            let is_its_past = own.is_none_or(|own| earlier.has_become(own, now));
+            let is_its_past = own.is_none_or(|own| own.gone.is_some() || earlier.has_become(own, now));
             is_its_past && !self.ruin.is_present(&earlier.entry.path) && earlier.went_in_time_for(candidate, now)
         };
         let mut found: Option<&Earlier> = None;

@@ -77,6 +77,8 @@ fn a_ruined_file_gets_its_newest_good_version() {
         ("geocache/a.txt:10 | geocache/a.txt!10", "geocache/a.txt:10"),
         ("a.gpg!10 | a.gpg.locked!26", "(a.gpg:10)"),
         ("a.jpg:9000 b.jpg:5000 notes:20 | x!5016 y!9016 z!36", "a.jpg:9000 b.jpg:5000 (notes:20)"),
+        ("a.txt:10 | a.txt.x!26 | a.txt:10 | a.txt:10 | a.txt:10 | a.txt.x!27", "a.txt:10"),
+        ("a.txt:10 | a.txt.x!26 | a.txt:10 | a.txt:10 | a.txt.x!27 | a.txt.x!27", "a.txt:10"),
         ("a.txt:10 | a.locked!5000", "a.txt:10"),
         ("a.txt:10 a.txt.gpg!30 | a.txt.gpg.x!46 a.txt.x!26", "a.txt:10 (a.txt.gpg:30)"),
         ("a.txt:10 b.txt:12 | x!12", "a.txt:10 (b.txt:12)"),
