@@ -164,7 +164,12 @@ fn is_binary_damaged(former: &FileVersion, now: &FileVersion, change: &SectionCh
     let may_be_amplified = former.holds_samples && (4 * change.noisy < 3 * change.changed() || is_new_recording);
     // Only a short signature keeps a head of noise from being garbled. It may be another container, or chance.
     let may_be_converted = now.form.kind == Sound && now.is_media() && !now.begins_like(former) && change.is_head_noise;
-    let count_min = if former.size >= LARGE_LEN { 3 } else { 1 };
+    // With another header and another size it is a new file, whose sections may be more random by chance.
+    let is_resized = now.size != former.size;
+    if is_resized && change.has_new_header {
+        return false;
+    }
+    let count_min = if former.size >= LARGE_LEN { 3 } else { 1 + u32::from(is_resized && !change.is_head_randomised) };
     let has_more_noise = change.is_randomised(count_min) || change.has_risen();
     (has_more_noise && !may_be_amplified && !may_be_converted) || (former.is_media() && change.is_striped())
 }

@@ -28,6 +28,8 @@ pub(super) struct SectionChanges {
     pub is_end_randomised: bool,
     pub is_head_randomised: bool,
     pub is_head_noise: bool,
+    /// The first section has changed, but not as noise would change it.
+    pub has_new_header: bool,
 }
 
 impl SectionChanges {
@@ -57,6 +59,7 @@ impl SectionChanges {
                 }
                 continue;
             }
+            all.has_new_header |= index == 0 && !is_randomised && new.level() < NOISE_LEVEL;
             all.noisy += u32::from(new.level() == NOISE_LEVEL);
             if is_blank {
                 all.filled += 1;
