@@ -160,13 +160,15 @@ fn is_binary_damaged(former: &FileVersion, now: &FileVersion, change: &SectionCh
         return change.is_randomised((change.structured / 2).max(3));
     }
     // A brighter picture or a louder sound is more random too, but it is no noise. A new recording has another length.
-    let is_new_recording = now.size > former.size.saturating_add(1024);
-    let may_be_amplified = former.holds_samples && (4 * change.noisy < 3 * change.changed() || is_new_recording);
+    let has_grown = now.size > former.size.saturating_add(1024);
+    let may_be_amplified = former.holds_samples && (4 * change.noisy < 3 * change.changed() || has_grown);
     // Only a short signature keeps a head of noise from being garbled. It may be another container, or chance.
     let may_be_converted = now.form.kind == Sound && now.is_media() && !now.begins_like(former) && change.is_head_noise;
     // With another header and another size it is a new file, whose sections may be more random by chance.
     let is_resized = now.size != former.size;
-    if is_resized && change.has_new_header {
+    // A long trailer is noise too, and would fill samples.
+    let has_noise = now.profile().is_some_and(|it| it.sections.iter().any(|section| section.level() == NOISE_LEVEL));
+    if (is_resized && change.has_new_header) || (has_grown && !has_noise) {
         return false;
     }
     let count_min = if former.size >= LARGE_LEN { 3 } else { 1 + u32::from(is_resized && !change.is_head_randomised) };
