@@ -16,13 +16,13 @@ from pathlib import Path
 TURN_SECONDS = 3 * 3600
 
 # In the order of the rotation. `.ci/run` has a function slot_NAME for each.
-SLOTS = ["cluster", "workloads", "chaos", "slow", "cases", "table", "console", "faults", "seeds", "systems", "upgrades", "guests", "install"]
+SLOTS = ["cluster", "daemon", "workloads", "chaos", "slow", "cases", "table", "console", "faults", "seeds", "systems", "upgrades", "guests", "install"]
 
 # The first row that matches a path counts. Its first slot is the one that the path concerns most.
 CONCERNS = [
     ("systems", "README.md docs/start.md docs/install.md docs/compose.md deploy/* chaos-tests/system/manual/*"),
-    ("systems", "nodes/tests/browser/first_day.* nodes/src/commands/service.rs"),
-    ("systems slow", "docs/ransomware.md chaos-tests/system/ruin* sectors/src/form* sectors/src/damage* actors/backup/src/ruin* actors/restore/src/undo*"),
+    ("systems", "nodes/tests/browser/first_day.* nodes/src/commands/cluster/service.rs"),
+    ("systems slow", "docs/ransomware.md chaos-tests/system/ruin* sectors/src/ransomware/content_profile* sectors/src/ransomware/detection* actors/backup/src/ransomware* actors/restore/src/undo*"),
     ("systems", "chaos-tests/system/nights.py"),
     ("cluster chaos upgrades systems", "actors/src/roles/uploader*"),
     ("cluster", "docs/dev/api.md docs/*.json"),
@@ -30,24 +30,25 @@ CONCERNS = [
     ("workloads", "docs/databases* docs/docker.md docs/streams.md docs/home-server.md nodes/tests/workloads/*"),
     ("faults", "docs/rescue/*.py chaos-tests/src/* chaos-tests/support/* chaos-tests/system/mounts.sh chaos-tests/system/classes.sh"),
     ("slow", "chaos-tests/bench/large*"),
-    ("", "*.md docs/* */fuzz/* chaos-tests/bench/* nodes/ops/src/words/catalog/*"),
+    ("", "*.md docs/* */fuzz/* chaos-tests/bench/* nodes/ops/po/*"),
     ("install", "*Cargo.toml Cargo.lock .cargo/* nodes/build.rs"),
     ("cases", ".ci/cases"),
     ("workloads table guests", "chaos-tests/system/guests/common.sh actors/restore/src/from_image.rs"),
     ("guests", "chaos-tests/system/guests*"),
     ("upgrades", "chaos-tests/harness/*years* chaos-tests/harness/*house* chaos-tests/harness/*nights* chaos-tests/harness/*promises*"),
-    ("upgrades", "chaos-tests/harness/*upgrade* consensus/src/state/command*"),
-    ("upgrades cluster slow cases", "nodes/ops/src/level.rs"),
+    ("upgrades", "chaos-tests/harness/*upgrade* consensus/model/src/commands.rs consensus/model/src/commands/[ekl]*"),
+    ("upgrades cluster slow cases", "nodes/ops/src/zone/feature_level.rs"),
     ("seeds", "chaos-tests/harness/src/seeds*"),
     ("chaos seeds upgrades", "chaos-tests/harness/* chaos-tests/system/moves.py"),
     ("console cluster", "nodes/console/src/* nodes/http/src/console* nodes/pictures/* nodes/tests/browser/* nodes/src/commands/assistant*"),
-    ("table workloads cases", "actors/sources/src/sanity* actors/sources/src/admission.rs actors/sources/src/leftovers.rs actors/sources/src/lib.rs"),
-    ("table workloads cases", "actors/sources/src/dispatch.rs actors/sources/src/kind.rs actors/sources/src/lookup.rs actors/sources/src/pass.rs"),
-    ("workloads table guests", "actors/sources/src/vm* actors/sources/src/disk* actors/sources/src/qemu* actors/sources/src/revival.rs actors/sources/src/shared/image/about*"),
-    ("workloads table cases", "actors/sources/* sectors/base/src/child* targets/src/remote* targets/src/rclone* */src/*workload*"),
+    ("table workloads cases", "actors/sources/src/sanity* actors/sources/src/consent/admission.rs actors/sources/src/leftovers.rs actors/sources/src/lib.rs"),
+    ("table workloads cases", "actors/sources/src/dispatch.rs actors/sources/src/kind.rs actors/sources/src/lookup.rs actors/sources/src/context.rs"),
+    ("workloads table guests", "actors/sources/src/kinds/vm* actors/sources/src/kinds/disk* actors/sources/src/kinds/qemu* actors/sources/src/workload_restore.rs actors/sources/src/kinds/shared/image/about*"),
+    ("workloads table cases", "actors/sources/* sectors/base/src/child* targets/src/remote* targets/src/adapters/rclone* */src/*workload*"),
     ("workloads cluster", "nodes/ops/src/sources/remote* nodes/ops/src/sources/drills* nodes/ops/src/sources/import*"),
+    ("daemon cluster slow", "nodes/src/commands/driver* nodes/ops/src/backups* actors/backup/src/work* nodes/tests/it/without_daemon.txt"),
     ("cluster", "nodes/http/* nodes/tests/cluster/* nodes/tests/support/* nodes/src/daemon*"),
-    ("cluster chaos upgrades", "actors/src/* transport/*"),
+    ("cluster daemon chaos upgrades", "actors/src/* transport/*"),
     ("cluster seeds", "actors/backup/src/follow* actors/backup/src/journal* actors/restore/src/mirror* actors/restore/src/moment*"),
     ("slow", "nodes/tests/it/*"),
     ("slow cluster seeds upgrades", "consensus/*"),

@@ -16,7 +16,7 @@ BUILDS = re.compile(r"process::(?:\{[^}]*)?\b(?:Command|Stdio)\b|\.args?\([^)]|\
 # The beginning of a path, the call that is allowed there, and why.
 EXCEPTIONS = [
     ("sectors/base/src/child", ".spawn()", "the runner itself"),
-    ("actors/sources/src/database/", ".output()", "a method of `site::ToolCall`, which starts a `Tool`"),
+    ("actors/sources/src/kinds/database/", ".output()", "a method of `site::ToolCall`, which starts a `Tool`"),
     ("nodes/src/commands/trial/devices.rs", ".status()", "a question to a daemon"),
 ]
 

@@ -41,7 +41,7 @@ class Slots(Repository):
         return slot.choose(self.top)[0]
 
     def test_paths_and_rotation_take_turns_and_no_pause_skips_a_slot(self) -> None:
-        chosen = [self.submit("actors/sources/src/docker.rs", hours_later=3 + 7 * n) for n in range(2 * len(slot.SLOTS))]
+        chosen = [self.submit("actors/sources/src/kinds/docker.rs", hours_later=3 + 7 * n) for n in range(2 * len(slot.SLOTS))]
         self.assertEqual(chosen[0::2], slot.SLOTS)
         self.assertEqual(set(chosen[1::2]), {"workloads"})
 
@@ -49,11 +49,11 @@ class Slots(Repository):
         self.submit("LICENSE")
         self.submit("deploy/alerts.yml", lines=900)
         self.submit("nodes/console/src/files.rs", lines=50)
-        self.assertEqual(self.submit("targets/src/s3.rs"), "console")
+        self.assertEqual(self.submit("targets/src/adapters/s3.rs"), "console")
         self.assertIn("also concern: .ci/run slot faults cluster slow", slot.choose(self.top)[1])
 
     def test_a_quick_mend_meets_the_same_slot(self) -> None:
-        self.assertEqual(self.submit("LICENSE"), self.submit("targets/src/s3.rs", hours_later=1))
+        self.assertEqual(self.submit("LICENSE"), self.submit("targets/src/adapters/s3.rs", hours_later=1))
 
     def test_changes_that_concern_no_slot_still_get_different_ones(self) -> None:
         self.assertEqual(len({self.submit("docs/glossary.md") for _ in range(4)}), 4)

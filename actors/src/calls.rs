@@ -16,7 +16,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::RefusalCode;
+use zoneward_base::message::Text;
+use zoneward_model::RefusalCode;
 use zoneward_sectors::ids::{CopyId, NodeId};
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
@@ -44,7 +45,7 @@ pub fn serve(node: &Arc<RunningNode>) {
     services.serve(kind::SECRET, Arc::new(crate::calls::secrets::SecretHandler(Arc::downgrade(node))));
 }
 
-/// A range of a copy's stored bytes, as it lies on its target.
+/// A range of a copy's stored bytes, as it is on its target.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReadCopy {
@@ -64,15 +65,12 @@ impl RpcHandler for Read {
             let node = alive(&self.0)?;
             let range: ReadCopy = question(&body, "the range")?;
             if range.len > READ_LEN_MAX {
-                return Err(CallRefusal::new(
-                    CallRetry::Never,
-                    format!("at most {READ_LEN_MAX} bytes are sent at once"),
-                ));
+                return Err(CallRefusal::new(CallRetry::Never, t!("at most {READ_LEN_MAX} bytes are sent at once")));
             }
             // A disk may take its time: consensus and links do not wait for it.
             let read = tokio::task::spawn_blocking(move || node.read_copy(range));
-            let read = read.await.map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))?;
-            read.map_err(|e| CallRefusal::new(CallRetry::Later, zoneward_zone::log::chain(&e)))
+            let read = read.await.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
+            read.map_err(|e| CallRefusal::new(CallRetry::Later, zoneward_zone::util::log::chain(&e)))
         })
     }
 }
@@ -88,7 +86,10 @@ impl RpcHandler for Report {
                 node.note_request(request);
             }
             let report = node.report();
-            serde_json::to_vec(&report).map_err(|e| CallRefusal::new(CallRetry::Never, e.to_string()))
+            node.cluster
+                .view()
+                .for_all_nodes(|| serde_json::to_vec(&report))
+                .map_err(|e| CallRefusal::new(CallRetry::Never, Text::of(&e)))
         })
     }
 }
@@ -102,8 +103,8 @@ impl RpcHandler for Members {
             let change: MemberChange = question(&body, "the change of members")?;
             let done = node.cluster.change(&change).await;
             done.map(|()| Vec::new()).map_err(|e| match e {
-                CommandError::NoLeader | CommandError::Busy => CallRefusal::new(CallRetry::Later, e.to_string()),
-                e => CallRefusal::new(CallRetry::Operator, e.to_string()),
+                CommandError::NoLeader | CommandError::Busy => CallRefusal::new(CallRetry::Later, Text::of(&e)),
+                e => CallRefusal::new(CallRetry::Operator, Text::of(&e)),
             })
         })
     }
@@ -123,7 +124,8 @@ pub fn change_members(node: &Arc<RunningNode>, change: &MemberChange) -> Result<
             Some(leader) => match node.cluster.ask(leader, kind::MEMBERS, &body, Duration::from_millis(CHANGE_MS)) {
                 Ok(_) => return Ok(()),
                 Err(e) => {
-                    CommandError::Refused { code: RefusalCode::Members, text: zoneward_zone::log::chain(&e) }.into()
+                    CommandError::Refused { code: RefusalCode::Members, text: zoneward_zone::util::log::chain(&e) }
+                        .into()
                 }
             },
             None => CommandError::NoLeader.into(),

@@ -13,13 +13,13 @@ use zoneward_backup::copies::copy_sector::{CopyProgress, UnfinishedCopyPolicy};
 use zoneward_backup::packing::PackEvent;
 use zoneward_backup::packing::plan_source::SurveyedSources;
 use zoneward_backup::work::{NodeSupport, StepContext, run_one, under_lease};
-use zoneward_consensus::choose::{ChoosingNode, WorkKind, choose_of};
-use zoneward_consensus::gate::writes_to_paused_target;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::{Work, queue};
+use zoneward_model::planning::choose::{ChoosingNode, WorkKind, choose_of};
+use zoneward_model::planning::gate::writes_to_paused_target;
+use zoneward_model::planning::plan::{Work, queue};
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::PackProgress;
-use zoneward_sectors::priority::WorkerPriority;
+use zoneward_sectors::system::priority::WorkerPriority;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::{Authority, Zone};
 
@@ -62,7 +62,7 @@ pub fn choose(
     plan.retain(passes);
     if kind == WorkKind::Stage {
         // A sector that is too long must not hide a shorter one.
-        plan.retain(|w| matches!(w, Work::Stage { sector } if node.has_room_to_stage(state, *sector)));
+        plan.retain(|w| matches!(w, Work::Stage { sector } if node.has_space_to_stage(state, *sector)));
     }
     let now_ms = node.cluster.time().now_ms;
     let mut work = if kind == WorkKind::Pack {
@@ -130,7 +130,7 @@ fn remember(node: &RunningNode, work: &[Work], e: &ZoneError) {
             node.doubt(target);
         }
     }
-    if let Some(no_room) = crate::node::no_room::NoRoom::of(&node.view(), work, e) {
+    if let Some(no_room) = crate::node::no_space::NoRoom::of(&node.view(), work, e) {
         node.memory.pruning(|p| p.no_room = Some(no_room));
     }
     // A step that was told to stop did not fail.

@@ -5,15 +5,15 @@
 //! follow the replicated membership: once the removal of a node is applied, its links are closed. A crash leaves
 //! nothing to tidy, because all that must last is in the store.
 
-pub(super) mod door;
-mod dozing;
+pub(super) mod bootstrap_rpc;
 mod forward;
+mod idle;
 pub mod introduction;
-pub mod known;
+pub mod known_zone;
 pub mod member_change;
 mod peers;
 pub(super) mod probe;
-pub mod refetch;
+pub mod resync;
 mod search;
 mod tasks;
 mod upgrade;
@@ -29,20 +29,20 @@ use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
-use zoneward_consensus::command::{Command, CommandEntry};
-use zoneward_consensus::decide::VoteMove;
-use zoneward_consensus::model::State;
 use zoneward_consensus::raft::{Consensus, ConsensusMetrics, EntryResult, Peer, ProposeError, RaftSettings, ZoneClock};
 use zoneward_consensus::store::{Store, StoreError};
-use zoneward_consensus::time::{AgreedTime, ClockAnswer};
+use zoneward_model::commands::{Command, CommandEntry};
+use zoneward_model::planning::leader::VoteMove;
+use zoneward_model::records::State;
+use zoneward_model::records::time::{AgreedTime, ClockAnswer};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::{CallError, Endpoint, EndpointConfig, MemberView, NodeIdentity, RpcServices};
-use zoneward_zone::clock::here;
-use zoneward_zone::credited_time::HomeClock;
 use zoneward_zone::errors::{ClusterError, CommandError};
+use zoneward_zone::state::trusted_time::HomeClock;
+use zoneward_zone::util::clock::here;
 
-use crate::cluster::known::KnownZone;
+use crate::cluster::known_zone::KnownZone;
 use crate::cluster::member_change::MemberChange;
 use crate::health_board::HealthBoard;
 
@@ -65,7 +65,7 @@ pub struct ClusterSettings {
     pub discovery: bool,
     /// Directory for snapshots.
     pub snapshots: PathBuf,
-    /// The node's home.
+    /// The node's state directory.
     pub home: PathBuf,
     /// The number of this start: see [`next_incarnation`](zoneward_zone::home::next_incarnation).
     pub incarnation: u64,
@@ -199,10 +199,10 @@ impl Cluster {
             stopping: tokio::sync::watch::Sender::new(false),
         });
         forward::serve(&services, &parts);
-        parts.endpoint.set_door(Arc::new(door::Porter(Arc::downgrade(&parts))));
-        tasks::keep(&parts, "cluster-refusals", door::watch_refusals);
+        parts.endpoint.set_door(Arc::new(bootstrap_rpc::BootstrapService(Arc::downgrade(&parts))));
+        tasks::keep(&parts, "cluster-refusals", bootstrap_rpc::watch_refusals);
         tokio::spawn(upgrade::follow(Arc::downgrade(&parts)));
-        tasks::keep(&parts, "cluster-known", door::keep_known);
+        tasks::keep(&parts, "cluster-known", bootstrap_rpc::keep_known);
         tasks::keep(&parts, "cluster-members", move |parts| peers::follow(parts, view.clone(), begun.clone()));
         tasks::keep(&parts, "cluster-address", forward::announce);
         tasks::keep(&parts, "cluster-search", move |parts| {
@@ -315,7 +315,7 @@ impl Cluster {
         self.parts.clock.hear(answers, here());
     }
 
-    /// Whether every node of the zone said that it speaks this feature level. Nobody waits for one that is given up.
+    /// Whether every node of the zone said that it speaks this feature level. Nobody waits for one that is abandoned.
     pub(crate) fn all_speak(&self, level: u32) -> bool {
         self.parts.clock.all_speak(&self.parts.consensus, level)
     }
@@ -327,7 +327,7 @@ impl Cluster {
 
     /// Proposes a command, on whichever node leads. When this returns `Ok`, a majority has it on disk.
     pub fn propose(&self, command: &Command) -> Result<EntryResult, CommandError> {
-        let entry = CommandEntry::new(self.parts.stamp(), self.parts.me, command)?;
+        let entry = CommandEntry::for_zone(&self.view(), self.parts.stamp(), self.parts.me, command)?;
         let reply = self.unless_stopping(forward::propose(&self.parts, entry))?;
         let refused = reply.refused.as_ref().map(|why| why.code.as_str());
         // The log's span names the caller. From here on, the revision identifies the command on all nodes.
@@ -340,7 +340,7 @@ impl Cluster {
 
     /// Proposes the last command of a node whose actors have stopped. After a timeout, it may or may not take effect.
     pub fn say_last(&self, command: &Command, within: Duration) -> Result<(), CommandError> {
-        let entry = CommandEntry::new(self.parts.stamp(), self.parts.me, command)?;
+        let entry = CommandEntry::for_zone(&self.view(), self.parts.stamp(), self.parts.me, command)?;
         let said = self.block(async { tokio::time::timeout(within, forward::propose(&self.parts, entry)).await });
         match said.unwrap_or(Err(CommandError::Unknown))?.refused {
             Some(why) => Err(CommandError::Refused { code: why.code, text: why.text }),
@@ -350,7 +350,7 @@ impl Cluster {
 
     /// Waits until entry `revision` is applied here.
     pub fn applied(&self, revision: u64) -> Result<Arc<State>, CommandError> {
-        let stopped = || CommandError::Stopped("this device stops".into());
+        let stopped = || CommandError::Stopped(t!("this device stops"));
         let mut at = None;
         // An entry that the leader acknowledged will arrive here, unless this node is removed.
         while self.view().revision < revision {
@@ -370,9 +370,7 @@ impl Cluster {
         let wait = async {
             let mut at = None;
             while !self.view().nodes.contains_key(&node) {
-                at = Some(
-                    self.applied_beyond(at).await.ok_or_else(|| CommandError::Stopped("this device stops".into()))?,
-                );
+                at = Some(self.applied_beyond(at).await.ok_or_else(|| CommandError::Stopped(t!("this device stops")))?);
             }
             Ok(self.view())
         };
@@ -454,7 +452,7 @@ impl Cluster {
                     return Ok(());
                 }
                 if consensus.view().awaits_signature(*node) {
-                    return Err(ProposeError::Members(format!("the owner did not let the device {node} in")).into());
+                    return Err(ProposeError::Members(t!("the owner did not let the device {node} in")).into());
                 }
                 consensus.add_learner(*node, MemberChange::peer(public_key)).await
             }
@@ -518,7 +516,7 @@ impl Drop for Cluster {
     }
 }
 
-/// The settings of the consensus for a home.
+/// The settings of the consensus for a state directory.
 pub(super) fn raft_settings(snapshots: PathBuf, home: PathBuf) -> RaftSettings {
     RaftSettings { clock: Some(Arc::new(HomeClock(home))), ..RaftSettings::new(snapshots) }
 }

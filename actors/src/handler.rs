@@ -12,6 +12,6 @@ pub(crate) fn alive<T>(it: &Weak<T>) -> Result<Arc<T>, CallRefusal> {
 }
 
 /// Parses another node's request.
-pub(crate) fn question<T: DeserializeOwned>(body: &[u8], what: &str) -> Result<T, CallRefusal> {
-    serde_json::from_slice(body).map_err(|e| CallRefusal::new(CallRetry::Never, format!("{what} cannot be read: {e}")))
+pub(crate) fn question<T: DeserializeOwned>(body: &[u8], what: &'static str) -> Result<T, CallRefusal> {
+    serde_json::from_slice(body).map_err(|e| CallRefusal::new(CallRetry::Never, t!("{what:t} cannot be read: {e}")))
 }

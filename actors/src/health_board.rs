@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tracing::{debug, error};
+use zoneward_base::message::Text;
 use zoneward_sectors::planted;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::log::millis;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::millis;
 
 /// The health of one actor or service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -24,7 +25,7 @@ pub struct WorkerHealth {
     pub panics: u64,
     /// How often the actor itself was restarted.
     pub restarts: u64,
-    pub last_error: Option<String>,
+    pub last_error: Option<Text>,
     /// When it tries again after its last failure, by this node's clock.
     #[serde(skip)]
     pub next_try_ms: Option<u64>,
@@ -44,7 +45,7 @@ impl HealthBoard {
     }
 
     /// Notes a failure, and the pause until the next try.
-    pub(crate) fn note_failure(&self, name: &'static str, text: String, pause: Duration) {
+    pub(crate) fn note_failure(&self, name: &'static str, text: Text, pause: Duration) {
         self.note(name, |health| {
             health.state = "waiting".into();
             health.failed += 1;
@@ -54,10 +55,11 @@ impl HealthBoard {
     }
 
     /// Logs and counts a panic. Returns its message.
-    pub(crate) fn note_panic(&self, name: &'static str, panic: &(dyn Any + Send)) -> String {
-        let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-        let text = text.or_else(|| panic.downcast_ref().cloned()).unwrap_or_else(|| "a panic without words".into());
-        debug!(work = name, error = text, "panic");
+    pub(crate) fn note_panic(&self, name: &'static str, panic: &(dyn Any + Send)) -> Text {
+        let text = panic.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| panic.downcast_ref().map(String::as_str));
+        let text = text.map_or_else(|| t!("a panic without words"), Text::plain);
+        debug!(work = name, error = %text, "panic");
         error!(work = name, "a step panicked, and is tried again: report this");
         self.note(name, |health| health.panics += 1);
         text

@@ -25,6 +25,9 @@
 //! Start at [`roles`] and [`supervisor`].
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+#[macro_use]
+extern crate zoneward_base;
+
 pub mod calls;
 pub(crate) mod claim;
 pub mod cluster;

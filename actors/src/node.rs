@@ -1,28 +1,29 @@
 //! The actors, the services and the answers to other nodes all run at once, and need the same facts. [`RunningNode`] is
-//! the one value that they share: the cluster, the home, the targets within reach, and the memory of each of them.
+//! the one value that they share: the cluster, the state directory, the targets within reach, and the memory of each of
+//! them.
 //!
 //! Facts that the zone must not lose belong in the replicated state, and not here. Each part has its own lock, and the
 //! files below add the methods for their part. This file also announces the node's start, and reports how much time has
 //! passed.
 
 mod authority;
+pub(crate) mod caches;
 pub mod forks;
 pub mod gate;
 pub mod join;
 mod leader;
 pub mod machine_load;
-pub(crate) mod memory;
-pub mod no_room;
-mod reach;
+pub mod no_space;
+pub mod quotas;
+mod reachability;
 pub mod removal;
 mod reports;
 pub mod requests;
 pub mod running_steps;
 pub(crate) mod spool;
-pub mod terms;
 pub mod wipe;
 
-pub use reach::TargetRetries;
+pub use reachability::TargetRetries;
 pub use reports::{NodeReport, role_name};
 
 use std::sync::Arc;
@@ -32,33 +33,35 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tracing::error;
 use zoneward_backup::health::smart::DiskWatch;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
+use zoneward_base::message::Text;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_sectors::format::sector_reader::SectorIn;
 use zoneward_sectors::ids::{NodeId, SourceId};
-use zoneward_sectors::sector_reader::SectorIn;
-use zoneward_targets::lent::Lender;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::credited_time::IDLE_REPORT_MS;
+use zoneward_targets::adapters::lent::Lender;
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::places::Places;
-use zoneward_zone::{Authority, Zone, ZoneParts, log};
+use zoneward_zone::locations::Locations;
+use zoneward_zone::state::trusted_time::IDLE_REPORT_MS;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log;
+use zoneward_zone::{Authority, Zone, ZoneParts};
 
 use crate::calls::{ReadCopy, device_records, lending};
 use crate::cluster::Cluster;
-pub use crate::cluster::{known, refetch};
+pub use crate::cluster::{known_zone, resync};
 use crate::health_board::HealthBoard;
+use crate::node::caches::NodeMemory;
 use crate::node::leader::LeaderRecords;
-use crate::node::memory::NodeMemory;
-use crate::node::reach::TargetReach;
+use crate::node::reachability::TargetReach;
 use crate::node::reports::OtherNodes;
 use crate::node::running_steps::StepBoard;
 use crate::roles::health_checker::backlog::SourceBacklog;
-use crate::roles::{adopter, packer, restorer};
-use crate::services::awake::UptimeRecord;
+use crate::roles::{offline_importer, packer, restorer};
 use crate::services::chores::ChoreBoard;
+use crate::services::uptime::UptimeRecord;
 use crate::services::{garage, journaler};
 
-/// How long a start or a wipe waits for a command, or a node that ended, to let go of the home.
+/// How long a start or a wipe waits for a command, or a node that ended, to let go of the state directory.
 pub const LET_GO: Duration = Duration::from_secs(20);
 
 /// A node at work.
@@ -76,7 +79,7 @@ pub struct RunningNode {
     pub stop: Arc<AtomicBool>,
     pub started_ms: u64,
     /// The open invites of this node.
-    pub desk: crate::node::join::JoinDesk,
+    pub desk: crate::node::join::JoinRegistry,
     /// The restores that this node was asked for.
     pub restores: crate::roles::restorer::Restores,
     reach: Arc<Mutex<TargetReach>>,
@@ -87,7 +90,7 @@ pub struct RunningNode {
     leader: LeaderRecords,
     pub(crate) awake: UptimeRecord,
     /// Why the zone refuses this start of the node.
-    refused: Mutex<Option<String>>,
+    refused: Mutex<Option<Text>>,
     /// The machine's load, power and network conditions.
     gate_facts: gate::GateFacts,
     /// Unsaved changes that this node found in sources whose last backup is old.
@@ -95,7 +98,7 @@ pub struct RunningNode {
     /// The actors' record of their work and findings.
     pub(crate) memory: NodeMemory,
     /// Where this node and the others found targets and sources.
-    pub places: Places,
+    pub places: Locations,
     /// The health of the actors.
     pub actors: HealthBoard,
     /// The last run of each chore.
@@ -109,7 +112,7 @@ pub struct RunningNode {
     pub(crate) journaler: journaler::JournalerBoard,
     pub(crate) store: garage::EngineBoard,
     pub(crate) records: device_records::RecordsBoard,
-    pub(crate) adopter: adopter::Adopter,
+    pub(crate) adopter: offline_importer::OfflineImporter,
     pub(crate) indexer: Mutex<packer::Indexer>,
 }
 
@@ -137,7 +140,7 @@ impl RunningNode {
     ) -> Self {
         Self {
             cluster,
-            places: parts.as_ref().map(|p| Places::load(p.home.dir())).unwrap_or_default(),
+            places: parts.as_ref().map(|p| Locations::load(p.home.dir())).unwrap_or_default(),
             restores: parts.as_ref().map(|p| restorer::Restores::load(p.home.dir())).unwrap_or_default(),
             parts,
             incarnation,
@@ -146,7 +149,7 @@ impl RunningNode {
             board: Arc::default(),
             stop: Arc::default(),
             started_ms: now_ms(),
-            desk: crate::node::join::JoinDesk::default(),
+            desk: crate::node::join::JoinRegistry::default(),
             records: device_records::RecordsBoard::default(),
             reach: Arc::default(),
             routes: lending::Routes::default(),
@@ -198,8 +201,8 @@ impl RunningNode {
         parts.handle(self.clone(), epoch, targets)
     }
 
-    /// Whether it is time to report again how much time has passed. A report wakes the disk of every home. So an idle
-    /// zone waits for hours, and the first report then brings those of the other nodes.
+    /// Whether it is time to report again how much time has passed. A report wakes the disk of every state directory.
+    /// So an idle zone waits for hours, and the first report then brings those of the other nodes.
     pub(crate) fn credit_is_due(&self) -> bool {
         let view = self.cluster.view();
         let is_written = self.looked_at.swap(view.revision, Ordering::Relaxed) != view.revision;
@@ -212,7 +215,7 @@ impl RunningNode {
     pub(crate) fn report_credit(&self) -> Result<(), ZoneError> {
         *self.credited.lock() = Some(Instant::now());
         let Some(parts) = &self.parts else { return Ok(()) };
-        zoneward_zone::credited_time::report(self, &parts.home, self.id())?;
+        zoneward_zone::state::trusted_time::report(self, &parts.home, self.id())?;
         Ok(())
     }
 
@@ -220,14 +223,14 @@ impl RunningNode {
     pub(crate) fn read_copy(&self, range: ReadCopy) -> Result<Vec<u8>, ZoneError> {
         let view = self.cluster.view();
         let known = view.copies.get(&range.copy).filter(|c| c.is_stored());
-        let known = known.ok_or_else(|| ZoneError::Sector(format!("no stored copy is called {}", range.copy)))?;
+        let known = known.ok_or_else(|| ZoneError::Sector(t!("no stored copy is called {}", range.copy)))?;
         let mut bytes = vec![0; range.len as usize];
         if let Some(target) = self.reached().get(&known.target) {
             target.read_at(known.alias, known.id, range.offset, &mut bytes)?;
             return Ok(bytes);
         }
-        let staged = self.parts.as_ref().and_then(|p| zoneward_zone::copy_reader::staged(&p.home, known.id));
-        let staged = staged.ok_or_else(|| ZoneError::NoTarget("this device cannot read the copy".into()))?;
+        let staged = self.parts.as_ref().and_then(|p| zoneward_zone::storage::copy_reader::staged(&p.home, known.id));
+        let staged = staged.ok_or_else(|| ZoneError::NoTarget(t!("this device cannot read the copy")))?;
         staged.read_at(&mut bytes, range.offset).map_err(|e| ZoneError::Read(e.into()))?;
         Ok(bytes)
     }
@@ -238,7 +241,7 @@ impl RunningNode {
     }
 
     /// Why the zone refuses this start: the node runs on an old copy of its disk, or was removed.
-    pub fn refused(&self) -> Option<String> {
+    pub fn refused(&self) -> Option<Text> {
         self.refused.lock().clone()
     }
 
@@ -254,7 +257,7 @@ impl RunningNode {
             if self.stopping() {
                 return;
             }
-            self.cluster.park_while_dozing(Duration::MAX);
+            self.cluster.park_while_idling(Duration::MAX);
             std::thread::sleep(MEET_LOOK);
         }
         if !self.cluster.may_announce_start() {
@@ -272,17 +275,17 @@ impl RunningNode {
         match done {
             Err(ZoneError::Command(ref e @ CommandError::Refused { ref code, .. })) => {
                 error!(error = %e, "the zone refuses this start of the node");
-                let will_refetch = *code == RefusalCode::Differs && self.cluster.doubt_store();
-                if !will_refetch {
-                    *self.refused.lock() = Some(e.to_string());
+                let will_resync = *code == RefusalCode::Differs && self.cluster.doubt_store();
+                if !will_resync {
+                    *self.refused.lock() = Some(Text::of(e));
                 }
             }
             done => log::dropped("tell of this start", done),
         }
     }
 
-    /// Records the number of this start in the home. If that fails, the start counts as refused, and this returns
-    /// false.
+    /// Records the number of this start in the state directory. If that fails, the start counts as refused, and this
+    /// returns false.
     fn count_start(&self) -> bool {
         if let Err(e) = zoneward_zone::home::count_start(self.cluster.home(), self.incarnation) {
             *self.refused.lock() = Some(log::chain(&e));

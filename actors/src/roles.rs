@@ -4,9 +4,9 @@
 //! zone. Its role picks work from the replicated state, and a thread claims that work under a lease and does it. After
 //! a crash the leader ends the lease, and the next holder repeats or continues the step.
 
-pub mod adopter;
 mod driller;
 pub mod health_checker;
+pub mod offline_importer;
 pub(crate) mod packer;
 mod pruner;
 mod publisher;
@@ -18,8 +18,8 @@ pub(crate) mod uploader;
 
 use std::sync::Arc;
 
-use zoneward_consensus::model::{Standing, State};
-use zoneward_consensus::plan::Work;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{MemberState, State};
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_zone::errors::ZoneError;
 
@@ -48,7 +48,7 @@ pub(crate) const ALL: [&ActorRole; 11] = [
     &publisher::ROLE,
     &health_checker::ROLE,
     &restorer::ROLE,
-    &adopter::ROLE,
+    &offline_importer::ROLE,
     &driller::ROLE,
 ];
 
@@ -59,5 +59,5 @@ fn without_lease(is_due: bool) -> ChosenWork {
 
 /// True for a full member of the zone: no witness, and neither draining, faulty nor on standby.
 pub(crate) fn is_full_member(state: &State, id: NodeId) -> bool {
-    state.nodes.get(&id).is_some_and(|node| node.standing == Standing::Member)
+    state.nodes.get(&id).is_some_and(|node| node.standing == MemberState::Member)
 }

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 
 /// Up to this many records cause no pause.
 const FEW_RECORDS: usize = 64;

@@ -3,15 +3,15 @@
 //! Each service has its own thread, so it may block. Its worker restarts it after a failure or a panic. The crates
 //! above hand in further ones, by [`Supervisor::keep`](crate::supervisor::Supervisor::keep).
 
-pub mod awake;
 pub mod chores;
 mod cleaner;
 mod database_finder;
 pub mod garage;
 pub(crate) mod journaler;
-mod knocker;
+mod remote_poller;
 mod stop;
 mod threads;
+pub mod uptime;
 mod watcher;
 
 use std::sync::Arc;
@@ -40,18 +40,18 @@ pub(crate) fn of_every_node() -> impl Iterator<Item = Arc<dyn Service>> {
         Arc::new(chores::Chores::default()),
         Arc::new(cleaner::Cleaner::default()),
         Arc::new(database_finder::DatabaseFinder),
-        Arc::new(awake::Recorder),
+        Arc::new(uptime::Recorder),
         Arc::new(journaler::Journaler),
         Arc::new(watcher::Watcher),
-        Arc::new(knocker::Knocker),
+        Arc::new(remote_poller::RemotePoller),
     ];
     all.into_iter()
 }
 
 /// Runs at the end of its scope, also after a panic.
-pub struct Finally<F: Fn()>(pub F);
+pub struct ScopeGuard<F: Fn()>(pub F);
 
-impl<F: Fn()> Drop for Finally<F> {
+impl<F: Fn()> Drop for ScopeGuard<F> {
     fn drop(&mut self) {
         (self.0)();
     }

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing::{error, info};
-use zoneward_consensus::plan::Work;
-use zoneward_zone::log;
+use zoneward_model::planning::plan::Work;
+use zoneward_zone::util::log;
 
 use crate::health_board::WorkerBackoff;
 use crate::node::RunningNode;
@@ -115,7 +115,7 @@ async fn supervise(node: Arc<RunningNode>, mut added: UnboundedReceiver<WorkerJo
                 None => break,
             },
         }
-        // A side backup holds no lease that would keep the node awake.
+        // An offline backup holds no lease that would keep the node awake.
         if !node.board.running().is_empty() {
             doze.rouse();
         }
@@ -167,7 +167,7 @@ fn watches(node: &RunningNode) -> bool {
     node.cluster.leads() && node.cluster.view().leases.values().any(|l| l.node != node.id())
 }
 
-/// Stops each step whose lease has ended, and packing for the zone while a side backup runs.
+/// Stops each step whose lease has ended, and packing for the zone while an offline backup runs.
 fn stop_what_is_lost(node: &RunningNode) {
     let view = node.cluster.view();
     for step in node.board.running() {
@@ -175,8 +175,8 @@ fn stop_what_is_lost(node: &RunningNode) {
         if step.epoch == 0 {
             continue;
         }
-        // A side backup reads the same sources, runs their commands, and removes their old snapshots.
-        if matches!(step.work.first(), Some(Work::Pack { .. })) && node.makes_side_backup() {
+        // An offline backup reads the same sources, runs their commands, and removes their old snapshots.
+        if matches!(step.work.first(), Some(Work::Pack { .. })) && node.makes_offline_backup() {
             step.stop.store(true, SeqCst);
         }
         // A view that is older than the claim does not have the lease yet.

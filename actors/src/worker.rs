@@ -12,11 +12,12 @@ use std::time::Instant;
 use actix::prelude::*;
 use tokio::sync::oneshot;
 use tracing::warn;
-use zoneward_consensus::plan::Work;
+use zoneward_base::message::Text;
+use zoneward_model::planning::plan::Work;
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::failure_log;
+use zoneward_zone::util::log::chain;
 
 use crate::health_board::{HealthBoard, WorkerBackoff, WorkerHealth, panic_if_planted};
 use crate::node::RunningNode;
@@ -135,7 +136,7 @@ impl Worker {
         let run = move || drop(tell.send(catch_unwind(AssertUnwindSafe(|| job.run(&node, work)))));
         if let Err(e) = std::thread::Builder::new().name(self.job.name().into()).spawn(run) {
             warn!(work = self.job.name(), error = %e, "no thread could be started");
-            return self.failed(format!("no thread could be started: {e}"));
+            return self.failed(t!("no thread could be started: {e}"));
         }
         self.running.push(target);
         self.note_state();
@@ -184,7 +185,7 @@ impl Worker {
         self.failed(self.job.board(&self.node).note_panic(self.job.name(), panic));
     }
 
-    fn failed(&mut self, text: String) {
+    fn failed(&mut self, text: Text) {
         let pause = self.backoff.next();
         self.not_before = Instant::now() + pause;
         self.job.board(&self.node).note_failure(self.job.name(), text, pause);

@@ -19,14 +19,13 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use zoneward_sectors::stripes::StripeSpan;
-use zoneward_targets::protocol::Challenge;
-use zoneward_targets::{Credentials, ServerTarget, Target};
-
 use cases::{Case, Expect, Look};
 use proxy::{Door, honest};
 pub use stage::{PEAK, peak_kib};
 use stage::{Ran, Stage, Template};
+use zoneward_sectors::format::stripes::StripeSpan;
+use zoneward_targets::protocol::Challenge;
+use zoneward_targets::{Credentials, ServerTarget, Target};
 
 /// Longest time for one run, including all deadlines of the protocol.
 const FAST: Duration = Duration::from_secs(60);
@@ -262,7 +261,9 @@ fn prove(stage: &Stage<'_>) -> Result<Ran> {
         let key = zoneward_sectors::crypto::Secret32([n; 32]);
         let span = StripeSpan { offset: 0, len, stride: 1 << 20 };
         let challenge = Challenge::new(&key, &[span], 0, span.windows());
-        wrong += usize::from(asked.prove(alias, copy, &challenge)? != Some(challenge.answer(copy, reader.as_ref())?));
+        wrong += usize::from(
+            asked.upkeep().prove(alias, copy, &challenge)? != Some(challenge.answer(copy, reader.as_ref())?),
+        );
     }
     let said = if wrong > 0 { format!("{wrong} of 3 proofs of mallory are wrong") } else { String::new() };
     Ok(Ran { code: 0, said, peak_mib: 0 })

@@ -29,7 +29,7 @@ pub struct Plan {
 const KEEP_LAST: u64 = 10;
 const KEEP_EACH: u64 = 20;
 /// Most room that the pruned zone may take, in percent of the other zone's.
-const ROOM_MAX: u64 = 120;
+const SPACE_MAX: u64 = 120;
 /// Length of a large file. One range of it changes for each checkpoint.
 const LARGE: usize = 24 << 20;
 
@@ -153,8 +153,8 @@ pub fn run(plan: Plan) -> Result<bool> {
     let alive = stored(&yardstick)?;
     let percent = after.0 * 100 / alive.0.max(1);
     println!("a zone that never held anything else takes {} MiB: {percent} %", alive.0 >> 20);
-    if percent > ROOM_MAX {
-        failures.push(format!("what is stored is {percent} % of what is alive, more than {ROOM_MAX} %"));
+    if percent > SPACE_MAX {
+        failures.push(format!("what is stored is {percent} % of what is alive, more than {SPACE_MAX} %"));
     }
     Ok(tell(&failures))
 }

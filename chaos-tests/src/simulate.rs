@@ -96,7 +96,7 @@ pub fn run(args: &[String]) -> Result<bool> {
 
 /// The sums of all runs.
 #[derive(Default)]
-struct Sums {
+struct ExtentTotals {
     all: Report,
     runs: u64,
     compared: u64,
@@ -106,7 +106,7 @@ struct Sums {
 fn hours(o: &Options) -> Result<bool> {
     let begun = Instant::now();
     let (next, enough) = (AtomicU64::new(0), AtomicBool::new(false));
-    let sums = Mutex::new(Sums::default());
+    let sums = Mutex::new(ExtentTotals::default());
     std::thread::scope(|scope| {
         let cores: Vec<_> = (0..o.cores).map(|_| scope.spawn(|| core(o, &next, &enough, &sums))).collect();
         cores.into_iter().try_for_each(|c| c.join().map_err(|_| anyhow::anyhow!("a run panicked: see above")))
@@ -116,7 +116,7 @@ fn hours(o: &Options) -> Result<bool> {
     Ok(sums.bad.is_empty())
 }
 
-fn core(o: &Options, next: &AtomicU64, enough: &AtomicBool, sums: &Mutex<Sums>) {
+fn core(o: &Options, next: &AtomicU64, enough: &AtomicBool, sums: &Mutex<ExtentTotals>) {
     let started = Instant::now();
     while !enough.load(Ordering::Relaxed) {
         let nth = next.fetch_add(1, Ordering::Relaxed);
@@ -188,7 +188,7 @@ fn speed(virtual_ms: u64, took: Duration) -> f64 {
     virtual_ms as f64 / 1e3 / took.as_secs_f64().max(1e-9)
 }
 
-fn print_sums(s: &Sums, took: Duration, cores: usize) {
+fn print_sums(s: &ExtentTotals, took: Duration, cores: usize) {
     println!();
     for (what, counts) in [("faults", &s.all.faults), ("the zones did", &s.all.work)] {
         println!("{what}:");

@@ -4,37 +4,37 @@
 //! ([`PeerNetwork`]), and a caller of [`Consensus::serve`] for the messages that they send. Only this module, its
 //! types, the store and the simulator use openraft.
 
+mod address_polling;
 mod admission;
-mod answers;
+mod bootstrap_rpc;
 mod contacts;
-mod door;
-mod histories;
+pub mod force_quorum;
+mod fork_detection;
+mod idle_heartbeat;
+mod liveness;
 mod members;
 mod network;
 mod node;
-mod note_pace;
-mod pulse;
-pub mod quorum;
-mod refetch;
-mod rest;
-mod roll_call;
+mod partition;
+mod quorum_probe;
+mod responses;
+mod resync;
 mod storage;
-mod stranded;
 mod upgrade;
 pub(crate) mod wire;
 mod writes;
 mod zone_clock;
 
-pub use door::{Knock, KnockAnswer, KnockingPeer};
+pub use address_polling::AddressPollPace;
+pub use bootstrap_rpc::{BootstrapPeer, BootstrapResponse, Knock};
 pub use network::{PeerAnswer, PeerNetwork, SendError};
 pub use node::{Consensus, ConsensusMetrics, OwnClock, ProposeError, RaftRole, RaftSettings, StartError};
-pub use note_pace::NotePace;
-pub use refetch::{Refetch, RefetchError};
+pub use resync::{Refetch, ResyncError};
 pub use upgrade::{UpgradeObstacle, UpgradeStatus};
 pub use wire::RaftWireError;
 pub use zone_clock::ZoneClock;
 
 pub use crate::raft_types::{
-    Dice, Doze, EntryResult, LogEntry, LogId, Membership, Peer, RaftRuntime, RaftTypes, Refused, SnapshotFile,
-    SnapshotMeta, Vote, load_dice,
+    EntryResult, IdleTimer, LogEntry, LogId, Membership, Peer, RaftRuntime, RaftTypes, Refused, SnapshotFile,
+    SnapshotMeta, ThreadRandom, Vote, load_dice,
 };

@@ -1,24 +1,25 @@
 //! The types that openraft is used with. The store keeps them and `raft` sends them, so they depend on neither.
 
-mod doze;
+mod idle;
 mod runtime;
 mod snapshot_file;
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::{Text, messages};
 
-pub use self::doze::Doze;
-pub(crate) use self::runtime::DOZE;
-pub use self::runtime::{Dice, RaftRuntime, load_dice};
+pub use self::idle::IdleTimer;
+pub(crate) use self::runtime::IDLE;
+pub use self::runtime::{RaftRuntime, ThreadRandom, load_dice};
 pub use self::snapshot_file::SnapshotFile;
-use crate::RefusalCode;
-use crate::apply::{CommandOutcome, Refusal};
-use crate::command;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands;
+use zoneward_model::commands::apply::{CommandOutcome, Refusal};
 
 openraft::declare_raft_types!(
     /// Zoneward's types for openraft. Entries are opaque until they are applied, and snapshots are files.
     pub RaftTypes:
-        D = command::CommandEntry,
+        D = commands::CommandEntry,
         R = EntryResult,
         NodeId = NodeId,
         Node = Peer,
@@ -57,17 +58,18 @@ pub struct EntryResult {
 }
 
 /// A refusal in the form that travels between nodes.
+#[messages]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("the zone refuses: {text}")]
 pub struct Refused {
     /// The kind of refusal: [`Refusal::code`].
     pub code: RefusalCode,
-    pub text: String,
+    pub text: Text,
 }
 
 impl From<&Refusal> for Refused {
     fn from(r: &Refusal) -> Self {
-        Self { code: r.code(), text: r.to_string() }
+        Self { code: r.code(), text: Text::of(r) }
     }
 }
 

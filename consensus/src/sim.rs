@@ -1,5 +1,5 @@
 //! Simulates a whole zone from one seed: nodes, disks, network, workers, operators and clients on a paused clock. First
-//! it causes every trouble that the zone should survive. Then it ends all trouble, and the zone must recover. Each
+//! it causes every problem that the zone should survive. Then it ends all trouble, and the zone must recover. Each
 //! invariant has its own file.
 //!
 //! Consensus, store, planner and `apply` are the product's own. Workers, targets and operators are simulated, and send
@@ -55,15 +55,15 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use zoneward_base::ids::NodeId;
+use zoneward_model::planted::Planted;
 
-use crate::planted::Planted;
 use crate::raft::RaftRole;
 use crate::store::tables::StoreHeader;
 
-pub use crate::planted::Bug;
 pub use eyes::Broken;
 pub use report::Report;
 use world::World;
+pub use zoneward_model::planted::Bug;
 
 /// Milliseconds between two looks at all nodes.
 const LOOK_MS: u64 = 50;
@@ -152,7 +152,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// No planted mistake, and ten minutes of trouble, or half an hour of faults in a quiet zone.
+    /// No planted mistake, and ten minutes of problems, or half an hour of faults in a quiet zone.
     pub fn of(seed: u64) -> Self {
         let story = match seed % 32 {
             11 | 27 => Story::SlowDisks,
@@ -328,7 +328,7 @@ async fn run(plan: Plan) -> Report {
             Story::Household => world.household_round().await,
             Story::Clocks => world.clock_round().await,
             Story::Moves => world.move_round(&mut links).await,
-            Story::Refetches => world.refetch_round().await,
+            Story::Refetches => world.resync_round().await,
             Story::Rogues | Story::Newcomers | Story::Apart | Story::Mirrors | Story::Outages => break,
             Story::Releases if world.old_nodes().is_empty() => break,
             Story::Releases => world.release_round().await,

@@ -1,12 +1,12 @@
 //! The state on disk: one redb file holds the log and the records. A command is durable before it is acknowledged.
 
 mod backend;
+pub(crate) mod checksums;
 pub mod events;
 pub(crate) mod ledger;
 mod migration;
 mod read_only;
 pub(crate) mod rows;
-pub(crate) mod seal;
 mod seed;
 pub(crate) mod snapshot;
 pub(crate) mod tables;
@@ -16,28 +16,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use openraft::{CommittedLeaderId, EntryPayload};
-use redb::{Database, Durability, StorageBackend};
-use zoneward_base::ids::NodeId;
-
-use crate::apply::{CommandOutcome, Refusal, StateRow, apply};
-use crate::command::{Command, CommandEntry, DecodeError, LEVEL};
-use crate::limits::{LOG_KEPT, LOG_KEPT_ALONE};
-use crate::model::State;
-use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
-
 use events::AppliedEntry;
 use ledger::StoreLedger;
+use openraft::{CommittedLeaderId, EntryPayload};
+use redb::{Database, Durability, StorageBackend};
 use tables::SCHEMA;
+use zoneward_base::ids::NodeId;
+use zoneward_base::message::{Text, messages};
+use zoneward_model::commands::apply::{CommandOutcome, Refusal, StateRow, apply};
+use zoneward_model::commands::{Command, CommandEntry, DecodeError, LEVEL};
+use zoneward_model::limits::{LOG_KEPT, LOG_KEPT_ALONE};
+use zoneward_model::records::State;
+
+use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
 pub use backend::FileBackend;
 pub use migration::LogPosition;
-pub use seed::taken_over;
 
 /// Bytes of page cache. Most pages are read only once, at the start, where fresh memory for each would cost more.
 const CACHE_LEN: usize = 1 << 20;
 
 /// Why a call to the store failed.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error("the zone's state {path} cannot be opened")]
@@ -51,7 +51,7 @@ pub enum StoreError {
     )]
     Older(u64),
     #[error("the zone's state is damaged: {0}")]
-    Damaged(String),
+    Damaged(Text),
     #[error("reading the zone's state failed: check its disk, then try again")]
     Read(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A failed sync does not tell whether the change is on the disk. That shows when the store is opened again.
@@ -68,7 +68,7 @@ pub enum StoreError {
     #[error("the zone's state is from an earlier release, and cannot change until the zone is upgraded")]
     AwaitsUpgrade,
     #[error("raft asked for {0}, which must never happen: the daemon has stopped; report this")]
-    Disorder(String),
+    Disorder(Text),
     #[error("the snapshot {path} cannot be {what}: free some space or repair the disk, then start the daemon again")]
     Snapshot { what: &'static str, path: PathBuf, source: std::io::Error },
     #[error("the snapshot {path} is damaged: {what}")]
@@ -78,7 +78,7 @@ pub enum StoreError {
     #[error(
         "the state that {from} sent is refused, because {why}: switch that device off, and start the daemon here again"
     )]
-    Forged { from: String, why: crate::roster::Forgery },
+    Forged { from: Text, why: zoneward_model::membership::roster::Forgery },
     #[error(transparent)]
     Decode(#[from] DecodeError),
     #[error("the zone refuses: {0}")]
@@ -108,7 +108,7 @@ pub(crate) fn unreadable(e: impl Into<redb::Error>) -> StoreError {
         redb::Error::DatabaseAlreadyOpen => StoreError::Busy,
         redb::Error::Io(e) if !matches!(e.kind(), InvalidData | UnexpectedEof) => StoreError::Read(Box::new(e)),
         e @ redb::Error::PreviousIo => StoreError::Read(Box::new(e)),
-        e => StoreError::Damaged(e.to_string()),
+        e => StoreError::Damaged(Text::of(&e)),
     }
 }
 
@@ -127,7 +127,7 @@ impl Store {
     pub fn open_on(backend: impl StorageBackend) -> Result<Self, StoreError> {
         // redb asserts on some damaged pages. Nothing that was unwound is used again.
         let loaded = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| Self::load(backend)));
-        loaded.unwrap_or_else(|_| Err(StoreError::Damaged("its pages contradict each other".into())))
+        loaded.unwrap_or_else(|_| Err(StoreError::Damaged(t!("its pages contradict each other"))))
     }
 
     fn load(backend: impl StorageBackend) -> Result<Self, StoreError> {
@@ -192,7 +192,7 @@ impl Store {
         }
         self.migrate_alone()?;
         let mut lead = self.lead(node)?;
-        let entry = CommandEntry::new(time_ms, node, &command)?;
+        let entry = CommandEntry::for_zone(&self.state, time_ms, node, &command)?;
         let index = lead.last.map_or(0, |id| id.index + 1);
         let before = (self.state.revision, self.state.last_time_ms);
         // Applies the command as any other node would decode it.
@@ -312,8 +312,8 @@ struct Lead {
     entries: Vec<LogEntry>,
 }
 
-#[cfg(test)]
-mod tests;
 #[cfg(any(test, feature = "sim"))]
 #[allow(clippy::unwrap_used)]
-pub(crate) mod trial;
+pub(crate) mod faulty_disk;
+#[cfg(test)]
+mod tests;

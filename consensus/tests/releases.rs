@@ -9,10 +9,10 @@ use std::path::Path;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use zoneward_consensus::apply::apply;
-use zoneward_consensus::command::CommandEntry;
-use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
+use zoneward_model::commands::CommandEntry;
+use zoneward_model::commands::apply::apply;
+use zoneward_model::records::State;
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 /// Bytes of the checksum in front of each row.

@@ -54,7 +54,7 @@ stage() { # FOLDER PREFIX
   install -D -m 644 -t "$to/lib/systemd/user" "$top/deploy/systemd/user/zoneward.service"
   install -D -m 644 -t "$to/lib/sysusers.d" "$top/deploy/sysusers.d/zoneward.conf"
   install -D -m 755 -t "$share/zoneward" "$top"/deploy/package/{prepare,restart}.sh "$top/deploy/desktop/open.sh"
-  install -D -m 644 "$top/nodes/console/src/assets/mark.svg" "$share/icons/hicolor/scalable/apps/zoneward.svg"
+  install -D -m 644 "$top/nodes/console/src/widgets/assets/mark.svg" "$share/icons/hicolor/scalable/apps/zoneward.svg"
   mkdir "$share/applications"
   for entry in "$top"/deploy/desktop/*.desktop; do
     sed "s,@SHARE@,$2/share/zoneward," "$entry" >"$share/applications/${entry##*/}"

@@ -1,8 +1,9 @@
 //! Bounds the memory that a daemon keeps between backups.
 //!
-//! glibc spreads threads over eight malloc arenas for each core, and each arena keeps up to 64 MiB of freed memory. Every
-//! backup has new threads, so a daemon would grow each night, to 1 GiB on two cores. The limit is read when a program
-//! starts, and setting it later needs unsafe code. So the daemon executes itself again, with the same process id.
+//! glibc spreads threads over eight malloc arenas for each core, and each arena keeps up to 64 MiB of freed memory.
+//! Every backup has new threads, so a daemon would grow each night, to 1 GiB on two cores. The limit is read when a
+//! program starts, and setting it later needs unsafe code. So the daemon executes itself again, with the same process
+//! id.
 
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -5,11 +5,11 @@ mod advice_tests;
 mod config;
 mod console;
 pub(crate) mod help;
-mod keep;
 mod mirror;
 mod node;
 mod notify;
 mod restore;
+mod retention;
 mod rollback;
 mod schedule;
 mod source;
@@ -21,22 +21,24 @@ mod undo;
 mod user;
 mod values;
 
+use std::error::Error;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use zoneward_ops::init;
+use zoneward_ops::i18n::{Lang, translated};
+use zoneward_ops::zone::init;
 
 use crate::log::{LogFormat, LogLevel};
 use crate::output::Out;
 pub use config::*;
 pub use console::*;
-pub use keep::*;
 pub use mirror::*;
 pub use node::*;
 pub use notify::*;
 pub use restore::*;
+pub use retention::*;
 pub use rollback::*;
 pub use schedule::*;
 pub use source::*;
@@ -44,6 +46,9 @@ pub use store::*;
 pub use target::*;
 pub use undo::*;
 pub use user::*;
+
+/// The heading of the options that few people need.
+const EXPERTS: &str = "Options for experts";
 
 /// Encrypted backups of your own devices, on storage you need not trust.
 #[derive(Debug, Parser)]
@@ -77,7 +82,11 @@ impl Cli {
         let mut tree = Self::command();
         let matches = tree.try_get_matches_from_mut(args)?;
         if let Err(why) = values::check_pipes(&tree, &matches) {
-            return Err(tree.error(ErrorKind::ArgumentConflict, why));
+            // clap keeps only the English of a message, so its translation goes with it as context.
+            let mut error = tree.error(ErrorKind::ArgumentConflict, &why);
+            error.insert(ContextKind::Custom, ContextValue::String(translated(Lang::chosen(Lang::among(args)), why)));
+            error.insert(ContextKind::Usage, ContextValue::StyledStr(tree.render_usage()));
+            return Err(error);
         }
         Self::from_arg_matches(&matches).map_err(|e| e.format(&mut tree))
     }
@@ -87,6 +96,20 @@ impl Cli {
         let serves = matches!(self.command, CliCommand::Up(_) | CliCommand::Target(TargetCommand::Serve(_)));
         let usual = if self.global.quiet { LogLevel::Warn } else { LogLevel::Info };
         self.global.log.or(serves.then_some(usual)).filter(|level| *level != LogLevel::Off)
+    }
+}
+
+/// Reads a number from `min` to `max`. The message of clap's own parser for that cannot be translated.
+pub(crate) fn between<T: TryFrom<i64>>(
+    min: i64,
+    max: i64,
+) -> impl Fn(&str) -> Result<T, Box<dyn Error + Send + Sync>> + Clone {
+    move |text| {
+        let n: i64 = text.parse()?;
+        match T::try_from(n) {
+            Ok(number) if (min..=max).contains(&n) => Ok(number),
+            _ => Err(t!("{n} is not in {min}..={max}").into()),
+        }
     }
 }
 
@@ -114,8 +137,8 @@ pub struct GlobalArgs {
     #[arg(long, global = true)]
     pub no_progress: bool,
     /// Language of messages and help: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
-    #[arg(long, global = true, value_name = "LANG", value_parser = zoneward_ops::words::Lang::parse)]
-    pub lang: Option<zoneward_ops::words::Lang>,
+    #[arg(long, global = true, value_name = "LANG", value_parser = Lang::parse)]
+    pub lang: Option<Lang>,
     /// Write a log of this level to standard error [default: info for `up` and `target serve`, else off]
     #[arg(long, env = "ZONEWARD_LOG", global = true, value_name = "LEVEL")]
     pub log: Option<LogLevel>,
@@ -248,7 +271,7 @@ pub enum CliCommand {
     /// Pause all transfers of the zone for some hours. They go on by themselves afterwards
     Pause {
         /// Length of the pause, as in 90min or 8h. At most a day [default: 3h]
-        #[arg(value_parser = zoneward_ops::units::parse_time)]
+        #[arg(value_parser = zoneward_ops::text::units::parse_time)]
         time: Option<u32>,
     },
     /// End the pause now
@@ -299,6 +322,9 @@ pub struct InitArgs {
     /// Name of the zone
     #[arg(long, default_value = init::NAME)]
     pub name: String,
+    /// Name of this device [default: its host name]
+    #[arg(long, value_name = "NAME")]
+    pub node_name: Option<String>,
     /// File for the recovery kit [default: recovery-kit.html in the home]
     #[arg(long, value_name = "FILE")]
     pub kit: Option<PathBuf>,
@@ -307,16 +333,16 @@ pub struct InitArgs {
     #[arg(long, value_name = "standard|none")]
     pub retention: Option<RetentionArg>,
     /// Smallest sector class: a power of two from 4KiB to 64GiB
-    #[arg(long, value_name = "SIZE", default_value = init::SECTOR_MIN, value_parser = zoneward_ops::units::parse_class)]
+    #[arg(long, help_heading = EXPERTS, value_name = "SIZE", default_value = init::SECTOR_MIN, value_parser = zoneward_ops::text::units::parse_class)]
     pub sector_min: u8,
     /// Size of the owner's RSA key in bits
-    #[arg(long, value_name = "BITS", default_value = "3072", value_parser = ["3072", "4096"])]
+    #[arg(long, help_heading = EXPERTS, value_name = "BITS", default_value = "3072", value_parser = ["3072", "4096"])]
     pub rsa_bits: String,
     /// Compression of new data (zstd level): 1 is fastest, 19 is smallest
-    #[arg(long, value_name = "LEVEL", default_value_t = init::COMPRESSION, value_parser = clap::value_parser!(i32).range(1..=19))]
+    #[arg(long, help_heading = EXPERTS, value_name = "LEVEL", default_value_t = init::COMPRESSION, value_parser = between::<i32>(1, 19))]
     pub compression: i32,
     /// Store the owner's key on targets under the passphrase too. Without this, only the 24 words open it there
-    #[arg(long, requires = "target")]
+    #[arg(long, help_heading = EXPERTS, requires = "target")]
     pub passphrase_on_targets: bool,
 }
 
@@ -340,10 +366,10 @@ pub struct BackupArgs {
     pub rules: RuleArgs,
     /// Priority of the named sources, from -50 to 50. Higher ones are backed up first [default: unchanged; 0 for a new
     /// source]
-    #[arg(long, requires = "paths", value_name = "N", allow_hyphen_values = true, value_parser = clap::value_parser!(i32).range(-50..=50))]
+    #[arg(long, requires = "paths", value_name = "N", allow_hyphen_values = true, value_parser = between::<i32>(-50, 50))]
     pub priority: Option<i32>,
     /// Number of copies of the named sources, from 1 to 3 [default: unchanged; by priority for a new source]
-    #[arg(long, requires = "paths", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=3))]
+    #[arg(long, requires = "paths", value_name = "N", value_parser = between::<u8>(1, 3))]
     pub copies: Option<u8>,
     /// Back up a mount that all devices share. Any of them may read it
     #[arg(long, requires = "paths", conflicts_with = "node")]
@@ -359,20 +385,20 @@ pub struct BackupArgs {
     #[arg(long, conflicts_with = "differential")]
     pub full: bool,
     /// Store all changes since the last full backup, not only those since the last backup
-    #[arg(long)]
+    #[arg(long, help_heading = EXPERTS)]
     pub differential: bool,
     /// Write the newest backup's catalogs in full again, from stored data. Reads no source
-    #[arg(long, conflicts_with_all = ["full", "differential", "paths", "dry_run", "allow_older_home"])]
+    #[arg(long, help_heading = EXPERTS, conflicts_with_all = ["full", "differential", "paths", "dry_run", "allow_older_home"])]
     pub synthetic: bool,
     /// Make two backups: first of the sources with a priority from 0 up, then of the others. Schedules do this by default
-    #[arg(long, conflicts_with_all = ["synthetic", "stop", "stdin"])]
+    #[arg(long, help_heading = EXPERTS, conflicts_with_all = ["synthetic", "stop", "stdin"])]
     pub important_first: bool,
     /// Back up a source that held files and is empty now, or that lies on another disk now. Without this, it is
     /// refused, because its disk may not be mounted
     #[arg(long)]
     pub allow_empty: bool,
     /// Continue with this home although a target holds newer backups. The zone loses those
-    #[arg(long)]
+    #[arg(long, help_heading = EXPERTS)]
     pub allow_older_home: bool,
 }
 
@@ -382,7 +408,7 @@ pub struct CheckArgs {
     #[arg(long)]
     pub read_data: bool,
     /// Read a random part of the stored bytes, in percent
-    #[arg(long, value_name = "PERCENT", conflicts_with = "read_data", value_parser = zoneward_ops::units::parse_percent)]
+    #[arg(long, value_name = "PERCENT", conflicts_with = "read_data", value_parser = zoneward_ops::text::units::parse_percent)]
     pub read_data_subset: Option<f64>,
     /// Prove the newest backup of these databases or machines instead: start a private copy of each, and test it
     /// [default: those of this device]
@@ -531,13 +557,13 @@ pub struct UpArgs {
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_LISTEN", default_value = crate::daemon::LISTEN)]
     pub listen: String,
     /// Address that other devices use to reach this one, as host:port [default: this device's address on the network]
-    #[arg(long, value_name = "HOST:PORT", env = "ZONEWARD_ADDRESS")]
+    #[arg(long, help_heading = EXPERTS, value_name = "HOST:PORT", env = "ZONEWARD_ADDRESS")]
     pub address: Option<String>,
     /// Do not announce this device on the local network, and do not look for other devices there (mDNS)
-    #[arg(long, env = "ZONEWARD_NO_DISCOVERY", value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(long, help_heading = EXPERTS, env = "ZONEWARD_NO_DISCOVERY", value_parser = clap::builder::FalseyValueParser::new())]
     pub no_discovery: bool,
     /// Number of threads for packing and copying [default: one for each core]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
+    #[arg(long, help_heading = EXPERTS, value_name = "N", value_parser = between::<u8>(1, 64))]
     pub threads: Option<u8>,
     /// Address of the console and the REST API, on this device only. Use off to turn them off [default: 127.0.0.1:7440]
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_API")]
@@ -563,10 +589,10 @@ pub enum TokenCommand {
         #[arg(long)]
         label: String,
         /// Scope: what the token permits (repeatable) [default: status:read]
-        #[arg(long, value_name = "SCOPE", value_parser = zoneward_ops::units::parse_scope)]
-        scope: Vec<zoneward_consensus::model::TokenScope>,
+        #[arg(long, value_name = "SCOPE", value_parser = zoneward_ops::text::units::parse_scope)]
+        scope: Vec<zoneward_model::records::TokenScope>,
         /// Days until the token expires
-        #[arg(long, value_name = "N", default_value_t = 90, value_parser = clap::value_parser!(u16).range(1..=366))]
+        #[arg(long, value_name = "N", default_value_t = 90, value_parser = between::<u16>(1, 366))]
         days: u16,
         /// Within its scopes, also let the token list this device's folders, and add and remove targets here
         #[arg(long)]

@@ -2,13 +2,13 @@
 //!
 //! Tables are translated on a terminal only. Scripts read them from a pipe, and were promised English.
 
-use std::borrow::Cow;
 use std::io::IsTerminal;
 use std::os::fd::AsFd;
 use std::sync::LazyLock;
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
-use zoneward_ops::words::local;
+use zoneward_base::message::Text;
+use zoneward_ops::i18n::{Lang, local, shown};
 
 /// The width of wrapped text where there is no terminal. clap uses the same.
 const WIDTH_USUAL: usize = 100;
@@ -17,16 +17,14 @@ const CLOSING: &str = "，。、；：？！）”";
 const OPENING: &str = "（“[";
 
 /// A text of a table, in the language of its reader.
-pub fn listed(english: &str) -> Cow<'_, str> {
+pub fn listed(text: impl Into<Text>) -> String {
     static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
-    if *IS_TERMINAL { local(english) } else { english.into() }
+    if *IS_TERMINAL { local(text) } else { shown(Lang::En, text) }
 }
 
-/// Like [`listed`], for a word such as `data`. The catalog has it behind a mark, so that no name is taken for it.
-pub fn word(english: &str) -> String {
-    let marked = format!("cell={english}");
-    let shown = listed(&marked);
-    if shown == marked { listed(english).into_owned() } else { shown.into_owned() }
+/// Like [`listed`], for a word such as `data`. The catalog may give it a meaning of its own in the context `{cell}`.
+pub fn word(cell: &'static str) -> String {
+    listed(t!("{cell:t}"))
 }
 
 /// Pads a text on its right, to `width` columns.

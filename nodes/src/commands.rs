@@ -1,70 +1,40 @@
 //! The commands. Each opens the zone, calls the steps and prints the result.
 
+pub(crate) mod access;
 mod assistant;
 mod backup;
-mod browse;
-mod check;
+pub(crate) mod cluster;
 mod config;
-mod confirm_kit;
-mod console;
-mod damage;
+mod daemon;
 mod dfs;
-mod doctor;
-pub(crate) mod explain;
-mod forget;
-mod in_image;
+mod driver;
+pub(crate) mod health;
+pub(crate) mod help;
 mod init;
-mod keys;
-mod majority;
-mod man;
 mod mirror;
-mod mount;
-mod node;
-mod notify;
 mod pause;
-mod prune;
 mod question;
-mod quorum;
-mod recover;
-mod restore;
-mod reunite;
-mod rollback;
-mod salvage;
+pub(crate) mod reading;
 mod schedule;
-mod seal;
-mod sector;
-mod service;
 mod settings;
 mod source;
-mod status;
-mod store;
-mod stored_names;
-mod target;
-mod target_place;
+pub(crate) mod storage;
 mod tidy;
-mod token;
 pub(crate) mod trial;
-mod ui;
-mod undo;
-mod up;
-mod upgrade;
-pub(crate) mod usage;
-mod user;
-mod workloads;
 
-use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use clap::CommandFactory;
-use zoneward_actors::node::known::KnownZone;
-use zoneward_consensus::model::State;
+use zoneward_actors::node::known_zone::KnownZone;
+use zoneward_base::message::Text;
 use zoneward_consensus::store::StoreError;
+use zoneward_model::records::State;
+use zoneward_ops::access::kit::file::PendingKitOutcome;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::homes::{holds_zone, may_mean_service};
-use zoneward_ops::kit::file::PendingKitOutcome;
-use zoneward_ops::machine::threads;
+use zoneward_ops::process::machine::threads;
+use zoneward_ops::process::state_dirs::{holds_zone, may_mean_service};
 use zoneward_ops::{OpContext, OpOutcome};
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
@@ -74,24 +44,24 @@ use zoneward_zone::home::{HomeError, files};
 use crate::cli::{CheckArgs, Cli, CliCommand, GlobalArgs, KeyCommand, RecoverArgs, TargetCommand};
 use crate::daemon::client::{ClientError, DaemonClient};
 use crate::daemon::presence::is_expected;
-use crate::daemon::refetch;
+use crate::daemon::resync;
 use crate::output::Out;
 
-/// The home: flag, environment, or the usual one.
+/// The state directory: flag, environment, or the usual one.
 pub(crate) fn home(g: &GlobalArgs) -> Result<PathBuf, Failure> {
     let none =
         || Failure::new(table::NO_HOME, "your user folder is unknown").help("give --home DIR or set ZONEWARD_HOME");
-    g.home.clone().or_else(|| zoneward_ops::homes::CallingUser::this().home()).ok_or_else(none)
+    g.home.clone().or_else(|| zoneward_ops::process::state_dirs::CallingUser::this().home()).ok_or_else(none)
 }
 
 /// The use that a command makes of the zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ZoneUse {
-    /// It may change the zone, and so needs the home.
+    /// It may change the zone, and so needs the state directory.
     Change,
-    /// It only looks, or restores. That works in a home that cannot be locked or written.
+    /// It only looks, or restores. That works in a state directory that cannot be locked or written.
     Read,
-    /// It is `status`. That works beside another command, but must not hide a home that cannot be written.
+    /// It is `status`. That works beside another command, but must not hide a state directory that cannot be written.
     Report,
 }
 
@@ -100,21 +70,18 @@ pub(crate) fn open(g: &GlobalArgs) -> Result<Zone, Failure> {
     open_for(g, ZoneUse::Change)
 }
 
-/// Opens the zone: through the home's daemon if one runs, otherwise directly.
+/// Opens the zone: through the state directory's daemon if one runs, otherwise directly.
 pub(crate) fn open_for(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
     let zone = open_home(g, purpose)?;
     // A killed drill leaves plaintext.
-    zoneward_sources::shared::scratch::Scratch::sweep(zone.node());
-    with_owner(g, if purpose == ZoneUse::Read { zone.with_side_backups()? } else { zone })
+    zoneward_sources::kinds::shared::scratch::Scratch::sweep(zone.node());
+    with_owner(g, if purpose == ZoneUse::Read { zone.with_offline_backups()? } else { zone })
 }
 
-/// Whether the command was typed while a daemon was expected.
-static AWAITED: AtomicBool = AtomicBool::new(false);
-
-/// How long such a command waits for another one that took the home when the daemon did not come.
+/// How long such a command waits for another one that took the state directory when the daemon did not come.
 const TURN: Duration = Duration::from_secs(30);
 
-/// Whether the home exists but cannot be locked or written. Reading it is still possible.
+/// Whether the state directory exists but cannot be locked or written. Reading it is still possible.
 fn is_in_the_way(e: &ZoneError) -> bool {
     match e {
         ZoneError::Home(e) => matches!(e, HomeError::Busy { .. } | HomeError::Io { .. }),
@@ -128,31 +95,31 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
     let mut since = None;
     let mut waits_its_turn = || {
         let begin = || {
-            g.out().warn(format!("another command works in this home; waiting up to {} s", TURN.as_secs()));
+            g.out().warn(t!("another command works in this home; waiting up to {} s", TURN.as_secs()));
             Instant::now()
         };
         purpose == ZoneUse::Change
-            && AWAITED.load(Ordering::Relaxed)
+            && daemon::AWAITED.load(Ordering::Relaxed)
             && since.get_or_insert_with(begin).elapsed() < TURN
     };
     let opened = loop {
-        let daemon = find_daemon(g, &dir);
+        let daemon = daemon::find(g, &dir);
         if let Ok(client) = &daemon {
-            let (home, authority) = client.authority().map_err(node::client_failed)?;
+            let (home, authority) = client.authority().map_err(crate::commands::cluster::node::client_failed)?;
             return Ok(Zone::with_authority(home, authority)?);
         }
         match (Zone::open(&dir), daemon) {
-            // A daemon has taken the home since the look above.
+            // A daemon has taken the state directory since the look above.
             (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if is_expected(&dir) => {}
             (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if waits_its_turn() => {
-                crate::daemon::patience::blink().map_err(ZoneError::from)?;
+                crate::daemon::restart_wait::blink().map_err(ZoneError::from)?;
             }
             (_, Err(ClientError::Interrupted)) => return Err(ZoneError::Interrupted.into()),
             (opened, _) => break opened,
         }
     };
     if purpose == ZoneUse::Report {
-        refetch::refuse_while_noted(&dir)?;
+        resync::refuse_while_noted(&dir)?;
     }
     match opened {
         Err(ZoneError::Unfinished) if files::INTRODUCTION.path(&dir).exists() && KnownZone::kept(&dir).is_none() => {
@@ -160,26 +127,25 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }
         Err(e) if purpose == ZoneUse::Read && is_in_the_way(&e) => {
-            Zone::read_only(&dir).map_err(|_| refetch::explain(&dir, e))
+            Zone::read_only(&dir).map_err(|_| resync::explain(&dir, e))
         }
         Err(e @ ZoneError::Home(HomeError::Busy { .. })) if purpose == ZoneUse::Report => {
-            let busy = e.to_string();
+            let busy = Text::of(&e);
             Ok(Zone::read_only(&dir).inspect(|_| g.out().warn(busy)).map_err(|_| e)?)
         }
         opened => {
-            let zone = opened.map_err(|e| refetch::explain(&dir, e))?;
+            let zone = opened.map_err(|e| resync::explain(&dir, e))?;
             // A change of keys may have been interrupted. Trouble with the kit's disk must not stop the zone's work.
-            let said = match zoneward_ops::kit::file::settle(&zone.home, true) {
+            let said = match zoneward_ops::access::kit::file::settle(&zone.home, true) {
                 Ok(None) => None,
-                Ok(Some(PendingKitOutcome::InPlace)) => Some(
+                Ok(Some(PendingKitOutcome::InPlace)) => Some(t!(
                     "a change of keys was cut after it took effect: the new recovery kit is in its place. The old kit \
                      lies beside it, and its name ends in .old"
-                        .to_owned(),
-                ),
-                Ok(Some(PendingKitOutcome::Dropped)) => Some(
-                    "a change of keys was cut before it took effect: the keys and the kit are as before".to_owned(),
-                ),
-                Err(e) => Some(format!("{}, and a change of keys waits for it: {}", e.what, e.why.unwrap_or_default())),
+                )),
+                Ok(Some(PendingKitOutcome::Dropped)) => {
+                    Some(t!("a change of keys was cut before it took effect: the keys and the kit are as before"))
+                }
+                Err(e) => Some(t!("{}, and a change of keys waits for it: {}", e.what, e.why.unwrap_or_default())),
             };
             if let Some(s) = said {
                 g.out().warn(s);
@@ -192,7 +158,7 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
 /// Gives the zone the owner's keys if `--with-owner-key` is set.
 fn with_owner(g: &GlobalArgs, mut zone: Zone) -> Result<Zone, Failure> {
     if g.with_owner_key {
-        let unlocked = keys::unlock(g, &zone)?;
+        let unlocked = crate::commands::access::keys::unlock(g, &zone)?;
         zone.use_owner_keys(unlocked.keys);
     }
     Ok(zone)
@@ -200,7 +166,7 @@ fn with_owner(g: &GlobalArgs, mut zone: Zone) -> Result<Zone, Failure> {
 
 /// The context of this command's operations.
 pub(crate) fn context<'a>(g: &'a GlobalArgs, zone: &'a mut Zone) -> OpContext<'a> {
-    OpContext::of_zone(zone, || Some(serving(g)?.status().ok()?.reports.into()))
+    OpContext::of_zone(zone, || Some(daemon::status_if_answered(g)?.reports.into()))
 }
 
 /// Runs an operation, prints its warnings, and returns its value.
@@ -218,33 +184,6 @@ pub(crate) fn operate<T>(
     Ok(value)
 }
 
-/// The daemon that serves the home, if one does.
-pub(crate) fn serving(g: &GlobalArgs) -> Option<DaemonClient> {
-    find_daemon(g, &home(g).ok()?).ok()
-}
-
-/// The daemon that serves the home. `why` says what it is needed for.
-pub(crate) fn daemon_for(g: &GlobalArgs, why: &str) -> Result<DaemonClient, Failure> {
-    serving(g).ok_or_else(|| {
-        let empty = home(g).ok().filter(|dir| holds_zone(dir) == Some(false));
-        let help = empty
-            .map_or_else(|| "start it: zoneward up".to_owned(), |dir| zoneward_ops::errors::convert::no_zone(&dir));
-        Failure::new(table::NO_DAEMON, "no daemon runs in this home").why(why).help(help)
-    })
-}
-
-/// Finds a home's daemon. A command that has met one stays with it, also between two of its starts.
-fn find_daemon(g: &GlobalArgs, dir: &Path) -> Result<DaemonClient, ClientError> {
-    static MET: OnceLock<(PathBuf, DaemonClient)> = OnceLock::new();
-    match MET.get().filter(|(home, _)| home == dir) {
-        Some((_, client)) => Ok(client.clone()),
-        None => {
-            AWAITED.fetch_or(is_expected(dir), Ordering::Relaxed);
-            DaemonClient::find(dir, g.quiet).inspect(|client| drop(MET.set((dir.to_owned(), client.clone()))))
-        }
-    }
-}
-
 /// A node by its name, id, or the beginning of its id.
 pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure> {
     if let Some(n) = state.nodes.values().find(|n| n.name == text) {
@@ -253,23 +192,25 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
     let mut fits = state.nodes.keys().filter(|id| text.len() >= 4 && id.to_string().starts_with(&text.to_lowercase()));
     match (fits.next(), fits.next()) {
         (Some(id), None) => Ok(*id),
-        _ => Err(Failure::new(table::NO_SUCH_NODE, format!("no device is called {text:?}"))
-            .help("zoneward node ls lists them")),
+        _ => {
+            Err(Failure::new(table::NO_SUCH_NODE, t!("no device is called {text:?}"))
+                .help("zoneward node ls lists them"))
+        }
     }
 }
 
 /// Runs a command; answers the exit code.
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let changed = if settings::may_change(&cli.command) { home(&cli.global).ok() } else { None };
-    let mender = damage::may_rewrite(&cli.command).then(|| cli.global.clone());
+    let repairer = crate::commands::health::damage::may_rewrite(&cli.command).then(|| cli.global.clone());
     let teller = settings::may_be_told(&cli.command).then(|| cli.global.clone());
     let done = dispatch(cli);
-    if let Some(global) = &mender {
-        damage::rewrite_mended(global);
+    if let Some(global) = &repairer {
+        crate::commands::health::damage::rewrite_repaired(global);
     }
     let code = done?;
     if let Some(g) = &teller {
-        notify::after_change(g);
+        crate::commands::health::notify::after_change(g);
     }
     if let Some(dir) = changed.filter(|dir| DaemonClient::connect(dir).is_err() && !is_expected(dir)) {
         settings::save(&dir);
@@ -280,8 +221,8 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
 fn dispatch(cli: Cli) -> Result<i32, Failure> {
     let g = &cli.global;
     let out = cli.global.out();
-    majority::before(g, &cli.command)?;
-    majority::adopt_for(g, &cli.command)?;
+    crate::commands::cluster::majority::before(g, &cli.command)?;
+    crate::commands::cluster::majority::adopt_for(g, &cli.command)?;
     if matches!(
         cli.command,
         CliCommand::Init(_) | CliCommand::Join(_) | CliCommand::Recover(RecoverArgs { kept: false, .. })
@@ -295,67 +236,80 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         CliCommand::Init(a) => init::init(g, out, &a),
         CliCommand::Backup(a) => {
             let done = backup::backup(g, out, &a);
-            notify::after_backup(g, out, &a, done.as_ref().err());
-            done.inspect_err(|f| seal::tell_failure(g, out, f))
+            crate::commands::health::notify::after_backup(g, out, &a, done.as_ref().err());
+            done.inspect_err(|f| crate::commands::access::seal::tell_failure(g, out, f))
         }
-        CliCommand::Checkpoints(a) => browse::checkpoints(g, out, &a),
-        CliCommand::Ls(a) => browse::ls(g, out, &a),
-        CliCommand::Find(a) => browse::find(g, out, &a),
-        CliCommand::Versions(a) => browse::versions(g, out, &a),
-        CliCommand::Diff(a) => browse::diff(g, out, &a),
-        CliCommand::Cat(a) => browse::cat(g, &a),
-        CliCommand::Restore(a) => restore::restore(g, out, &a),
-        CliCommand::Rollback(a) => rollback::rollback(g, out, &a),
-        CliCommand::Undo(a) => undo::undo(g, out, &a),
-        CliCommand::Mount(a) => mount::mount(g, out, &a),
-        CliCommand::Start(a) => workloads::start(g, out, &a),
-        CliCommand::Recover(a) => recover::recover(g, out, &a),
-        CliCommand::Check(CheckArgs { drill: Some(named), .. }) => workloads::drill(g, out, &named),
-        CliCommand::Check(a) => check::check(g, out, &a),
-        CliCommand::Forget(a) => forget::forget(g, out, &a),
-        CliCommand::Undelete(a) => forget::undelete(g, out, &a),
-        CliCommand::Retention(c) => forget::retention(g, out, c),
-        CliCommand::Prune(a) => prune::prune(g, out, &a),
-        CliCommand::Tag(a) => forget::tag(g, out, &a),
-        CliCommand::Status { all, without } if without.is_empty() => status::status(g, out, all),
-        CliCommand::Status { without, .. } => status::without(g, out, &without),
-        CliCommand::Top => status::top(g, out),
-        CliCommand::Doctor { bundle } => doctor::doctor(g, out, bundle.as_deref()),
+        CliCommand::Checkpoints(a) => crate::commands::reading::browse::checkpoints(g, out, &a),
+        CliCommand::Ls(a) => crate::commands::reading::browse::ls(g, out, &a),
+        CliCommand::Find(a) => crate::commands::reading::browse::find(g, out, &a),
+        CliCommand::Versions(a) => crate::commands::reading::browse::versions(g, out, &a),
+        CliCommand::Diff(a) => crate::commands::reading::browse::diff(g, out, &a),
+        CliCommand::Cat(a) => crate::commands::reading::browse::cat(g, &a),
+        CliCommand::Restore(a) => crate::commands::reading::restore::restore(g, out, &a),
+        CliCommand::Rollback(a) => crate::commands::reading::rollback::rollback(g, out, &a),
+        CliCommand::Undo(a) => crate::commands::reading::undo::undo(g, out, &a),
+        CliCommand::Mount(a) => crate::commands::reading::mount::mount(g, out, &a),
+        CliCommand::Start(a) => crate::commands::reading::workloads::start(g, out, &a),
+        CliCommand::Recover(a) => crate::commands::reading::recover::recover(g, out, &a),
+        CliCommand::Check(CheckArgs { drill: Some(named), .. }) => {
+            crate::commands::reading::workloads::drill(g, out, &named)
+        }
+        CliCommand::Check(a) => crate::commands::health::check::check(g, out, &a),
+        CliCommand::Forget(a) => crate::commands::storage::forget::forget(g, out, &a),
+        CliCommand::Undelete(a) => crate::commands::storage::forget::undelete(g, out, &a),
+        CliCommand::Retention(c) => crate::commands::storage::forget::retention(g, out, c),
+        CliCommand::Prune(a) => crate::commands::storage::prune::prune(g, out, &a),
+        CliCommand::Tag(a) => crate::commands::storage::forget::tag(g, out, &a),
+        CliCommand::Status { all, without } if without.is_empty() => {
+            crate::commands::health::status::status(g, out, all)
+        }
+        CliCommand::Status { without, .. } => crate::commands::health::status::without(g, out, &without),
+        CliCommand::Top => crate::commands::health::status::top(g, out),
+        CliCommand::Doctor { bundle } => crate::commands::health::doctor::doctor(g, out, bundle.as_deref()),
         CliCommand::Tidy => tidy::tidy(g),
-        CliCommand::Notify(c) => notify::notify(g, out, c),
-        CliCommand::Up(a) if a.check => up::check(g, out),
-        CliCommand::Up(a) => up::up(g, out, &a).inspect_err(|f| seal::tell_failure(g, out, f)),
-        CliCommand::Ui { phone } => ui::ui(g, out, phone),
+        CliCommand::Notify(c) => crate::commands::health::notify::notify(g, out, c),
+        CliCommand::Up(a) if a.check => crate::commands::cluster::up::check(g, out),
+        CliCommand::Up(a) => crate::commands::cluster::up::up(g, out, &a)
+            .inspect_err(|f| crate::commands::access::seal::tell_failure(g, out, f)),
+        CliCommand::Ui { phone } => crate::commands::cluster::ui::ui(g, out, phone),
         CliCommand::Assistant { listen } => assistant::assistant(g, out, &listen),
         CliCommand::Join(a) => {
-            up::join(g, out, &a, &|_| ())?;
+            crate::commands::cluster::up::join(g, out, &a, &|_| ())?;
             let code = begin(g, out, 0)?;
-            if a.restore && code == 0 { recover::rest::after_join(g, out) } else { Ok(code) }
+            if a.restore && code == 0 {
+                crate::commands::reading::recover::pending::after_join(g, out)
+            } else {
+                Ok(code)
+            }
         }
-        CliCommand::Zone(c) => quorum::zone(g, out, c),
-        CliCommand::Node(c) => node::node(g, out, c),
-        CliCommand::Sector(c) => sector::sector(g, out, c),
+        CliCommand::Zone(c) => crate::commands::cluster::quorum::zone(g, out, c),
+        CliCommand::Node(c) => crate::commands::cluster::node::node(g, out, c),
+        CliCommand::Sector(c) => crate::commands::storage::sector::sector(g, out, c),
         CliCommand::Source(c) => source::source(g, out, c),
         CliCommand::Mirror(c) => mirror::mirror(g, out, c),
-        CliCommand::Store(c) => store::store(g, out, c),
+        CliCommand::Store(c) => crate::commands::storage::store::store(g, out, c),
         CliCommand::Dfs(c) => dfs::dfs(g, out, c),
-        CliCommand::Target(TargetCommand::Serve(a)) => target::serve::serve(out, &a),
-        CliCommand::Target(TargetCommand::Token(c)) => target::token::token(out, c),
-        CliCommand::Target(c) => target::target(g, out, c),
+        CliCommand::Target(TargetCommand::Serve(a)) => crate::commands::storage::target::serve::serve(out, &a),
+        CliCommand::Target(TargetCommand::Token(c)) => crate::commands::storage::target::token::token(out, c),
+        CliCommand::Target(c) => crate::commands::storage::target::target(g, out, c),
         CliCommand::Pause { time } => pause::pause(g, out, time),
         CliCommand::Resume => pause::resume(g, out),
         CliCommand::Config(c) => config::config(g, out, c),
         CliCommand::Schedule(c) => schedule::schedule(g, out, c),
-        CliCommand::Key(KeyCommand::Seal) => service::start(g, out, seal::seal(g, out)?),
-        CliCommand::Key(KeyCommand::Unseal) => service::start(g, out, seal::unseal(g, out)?),
-        CliCommand::Key(c) => keys::key(g, out, c),
-        CliCommand::User(c) => user::user(g, out, c),
-        CliCommand::Token(c) => token::token(g, out, c),
+        CliCommand::Key(KeyCommand::Seal) => {
+            crate::commands::cluster::service::start(g, out, crate::commands::access::seal::seal(g, out)?)
+        }
+        CliCommand::Key(KeyCommand::Unseal) => {
+            crate::commands::cluster::service::start(g, out, crate::commands::access::seal::unseal(g, out)?)
+        }
+        CliCommand::Key(c) => crate::commands::access::keys::key(g, out, c),
+        CliCommand::User(c) => crate::commands::access::user::user(g, out, c),
+        CliCommand::Token(c) => crate::commands::access::token::token(g, out, c),
         CliCommand::Try(a) => trial::trial(g, out, &a),
         CliCommand::Explain { number } => {
-            explain::explain(out, zoneward_ops::words::Lang::chosen(g.lang), number.as_deref())
+            crate::commands::help::explain::explain(out, zoneward_ops::i18n::Lang::chosen(g.lang), number.as_deref())
         }
-        CliCommand::Help { command } => Ok(usage::help(g, &command)),
+        CliCommand::Help { command } => Ok(crate::commands::help::usage::help(g, &command)),
         CliCommand::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "zoneward", &mut script);
@@ -366,14 +320,14 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
             out.answer(script.trim_end());
             Ok(0)
         }
-        CliCommand::Man { dir } => man::man(out, dir.as_deref()),
+        CliCommand::Man { dir } => crate::commands::help::man::man(out, dir.as_deref()),
     }
 }
 
-/// Follows a command that has put a zone into the home.
+/// Follows a command that has put a zone into the state directory.
 fn begin(g: &GlobalArgs, out: Out, code: i32) -> Result<i32, Failure> {
-    seal::offer(g, out);
-    service::start(g, out, code)
+    crate::commands::access::seal::offer(g, out);
+    crate::commands::cluster::service::start(g, out, code)
 }
 
 fn warn_of_own_home(g: &GlobalArgs) {

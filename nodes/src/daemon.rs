@@ -1,16 +1,16 @@
 //! A node's daemon: its place in the cluster, its actors, and where the command line and programs talk to it.
 
+mod borrowed_targets;
 pub mod client;
 pub(crate) mod day;
 pub mod local;
 pub(crate) mod notify;
 mod outdated;
-pub(crate) mod patience;
 pub(crate) mod presence;
-pub(crate) mod refetch;
+pub(crate) mod restart_wait;
+pub(crate) mod resync;
 mod sent_states;
 mod socket;
-mod through;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -23,21 +23,22 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_actors::cluster::{Cluster, ClusterSettings};
 use zoneward_actors::node::join::{Introduction, identity};
 use zoneward_actors::node::{RunningNode, wipe};
-use zoneward_actors::services::awake::UptimeRecord;
+use zoneward_actors::services::uptime::UptimeRecord;
 use zoneward_actors::supervisor::Supervisor;
-use zoneward_consensus::command::Command;
+use zoneward_base::message::Text;
 use zoneward_http::console_auth::ConsoleAuth;
 use zoneward_http::server;
+use zoneward_model::commands::Command;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_zone::ZoneParts;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, next_incarnation};
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
 /// Where nodes talk to each other unless something else is said.
 pub const LISTEN: &str = "[::]:7441";
 
-/// How long a node that wiped its home tries to tell the zone.
+/// How long a node that wiped its state directory tries to tell the zone.
 const LAST_WORD: Duration = Duration::from_secs(30);
 
 /// How a daemon is to run.
@@ -79,14 +80,14 @@ impl Drop for Daemon {
 }
 
 impl Daemon {
-    /// Starts the daemon of a home. `stop` ends the wait for a state that has to come from another device.
+    /// Starts the daemon of a state directory. `stop` ends the wait for a state that has to come from another device.
     pub fn start(dir: &Path, settings: &DaemonSettings, stop: &AtomicBool) -> Result<Self, Failure> {
         let home = Arc::new(Home::open(dir)?);
-        let awake = UptimeRecord::open(home.dir(), day::length_ms(day::OF_HABITS)?);
-        let mut store = refetch::open_store(&home, stop)?;
+        let awake = UptimeRecord::open(home.dir(), day::length_ms(day::OF_UPTIME_CLASSES)?);
+        let mut store = resync::open_store(&home, stop)?;
         if let Some(me) = store.node()
             && store.membership().voter_ids().eq([me])
-            && let Some(rise) = zoneward_zone::level::rise_alone(store.state(), me)
+            && let Some(rise) = zoneward_zone::state::feature_level::rise_alone(store.state(), me)
         {
             // The zone's own time, because this node has not checked its clock yet.
             store.propose(store.state().last_time_ms, me, rise).map_err(ZoneError::from)?;
@@ -124,7 +125,7 @@ impl Daemon {
                 };
             }
             if cluster.gives_up_store()? {
-                refetch::refuse_while_noted(dir)?;
+                resync::refuse_while_noted(dir)?;
             }
             // This wait depends on other devices, and must not hold up the boot of this one.
             announced.call_once(|| notify::ready("waiting for the zone's state from another device"));
@@ -138,22 +139,22 @@ impl Daemon {
         let console_auth = Arc::new(ConsoleAuth::open(home.dir(), node.id(), day::length_ms(day::OF_LOCK)?));
         zoneward_actors::calls::serve(&node);
         let supervisor = Supervisor::start(node.clone())
-            .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
+            .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(Text::of(&e)))?;
         let server = socket::serve(home.dir(), &node, console_auth.clone()).map_err(|e| {
-            Failure::new(table::SOCKET_FAILED, "the daemon's socket cannot be opened").why(e.to_string())
+            Failure::new(table::SOCKET_FAILED, "the daemon's socket cannot be opened").why(Text::of(&e))
         })?;
         Ok(Self { node, console_auth, _home: home, supervisor, server: Some(server) })
     }
 
-    /// Whether the zone wants this home wiped, or a command on this device has begun with that.
+    /// Whether the zone wants this state directory wiped, or a command on this device has begun with that.
     pub fn is_to_be_wiped(&self) -> bool {
         let state = self.node.cluster.view();
         let me = self.node.id();
         state.must_wipe(me) || (state.awaits_signature(me) && zoneward_zone::home::is_being_wiped(self._home.dir()))
     }
 
-    /// Wipes the home, and answers whether the zone heard of it, and what lies there besides. Cut anywhere, the next start
-    /// goes on.
+    /// Wipes the state directory, and answers whether the zone heard of it, and what is there besides. Cut anywhere,
+    /// the next start goes on.
     pub fn wipe(mut self, dir: &Path) -> Result<(bool, Vec<PathBuf>), Failure> {
         wipe::begin(&self._home)?;
         // From here on nobody works here who could put something back.
@@ -166,7 +167,7 @@ impl Daemon {
     }
 
     /// Ends by itself when the node can no longer take part; the text says why.
-    pub fn ended(&self) -> Option<String> {
-        self.node.cluster.metrics().stopped.or_else(|| self.node.refused())
+    pub fn ended(&self) -> Option<Text> {
+        self.node.cluster.metrics().stopped.map(Text::plain).or_else(|| self.node.refused())
     }
 }

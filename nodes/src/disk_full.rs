@@ -1,6 +1,6 @@
-//! A node whose disk is full. A store that could not write has to be opened anew: what it acknowledged is on disk, and of
-//! what it did not, nobody knows until it is read back. So the whole node ends, as it does on every failure of its disk;
-//! the process stays, says why, and starts the node again when there is room, as a person would.
+//! A node whose disk is full. A store that could not write has to be opened anew: what it acknowledged is on disk, and
+//! of what it did not, nobody knows until it is read back. So the whole node ends, as it does on every failure of its
+//! disk; the process stays, says why, and starts the node again when there is space, as a person would.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -15,24 +15,24 @@ use tracing::warn;
 /// Free bytes below which a disk counts as full.
 const FULL: u64 = 4 << 20;
 /// Free bytes from which on a node starts again: its log and state can grow for a while.
-const ROOM: u64 = 32 << 20;
+const SPACE: u64 = 32 << 20;
 /// How often it is looked.
 const LOOK: Duration = Duration::from_millis(500);
 /// Bytes of a request that are read, and how long its sender may take.
 const ASK_LEN: usize = 4096;
 const ASK_TIME: Duration = Duration::from_secs(2);
 
-/// Free bytes for this user where a home lies.
+/// Free bytes for this user where a state directory lies.
 pub(crate) fn room(dir: &Path) -> Option<u64> {
     rustix::fs::statvfs(dir).ok().map(|s| s.f_bavail.saturating_mul(s.f_frsize))
 }
 
-/// Whether the disk under a home is full.
+/// Whether the disk under a state directory is full.
 pub fn is_full(dir: &Path) -> bool {
     room(dir).is_some_and(|free| free < FULL)
 }
 
-/// Waits until there is room again, and meanwhile tells programs that ask at this address. False: it was stopped.
+/// Waits until there is space again, and meanwhile tells programs that ask at this address. False: it was stopped.
 pub fn wait(dir: &Path, address: Option<SocketAddr>, stop: &AtomicBool) -> bool {
     let _notice = address.and_then(|address| {
         Notice::start(address)
@@ -43,7 +43,7 @@ pub fn wait(dir: &Path, address: Option<SocketAddr>, stop: &AtomicBool) -> bool 
         if stop.load(Ordering::Relaxed) {
             return false;
         }
-        if room(dir).is_some_and(|free| free >= ROOM) {
+        if room(dir).is_some_and(|free| free >= SPACE) {
             return true;
         }
         std::thread::sleep(LOOK);

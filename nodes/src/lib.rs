@@ -2,7 +2,7 @@
 //! reads the options, sets up the log, and turns results into text, JSON and exit codes.
 //!
 //! **It never edits the zone's state itself, and never packs or copies a sector itself.** It calls the operations of
-//! `zoneward_ops`, which also has the errors, texts, troubles and notices, hands work to `zoneward_actors`, and
+//! `zoneward_ops`, which also has the errors, texts, problems and notices, hands work to `zoneward_actors`, and
 //! serves `zoneward_http` and `zoneward_console`.
 //!
 //! Start at [`run`]. A module uses only those above it in this table. A test reads the table and checks that.
@@ -11,12 +11,15 @@
 //! | --- | --- |
 //! | `version`, `arenas`, `no_core` | the program's version; limits on the allocator's arenas and on core dumps |
 //! | `columns`, `output`, `summary`, `log` | printing: tables, answers and failures, a backup's summary, the log |
-//! | `passphrase`, `disk_full` | asking for secrets; waiting for room when the home's disk is full |
+//! | `passphrase`, `disk_full` | asking for secrets; waiting for space when the state directory's disk is full |
 //! | `daemon` | a running node, and its socket for the command line |
 //! | `cli` | commands, options and help texts |
 //! | `progress` | the progress line |
 //! | `commands` | the code of each command |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+
+#[macro_use]
+extern crate zoneward_base;
 
 mod arenas;
 pub mod cli;
@@ -35,9 +38,9 @@ pub mod version;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::CommandFactory;
-use zoneward_ops::advice;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::words::{self, Lang};
+use zoneward_ops::i18n::{self, Lang};
+use zoneward_ops::text::advice;
 
 /// Runs a command line and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
@@ -50,13 +53,13 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
         return zoneward_ops::errors::exit::INTERRUPTED;
     }
     let parsed = cli::Cli::read(&args);
-    words::speak(Lang::chosen(parsed.as_ref().map_or_else(|_| Lang::among(&args), |cli| cli.global.lang)));
+    i18n::speak(Lang::chosen(parsed.as_ref().map_or_else(|_| Lang::among(&args), |cli| cli.global.lang)));
     if args.len() <= 1 {
-        return commands::usage::first_steps();
+        return crate::commands::help::usage::first_steps();
     }
     let cli = match parsed {
         Ok(cli) => cli,
-        Err(e) => return commands::usage::not_run(&e, &args),
+        Err(e) => return crate::commands::help::usage::not_run(&e, &args),
     };
     let json = cli.global.json;
     let commands = || command_tree().get_subcommands().map(|c| c.get_name().to_owned()).collect();
@@ -65,7 +68,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
         log::start(level, cli.global.log_format);
     }
     if matches!(cli.command, cli::CliCommand::Up(_)) {
-        zoneward_zone::log::dropped("limit the daemon's memory", arenas::limit());
+        zoneward_zone::util::log::dropped("limit the daemon's memory", arenas::limit());
     }
     let done = reporting_damage(|| commands::run(cli));
     log::finish();
@@ -73,7 +76,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
         Ok(code) => code,
         Err(failure) => {
             output::show_failure(&failure, json);
-            commands::explain::point_to(&failure);
+            crate::commands::help::explain::point_to(&failure);
             failure.exit
         }
     };

@@ -1,8 +1,8 @@
 //! The log: on standard error, of `up` and `target serve`, and of any command that is asked for one. `docs/dev/log.md`
 //! has the levels and the fields.
 //!
-//! Whoever logs never waits for standard error: a terminal that stands still must not hold up a heartbeat. Lines go through a
-//! queue; where it is full, they are counted and left out.
+//! Whoever logs never waits for standard error: a terminal that stands still must not hold up a heartbeat. Lines go
+//! through a queue; where it is full, they are counted and left out.
 
 pub mod recent;
 
@@ -21,9 +21,9 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::layer as lines;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
-use zoneward_ops::escape::one_line;
-use zoneward_sectors::repeats::Repeats;
-use zoneward_zone::clock::now_ms;
+use zoneward_ops::text::escape::one_line;
+use zoneward_sectors::log_throttle::Repeats;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::output::tell;
 
@@ -82,7 +82,7 @@ pub fn start(level: LogLevel, format: LogFormat) {
     let lost = writer.lost.clone();
     let thread = std::thread::Builder::new().name("log".into()).spawn(move || write_all(&waiting, &lost));
     if let Err(e) = thread {
-        return tell(&format!("warning: there is no log: {e}"));
+        return tell(t!("warning: there is no log: {e}"));
     }
     let all = tracing_subscriber::registry().with(levels(level)).with(Others::default()).with(recent::Recorder);
     let begun = match format {
@@ -94,7 +94,7 @@ pub fn start(level: LogLevel, format: LogFormat) {
     };
     if begun.is_ok() {
         QUEUE.get_or_init(|| send);
-        zoneward_zone::failure_log::number_by(zoneward_ops::errors::convert::number);
+        zoneward_zone::util::failure_log::number_by(zoneward_ops::errors::convert::number);
         zoneward_consensus::store::events::tell_since(now_ms().saturating_sub(OLD_MS));
     }
 }

@@ -5,10 +5,10 @@ use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
-use zoneward_ops::advice::AdviceDevice;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::escape::{harmless, one_line};
-use zoneward_ops::words::{local, local_for};
+use zoneward_ops::i18n::{Lang, local, shown};
+use zoneward_ops::text::escape::{harmless, on_one_line};
 
 /// How this run speaks.
 #[derive(Clone, Copy, Debug)]
@@ -19,26 +19,9 @@ pub struct Out {
 
 impl Out {
     /// A line for a person, unless quiet or JSON was asked for.
-    pub fn say(&self, line: impl AsRef<str>) {
+    pub fn say(&self, line: impl Into<Text>) {
         if !self.quiet && !self.json {
-            put(&harmless(&local(line.as_ref())));
-        }
-    }
-
-    /// Like [`say`](Self::say), for a line whose command is typed on another device.
-    pub fn say_elsewhere(&self, line: impl AsRef<str>) {
-        if !self.quiet && !self.json {
-            put(&harmless(&local_for(AdviceDevice::Other, line.as_ref())));
-        }
-    }
-
-    /// Like [`say`](Self::say), for a line that begins with a name. No part of the name is taken for a text of ours.
-    pub fn say_of(&self, name: &str, line: &str) {
-        match line.strip_prefix(name) {
-            Some(rest) if !self.quiet && !self.json => {
-                put(&harmless(&local(&format!("/{rest}")).replacen('/', name, 1)))
-            }
-            _ => self.say(line),
+            put(&harmless(&local(line)));
         }
     }
 
@@ -58,13 +41,13 @@ impl Out {
     }
 
     /// A line of a table that has no columns of its own. It is translated on a terminal only.
-    pub fn row(&self, line: impl AsRef<str>) {
-        self.answer(crate::columns::listed(line.as_ref()));
+    pub fn row(&self, line: impl Into<Text>) {
+        self.answer(crate::columns::listed(line));
     }
 
     /// Like [`answer`](Self::answer), for a line that advises a command.
-    pub fn advise(&self, line: impl AsRef<str>) {
-        self.answer(zoneward_ops::advice::completed(line.as_ref().into()));
+    pub fn advise(&self, line: impl Into<Text>) {
+        self.answer(shown(Lang::En, line));
     }
 
     /// The answer as JSON, if that was asked for. Every line says what it is in `type`; one that is the whole answer is
@@ -81,17 +64,18 @@ impl Out {
     }
 
     /// Something a person should know, on standard error: also one who wants to hear of trouble alone.
-    pub fn warn(&self, line: impl AsRef<str>) {
-        tell(&format!("warning: {}", one_line(line.as_ref())));
+    pub fn warn(&self, line: impl Into<Text>) {
+        let line = line.into();
+        tell(t!("warning: {}", on_one_line(&line)));
         if let Some(kept) = kept().as_mut().filter(|kept| kept.len() <= WARNINGS_SHOWN) {
-            kept.push(line.as_ref().to_owned());
+            kept.push(line);
         }
     }
 }
 
 /// The warnings for a person who sees no terminal, once [`keep_warnings`] was called.
-fn kept() -> MutexGuard<'static, Option<Vec<String>>> {
-    static KEPT: Mutex<Option<Vec<String>>> = Mutex::new(None);
+fn kept() -> MutexGuard<'static, Option<Vec<Text>>> {
+    static KEPT: Mutex<Option<Vec<Text>>> = Mutex::new(None);
     KEPT.lock()
 }
 
@@ -100,7 +84,7 @@ pub fn keep_warnings() {
     *kept() = Some(Vec::new());
 }
 
-pub fn warnings() -> Vec<String> {
+pub fn warnings() -> Vec<Text> {
     kept().clone().unwrap_or_default()
 }
 
@@ -109,14 +93,14 @@ const WARNINGS_SHOWN: usize = 40;
 
 impl Out {
     /// Some of many warnings, and how many there are in all.
-    pub fn warn_some(&self, lines: impl Iterator<Item = String>, total: u64) {
+    pub fn warn_some(&self, lines: impl Iterator<Item = Text>, total: u64) {
         let mut shown = 0;
         for line in lines.take(WARNINGS_SHOWN) {
             self.warn(line);
             shown += 1;
         }
         if total > shown {
-            self.warn(format!("… and {} more like these", total - shown));
+            self.warn(t!("… and {} more like these", total - shown));
         }
     }
 }
@@ -176,7 +160,7 @@ pub fn show_failure(failure: &Failure, json: bool) {
     if json {
         put_failure(failure);
     }
-    tell_as_it_is(&local_for(failure.device, &failure.to_string()));
+    tell(Text::of(failure));
 }
 
 /// Writes a failure as JSON on standard output.
@@ -190,7 +174,7 @@ pub fn put_failure(failure: &Failure) {
 }
 
 /// A line for a person, on standard error.
-pub fn tell(line: &str) {
+pub fn tell(line: impl Into<Text>) {
     tell_as_it_is(&local(line));
 }
 
@@ -206,12 +190,12 @@ pub fn show(text: &str) {
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());
 }
 
-impl zoneward_ops::Voice for Out {
-    fn say(&self, line: &str) {
+impl zoneward_ops::Reporter for Out {
+    fn say(&self, line: &Text) {
         Self::say(self, line);
     }
 
-    fn warn(&self, line: &str) {
+    fn warn(&self, line: &Text) {
         Self::warn(self, line);
     }
 }

@@ -7,30 +7,31 @@ use std::path::Path;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, exit, table, typed};
-use zoneward_ops::recover::slips::{OFFERED_WORDS, WORDS_OFF_MAX, slip};
-use zoneward_ops::words::local;
-use zoneward_sectors::keyfile::{WORD_COUNT, Words, WordsError, sealed_form};
+use zoneward_ops::i18n::local;
+use zoneward_ops::zone::recover::mistyped_words::{OFFERED_WORDS, WORDS_OFF_MAX, slip};
+use zoneward_sectors::keys::keyfile::{WORD_COUNT, Words, WordsError, sealed_form};
 use zoneward_sectors::text::{self, TextError};
-use zoneward_targets::given_file;
-pub use zoneward_targets::given_file::others_can_read;
+use zoneward_targets::input_file;
+pub use zoneward_targets::input_file::others_can_read;
 
 use crate::output::{show, tell};
 
 /// Bytes of a file with a secret.
 const FILE_LEN_MAX: u64 = 4096;
 
-/// The passphrase in a file: its first line, with a byte order mark if it has one, because older seals may include that.
-/// With `takes_words`, all of a file that seems to hold the 24 words.
+/// The passphrase in a file: its first line, with a byte order mark if it has one, because older seals may include
+/// that. With `takes_words`, all of a file that seems to hold the 24 words.
 fn of_file(path: &Path, takes_words: bool) -> Result<Zeroizing<String>, Failure> {
-    let fail = |why: String| {
-        Failure::new(table::PASSPHRASE_UNUSABLE, format!("the passphrase file {} cannot be used", path.display()))
+    let fail = |why: Text| {
+        Failure::new(table::PASSPHRASE_UNUSABLE, t!("the passphrase file {} cannot be used", path.display()))
             .why(why)
             .help("give a file whose first line is the passphrase")
     };
     if others_can_read(path) {
         let path = typed(&path.to_string_lossy());
-        tell(&format!("warning: others can read the passphrase file {path}: chmod 600 {path}"));
+        tell(t!("warning: others can read the passphrase file {path}: chmod 600 {path}"));
     }
     let bytes = read(path).map_err(fail)?;
     let is_words = |text: &Zeroizing<String>| {
@@ -39,15 +40,15 @@ fn of_file(path: &Path, takes_words: bool) -> Result<Zeroizing<String>, Failure>
     let line = first_line(&bytes).map(|line| Zeroizing::new(line.to_owned()));
     match (text::decode(&bytes), line) {
         (Ok(all), _) if all.trim_end().contains('\n') && is_words(&all) => Ok(all),
-        (Err(e @ TextError::Zeros), Some(line)) if !takes_words && line.contains('\0') => Err(fail(e.to_string())),
+        (Err(e @ TextError::Zeros), Some(line)) if !takes_words && line.contains('\0') => Err(fail(Text::of(e))),
         (_, Some(line)) => Ok(line),
         (Ok(all), None) => Ok(Zeroizing::new(all.lines().next().unwrap_or_default().to_owned())),
-        (Err(e), None) => Err(fail(e.to_string())),
+        (Err(e), None) => Err(fail(Text::of(e))),
     }
 }
 
-fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
-    given_file::read(path, FILE_LEN_MAX).map_err(|e| e.to_string())
+fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Text> {
+    input_file::read(path, FILE_LEN_MAX).map_err(|e| Text::of(&e))
 }
 
 /// The first line of a file, if that is UTF-8.
@@ -57,9 +58,9 @@ fn first_line(bytes: &[u8]) -> Option<&str> {
 }
 
 /// The first line of a file with a password or a token, or why it cannot be read.
-pub fn line_of(path: &Path) -> Result<Zeroizing<String>, String> {
-    let bytes = text::unmarked(&read(path)?).map_err(|e| e.to_string())?;
-    let line = first_line(&bytes).ok_or_else(|| TextError::NotUtf8(1).to_string())?;
+pub fn line_of(path: &Path) -> Result<Zeroizing<String>, Text> {
+    let bytes = text::unmarked(&read(path)?).map_err(Text::of)?;
+    let line = first_line(&bytes).ok_or_else(|| Text::of(TextError::NotUtf8(1)))?;
     Ok(Zeroizing::new(line.to_owned()))
 }
 
@@ -70,8 +71,8 @@ const TYPED_MAX: usize = 4096;
 const STRONG_LEN_MIN: usize = 12;
 const STRONG_KINDS_MIN: usize = 6;
 
-/// A terminal that shows nothing of what is typed, until this is dropped. It hands every key over, Ctrl-C too: a process
-/// that a signal ends would leave a terminal behind that shows nothing for ever.
+/// A terminal that shows nothing of what is typed, until this is dropped. It hands every key over, Ctrl-C too: a
+/// process that a signal ends would leave a terminal behind that shows nothing for ever.
 struct Silent {
     stdin: std::io::Stdin,
     before: Termios,
@@ -127,26 +128,26 @@ fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> Typed {
 }
 
 /// Reads a line from the terminal without showing it.
-pub fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> {
+pub fn prompt(question: &Text, variable: &str) -> Result<Zeroizing<String>, Failure> {
     ask(question, variable, false)
 }
 
 /// With `takes_words`, recovery words may be pasted on several lines. Else the shell would get the rest, and keep it.
-fn ask(question: &str, variable: &str, takes_words: bool) -> Result<Zeroizing<String>, Failure> {
+fn ask(question: &Text, variable: &str, takes_words: bool) -> Result<Zeroizing<String>, Failure> {
     let stdin = std::io::stdin();
     let option = option_of(variable);
     if !stdin.is_terminal() {
         return Err(Failure::new(table::PASSPHRASE_NEEDED, "a passphrase is needed")
             .why("there is no terminal to ask on")
-            .help(format!("set {variable}, or give a file with the passphrase in its first line: {option} FILE")));
+            .help(t!("set {variable}, or give a file with the passphrase in its first line: {option} FILE")));
     }
     let fail = |e: std::io::Error| {
         Failure::new(table::PASSPHRASE_NEEDED.with_exit(exit::FAILED), "the passphrase cannot be read")
-            .why(e.to_string())
+            .why(Text::of(&e))
     };
     show(&format!("{}: ", local(question)));
     let silent = Silent::new(stdin).map_err(fail)?;
-    // Room for all of it at once: a line that grows leaves its pieces in memory.
+    // Space for all of it at once: a line that grows leaves its pieces in memory.
     let mut line = Zeroizing::new(Vec::with_capacity(TYPED_MAX));
     let end = loop {
         let mut input = silent.stdin.lock();
@@ -183,7 +184,7 @@ fn not_empty(text: Zeroizing<String>, variable: &str) -> Result<Zeroizing<String
     if text.is_empty() {
         let option = option_of(variable);
         return Err(Failure::new(table::PASSPHRASE_EMPTY, "the passphrase is empty")
-            .help(format!("type one, set {variable}, or write it into the first line of the file of {option}")));
+            .help(t!("type one, set {variable}, or write it into the first line of the file of {option}")));
     }
     Ok(text)
 }
@@ -212,14 +213,15 @@ fn given(file: Option<&Path>, variable: &str, takes_words: bool) -> Result<Optio
     }
     let Some(text) = std::env::var_os(variable) else { return Ok(None) };
     let text = text.into_string().map_err(|_| {
-        Failure::new(table::PASSPHRASE_UNUSABLE.with_exit(exit::USAGE), format!("{variable} is not UTF-8"))
+        Failure::new(table::PASSPHRASE_UNUSABLE.with_exit(exit::USAGE), t!("{variable} is not UTF-8"))
             .help("set it again, as UTF-8 text")
     })?;
     not_empty(Zeroizing::new(text), variable).map(Some)
 }
 
-/// The passphrase: file, environment, prompt. The 24 words may stand in its place: who types them is told of a slip at once.
-pub fn get(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {
+/// The passphrase: file, environment, prompt. The 24 words may stand in its place: who types them is told of a slip at
+/// once.
+pub fn get(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroizing<String>, Failure> {
     if let Some(text) = given(file, variable, true)? {
         return Ok(text);
     }
@@ -227,36 +229,36 @@ pub fn get(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroiz
 }
 
 /// Like [`get`], where only the 24 words open the keys.
-pub fn get_words(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {
+pub fn get_words(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroizing<String>, Failure> {
     if is_given(file, variable) || std::io::stdin().is_terminal() {
         return get(file, variable, question);
     }
     let option = option_of(variable);
     Err(Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed")
         .why("there is no terminal to ask on")
-        .help(format!("put them into {variable}, or into a file: {option} FILE")))
+        .help(t!("put them into {variable}, or into a file: {option} FILE")))
 }
 
 /// Asks for the rest of the 24 words, row by row, up to an empty one.
 pub fn rest_of_words(mut typed: Zeroizing<String>, variable: &str) -> Result<Zeroizing<String>, Failure> {
     while Words::split(&typed).len() < WORD_COUNT {
-        let row = ask(&format!("the words from number {} on", Words::split(&typed).len() + 1), variable, true)?;
+        let row = ask(&t!("the words from number {} on", Words::split(&typed).len() + 1), variable, true)?;
         if row.is_empty() {
             return Ok(typed);
         }
         typed = Zeroizing::new([typed.as_str(), row.as_str()].join(" "));
     }
-    corrected(typed, variable, "24 words of the recovery kit")
+    corrected(typed, variable, &t!("24 words of the recovery kit"))
 }
 
-fn corrected(mut typed: Zeroizing<String>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {
+fn corrected(mut typed: Zeroizing<String>, variable: &str, question: &Text) -> Result<Zeroizing<String>, Failure> {
     while let Some(slip) = slip(&typed) {
         let position = if let WordsError::Unknown { position } = slip { Some(position) } else { None };
         tell(&match position {
             Some(_) => {
-                format!("{slip}. Type that word again, or all of them. If it is a passphrase, type the same once more")
+                t!("{slip}. Type that word again, or all of them. If it is a passphrase, type the same once more")
             }
-            None => format!("{slip}. Type all of them again. If it is a passphrase, type the same once more"),
+            None => t!("{slip}. Type all of them again. If it is a passphrase, type the same once more"),
         });
         let again = not_empty(ask(question, variable, true)?, variable)?;
         if *again == *typed {
@@ -284,13 +286,13 @@ pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
     }
     let option = option_of(variable);
     let from = match file {
-        Some(path) => format!("it came from {} ({option}, which overrides {variable})", path.display()),
+        Some(path) => t!("it came from {} ({option}, which overrides {variable})", path.display()),
         None if std::env::var_os(variable).is_some() => {
-            format!("it came from {variable}: correct it, or unset it to be asked")
+            t!("it came from {variable}: correct it, or unset it to be asked")
         }
-        None => format!("it was typed; {variable} and {option} FILE can hold it too"),
+        None => t!("it was typed; {variable} and {option} FILE can hold it too"),
     };
-    let help = f.help.as_ref().map_or_else(|| from.clone(), |help| format!("{from}; {help}"));
+    let help = f.help.as_ref().map_or_else(|| from.clone(), |help| t!("{from}; {help}"));
     f.help(help)
 }
 
@@ -300,7 +302,7 @@ fn is_weak(text: &str) -> bool {
 }
 
 /// A new passphrase, as it is sealed. Invisible characters, which nobody would type, are named.
-pub fn get_new(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {
+pub fn get_new(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroizing<String>, Failure> {
     let text = not_empty(sealed_form(&chosen(file, variable, question)?), variable)?;
     if text.trim() != *text {
         tell("warning: this passphrase begins or ends with a blank, which is a part of it");
@@ -311,7 +313,7 @@ pub fn get_new(file: Option<&Path>, variable: &str, question: &str) -> Result<Ze
 }
 
 /// A prompt asks twice. A weak passphrase is accepted, with advice.
-fn chosen(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {
+fn chosen(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroizing<String>, Failure> {
     if let Some(text) = given(file, variable, false)? {
         if is_weak(&text) {
             tell("warning: this passphrase is easy to guess; five random words make a good one");
@@ -322,14 +324,14 @@ fn chosen(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizi
     while is_weak(&first) {
         let words = Words::generate().text();
         let offer = Zeroizing::new(words.split(' ').take(OFFERED_WORDS).collect::<Vec<_>>().join(" "));
-        tell(&format!("This passphrase is easy to guess. Random words are better, such as: {}", *offer));
-        let next = not_empty(prompt("a better one, or the same once more to keep it", variable)?, variable)?;
+        tell(t!("This passphrase is easy to guess. Random words are better, such as: {}", *offer));
+        let next = not_empty(prompt(&t!("a better one, or the same once more to keep it"), variable)?, variable)?;
         if *next == *first {
             return Ok(first);
         }
         first = next;
     }
-    if *first != *prompt("once more", variable)? {
+    if *first != *prompt(&t!("once more"), variable)? {
         return Err(
             Failure::new(table::PASSPHRASES_DIFFER, "the two passphrases differ").help("nothing was done: try again")
         );
@@ -342,9 +344,13 @@ pub fn get_secret(
     takes_passphrase: bool,
     file: Option<&Path>,
     variable: &str,
-    questions: [&str; 2],
+    questions: [&'static str; 2],
 ) -> Result<Zeroizing<String>, Failure> {
-    if takes_passphrase { get(file, variable, questions[0]) } else { get_words(file, variable, questions[1]) }
+    if takes_passphrase {
+        get(file, variable, &questions[0].into())
+    } else {
+        get_words(file, variable, &questions[1].into())
+    }
 }
 
 #[cfg(test)]
@@ -379,9 +385,12 @@ mod tests {
     fn wrong_passphrase_error_names_where_it_came_from() {
         let wrong = || Failure::new(table::WRONG_PASSPHRASE, "wrong").help("try again");
         let help = |f: Failure| f.help.unwrap();
-        assert!(help(named(wrong(), None, "ZONEWARD_PASSPHRASE")).contains("ZONEWARD_PASSPHRASE"));
+        assert!(help(named(wrong(), None, "ZONEWARD_PASSPHRASE")).english().contains("ZONEWARD_PASSPHRASE"));
         let of_file = help(named(wrong(), Some(Path::new("/etc/pass")), "ZONEWARD_USER_PASSPHRASE"));
-        assert!(of_file.contains("/etc/pass") && of_file.contains("--user-passphrase-file"), "{of_file}");
+        assert!(
+            of_file.english().contains("/etc/pass") && of_file.english().contains("--user-passphrase-file"),
+            "{of_file}"
+        );
         assert_eq!(help(named(Failure::new(table::KEY_FILE_UNUSABLE, "").help("x"), None, "ZONEWARD_PASSPHRASE")), "x");
     }
 

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use zoneward_backup::packing::PackEvent;
-use zoneward_ops::throughput::Throughput;
-use zoneward_ops::units;
-use zoneward_ops::words::local;
+use zoneward_base::message::Text;
+use zoneward_ops::i18n::local;
+use zoneward_ops::text::throughput::Throughput;
+use zoneward_ops::text::units;
 use zoneward_sectors::pack::PackProgress;
 
 use crate::cli::GlobalArgs;
@@ -29,8 +30,8 @@ pub struct Meter {
 
 impl Meter {
     /// Sets the label; the file under way was of the one before.
-    pub fn label(&self, text: String) {
-        *self.label.lock() = zoneward_ops::escape::one_line(&text);
+    pub fn label(&self, text: Text) {
+        *self.label.lock() = local(zoneward_ops::text::escape::on_one_line(&text));
         self.file.lock().clear();
     }
 
@@ -84,7 +85,7 @@ impl ProgressDisplay {
         Self { stop, thread, style }
     }
 
-    /// Makes room for a message. The progress line comes back below it.
+    /// Makes space for a message. The progress line comes back below it.
     pub fn clear(&self) {
         if self.style == Some(Style::Line) {
             crate::output::show("\r\x1b[K");
@@ -112,7 +113,7 @@ pub fn while_packing<T>(
     g: &GlobalArgs,
     work: impl FnOnce(&Arc<PackProgress>, &mut dyn FnMut(PackEvent<'_>)) -> T,
 ) -> T {
-    let progress = Arc::new(PackProgress { stop: zoneward_ops::interrupt::stop(), ..PackProgress::default() });
+    let progress = Arc::new(PackProgress { stop: zoneward_ops::process::interrupt::stop(), ..PackProgress::default() });
     let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });
     let packing = Arc::new(AtomicBool::new(false));
     let _shown = {
@@ -138,7 +139,7 @@ pub fn while_packing<T>(
             meter.total.store(meter.total.load(Ordering::Relaxed).saturating_sub(rest_bytes), Ordering::Relaxed);
         }
         // This process knows the file that is being packed, and shows its full path in place of a label.
-        let source = if let PackEvent::Packing { path, .. } = &event { Some(path.display().to_string()) } else { None };
+        let source = if let PackEvent::Packing { path, .. } = &event { Some(Text::of(path.display())) } else { None };
         packing.store(source.is_some(), Ordering::Relaxed);
         if let Some(label) = source.or_else(|| event.label()) {
             meter.label(label);
@@ -199,25 +200,24 @@ fn text_line(meter: &Meter, rate: &Throughput) -> String {
     } else {
         line.push_str(&amount(done));
     }
-    if zoneward_ops::interrupt::stop().load(Ordering::Relaxed) {
+    if zoneward_ops::process::interrupt::stop().load(Ordering::Relaxed) {
         return cut(&format!("{line}  {}", local("stopping (Ctrl-C again: at once)")), width());
     }
     if let Some(still) = rate.stalled(total) {
-        line.push_str(&local(&format!("  stalled {}", units::duration(still.as_secs_f64()))));
+        line.push_str(&local(t!("  stalled {}", units::duration(still.as_secs_f64()))));
     } else if let Some(r) = rate.per_second() {
         line.push_str(&format!("  {}/s", amount(r as u64)));
         // Nothing in the first seconds: a time that jumps is worse than none.
         if let Some(left) = seconds_left(meter, rate)
             && rate.measured() >= SETTLED
         {
-            line.push_str(&local(&format!("  {} left", units::duration(left))));
+            line.push_str(&local(t!("  {} left", units::duration(left))));
         }
     }
     let now = meter.now();
     if !now.is_empty() {
         line.push_str("  ");
-        // A path is no text of ours.
-        line.push_str(&if now.starts_with('/') { now.as_str().into() } else { local(&now) });
+        line.push_str(&now);
     }
     cut(&line, width())
 }

@@ -1,16 +1,17 @@
 //! The summary of a new checkpoint: its text, its JSON and its exit code. `backup` and `prune` print it, with and
 //! without a daemon.
 
-use zoneward_backup::packing::dropped;
+use zoneward_backup::packing::dropped_files;
 use zoneward_backup::repack::rewrite::RewriteReport;
 use zoneward_backup::retention::AppliedRetention;
 use zoneward_backup::work::checkpoint::BackupReport;
 use zoneward_backup::work::synthetic::SyntheticReport;
-use zoneward_consensus::alarms::{AlarmCause, AlarmFinding};
-use zoneward_consensus::model::{Checkpoint, RawSector, RefusedSource, State, TaskState, TaskStats};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, RawSector, RefusedSource, State, TaskState, TaskStats};
+use zoneward_model::retention::alarms::{AlarmCause, AlarmFinding};
 use zoneward_ops::backups::WaitingSources;
 use zoneward_ops::errors::{Failure, exit, table, typed};
-use zoneward_ops::units::{bytes, count, duration, plural, show_path};
+use zoneward_ops::text::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sources::excludes::{own, restricted};
 use zoneward_sources::survey::LeftOut;
@@ -26,13 +27,13 @@ pub struct SourceSummary {
     pub name: String,
     pub stats: TaskStats,
     /// In words, each with its path; at most so many are kept, all are counted.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Text>,
     /// The entries that each pattern excludes, in a dry run.
     pub left_out: Vec<LeftOut>,
     /// The line that names what was left out as Zoneward's own.
-    pub own: Option<String>,
+    pub own: Option<Text>,
     /// The notes on folders that were left to stricter sources.
-    restricted: Vec<String>,
+    restricted: Vec<Text>,
 }
 
 /// The result of a backup or a prune.
@@ -54,8 +55,8 @@ pub struct BackupSummary {
     pub stored_bytes: u64,
     pub copies_made: u64,
     /// Messages about work that could not be done now.
-    pub failed: Vec<String>,
-    /// The result of applying the zone's retention rules.
+    pub failed: Vec<Text>,
+    /// The result of applying the zone's retention policy.
     pub retention: AppliedRetention,
     /// The figures of a synthetic checkpoint that this process made.
     pub rewritten: Option<RewriteReport>,
@@ -66,9 +67,9 @@ impl BackupSummary {
     pub fn of_report(r: &BackupReport) -> Self {
         let sources = r.sources.iter().map(|s| SourceSummary {
             left_out: s.left_out.clone(),
-            // This line also names this node's home. The line in the checkpoint does not.
+            // This line also names this node's state directory. The line in the checkpoint does not.
             own: own::line(s.counts.own, &s.counts.own_paths),
-            ..SourceSummary::new(s.source, zoneward_ops::units::shown(&s.path), s.stats(), s.warnings())
+            ..SourceSummary::new(s.source, zoneward_ops::text::units::shown(&s.path), s.stats(), s.warnings())
         });
         Self {
             dry_run: r.checkpoint.is_none(),
@@ -117,7 +118,7 @@ impl BackupSummary {
         state: &State,
         checkpoints: &[CheckpointId],
         took: &dyn Fn(SourceId, CheckpointId) -> bool,
-        failed: Vec<String>,
+        failed: Vec<Text>,
     ) -> Self {
         let made: Vec<&Checkpoint> = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).collect();
         let path = |id: &SourceId| state.source_ever(*id).map_or_else(|| id.to_string(), |s| show_path(&s.path));
@@ -137,15 +138,16 @@ impl BackupSummary {
             let name = name(&r.source);
             let failure = Failure::new(
                 table::of_refused_source(r.code),
-                format!("{name}: {}", r.why.strip_prefix(&format!("{name}: ")).unwrap_or(&r.why)),
+                if r.why.english().starts_with(&format!("{name}: ")) { r.why.clone() } else { t!("{name}: {}", r.why) },
             );
             match r.code {
-                RefusedSource::EMPTY | RefusedSource::MOVED => failure.help(format!(
+                RefusedSource::EMPTY | RefusedSource::MOVED => failure.help(t!(
                     "its stored backups are untouched. If it is right as it is: zoneward backup {} --allow-empty",
                     typed(&name)
                 )),
-                code => failure
-                    .help(format!("its stored backups are untouched; zoneward explain ZW-{code} says what to do")),
+                code => {
+                    failure.help(t!("its stored backups are untouched; zoneward explain ZW-{code} says what to do"))
+                }
             }
         });
         Self {
@@ -182,7 +184,7 @@ impl BackupSummary {
             out.warn(f);
         }
         if let Some(RewriteReport { unmoved_why: Some(why), unmoved_bytes, .. }) = &self.rewritten {
-            out.warn(format!("{} could not be moved, so their sectors stay: {why}", bytes(*unmoved_bytes)));
+            out.warn(t!("{} could not be moved, so their sectors stay: {why}", bytes(*unmoved_bytes)));
         }
         for f in &self.refused {
             crate::output::show_failure(f, false);
@@ -194,14 +196,14 @@ impl BackupSummary {
         match self.checkpoint {
             None if self.dry_run => out.say("nothing was changed (dry run)"),
             None => match self.unfinished {
-                Some(seq) => out.say(format!("backup {seq} is unfinished, and goes on by itself when it can")),
+                Some(seq) => out.say(t!("backup {seq} is unfinished, and goes on by itself when it can")),
                 None => out.say("nothing was backed up now"),
             },
             Some(id) if self.unfinished == Some(self.seq) && state.pruning().is_some_and(|prune| prune.id == id) => {
                 out.say("the prune is unfinished. The daemon or a later backup finishes it")
             }
             Some(_) if self.unfinished == Some(self.seq) => {
-                out.say(format!("backup {} is unfinished, and goes on by itself when it can", self.seq))
+                out.say(t!("backup {} is unfinished, and goes on by itself when it can", self.seq))
             }
             // Its checkpoint only records the failure.
             Some(_) if self.sources.is_empty() && self.refused.iter().any(|f| f.is(table::TOOL_FAILED)) => {
@@ -210,11 +212,11 @@ impl BackupSummary {
             Some(id) => {
                 let made = if self.resumed { "finished what was cut" } else { "done" };
                 let (kind, layers) = match &self.rewritten {
-                    Some(r) => (", synthetic,", format!("{} of catalogs, ", plural(r.layers, "layer", "layers"))),
-                    None => ("", String::new()),
+                    Some(r) => (", synthetic,", t!("{} of catalogs, ", plural(r.layers, "layer", "layers"))),
+                    None => ("", Text::default()),
                 };
-                out.say(format!(
-                    "checkpoint {} ({:.8}){kind} {made} in {}: {layers}{} in {} on the target",
+                out.say(t!(
+                    "checkpoint {} ({:.8}){kind:t} {made:t} in {}: {layers}{} in {} on the target",
                     self.seq,
                     id.to_string(),
                     duration(seconds),
@@ -224,18 +226,18 @@ impl BackupSummary {
             }
         }
         if self.copies_made > 0 {
-            out.say(format!("copies made on further targets: {}", count(self.copies_made)));
+            out.say(t!("copies made on further targets: {}", count(self.copies_made)));
         }
         let AppliedRetention { forgotten } = self.retention;
         if forgotten > 0 {
             let n = plural(forgotten as u64, "backup", "backups");
-            out.say(format!("{n} forgotten by the zone's rules (zoneward retention show)"));
+            out.say(t!("{n} forgotten by the zone's rules (zoneward retention show)"));
         }
         let targets = state.usable_targets().count();
         let of_source = |s: &SourceSummary| state.sources.get(&s.id).map(|s| state.copies_wanted(s));
         let wanted = self.sources.iter().filter_map(of_source).max().unwrap_or(1);
         if usize::from(wanted) > targets && self.checkpoint.is_some() {
-            out.say(format!("{wanted} copies are wanted, there is room for {targets}: zoneward target add URL"));
+            out.say(t!("{wanted} copies are wanted, there is room for {targets}: zoneward target add URL"));
         }
         self.exit_code()
     }
@@ -270,16 +272,16 @@ impl BackupSummary {
 }
 
 impl SourceSummary {
-    fn new(id: SourceId, path: String, stats: TaskStats, mut warnings: Vec<String>) -> Self {
+    fn new(id: SourceId, path: String, stats: TaskStats, mut warnings: Vec<Text>) -> Self {
         // The line about Zoneward's own files is stored among the warnings, but is no warning.
-        let own = warnings.iter().position(|w| w.starts_with(own::OWN)).map(|at| warnings.remove(at));
-        let restricted = warnings.extract_if(.., |w| restricted::is_note(w)).collect();
+        let own = warnings.iter().position(|w| w.english().starts_with(own::OWN)).map(|at| warnings.remove(at));
+        let restricted = warnings.extract_if(.., |w| restricted::is_note(w.english())).collect();
         Self { id, name: path.clone(), path, stats, warnings, left_out: Vec::new(), own, restricted }
     }
 
     fn tell(&self, out: Out) {
         let s = &self.stats;
-        out.say(format!(
+        out.say(t!(
             "{}: {}, {}; {} new, {} changed, {} gone; {} of new content",
             self.name,
             plural(s.files, "file", "files"),
@@ -290,47 +292,47 @@ impl SourceSummary {
             bytes(s.new_bytes)
         ));
         let left_out = [(s.sockets, "sockets"), (s.excluded, "excluded")];
-        let left_out: Vec<String> =
-            left_out.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{} {what}", count(*n))).collect();
+        let left_out: Vec<Text> =
+            left_out.iter().filter(|(n, _)| *n > 0).map(|(n, what)| t!("{} {what:t}", count(*n))).collect();
         if !left_out.is_empty() {
-            out.say(format!("  left out: {}", left_out.join(", ")));
+            out.say(t!("  left out: {}", Text::join(left_out.iter(), ", ")));
         }
         for line in self.own.iter().chain(&self.restricted) {
-            out.say(format!("  {line}"));
+            out.say(t!("  {line}"));
         }
         for l in &self.left_out {
-            let pattern = zoneward_ops::escape::one_line(&l.pattern);
+            let pattern = zoneward_ops::text::escape::one_line(&l.pattern);
             if l.entries > 0 {
                 let more = if l.entries > l.paths.len() as u64 { ", …" } else { "" };
                 let paths = l.paths.iter().map(|p| show_path(p)).collect::<Vec<_>>().join(", ");
                 let what = plural(l.entries, "entry", "entries");
-                out.say(format!("  {pattern} leaves out {what}, {}: {paths}{more}", bytes(l.bytes)));
+                out.say(t!("  {pattern} leaves out {what}, {}: {paths}{more}", bytes(l.bytes)));
             } else if l.inside_others {
-                out.say(format!("  {pattern} matches only paths that other patterns leave out"));
+                out.say(t!("  {pattern} matches only paths that other patterns leave out"));
             } else {
-                out.warn(format!("{}: the pattern {pattern} matches nothing", self.path));
+                out.warn(t!("{}: the pattern {pattern} matches nothing", self.path));
             }
         }
         if s.vanished > 0 {
-            out.say(format!(
+            out.say(t!(
                 "  gone while the source was read: {} (their stored versions may stay until the next backup)",
                 count(s.vanished)
             ));
         }
         // The notes come last, and many paths must not hide them.
-        let is_dropped = |w: &&String| dropped::is_note(w);
+        let is_dropped = |w: &&Text| dropped_files::is_note(w.english());
         out.warn_some(self.warnings.iter().filter(|w| !is_dropped(w)).cloned(), s.unread + s.unsteady + s.hooks_failed);
         for w in self.warnings.iter().filter(is_dropped) {
-            out.warn(format!("{}: {w}", self.name));
+            out.warn(t!("{}: {w}", self.name));
         }
-        let ruined = match s.finding.as_deref() {
+        let corrupted = match s.finding.as_deref() {
             Some(AlarmFinding::Suspect { evidence, .. }) if evidence.cause == AlarmCause::Ruined => evidence.files,
             Some(AlarmFinding::MoreRuin { files }) => *files,
             _ => 0,
         };
-        if ruined > 0 {
-            out.warn(format!("{}: files that look ruined, as by ransomware: {}", self.name, count(ruined)));
-            out.warn(format!("to get their good versions: zoneward undo {}", zoneward_ops::errors::typed(&self.name)));
+        if corrupted > 0 {
+            out.warn(t!("{}: files that look ruined, as by ransomware: {}", self.name, count(corrupted)));
+            out.warn(t!("to get their good versions: zoneward undo {}", zoneward_ops::errors::typed(&self.name)));
         }
     }
 

@@ -1,13 +1,13 @@
 //! Makes 50,000 files of 4 KiB with two workers, as a restore does, and says how long it took.
 //!
-//! `cargo run --release --example extract -- DIR [FILES [WORKERS]]`; DIR gets a new directory `place-example`, which must
-//! not exist yet.
+//! `cargo run --release --example extract -- DIR [FILES [WORKERS]]`; DIR gets a new directory `place-example`, which
+//! must not exist yet.
 
 use std::path::PathBuf;
 use std::time::Instant;
 
-use zoneward_sectors::entry::{EntryKind, Meta, Stamp, Xattrs};
 use zoneward_sectors::extract::{ExtractError, ExtractRoot};
+use zoneward_sectors::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 
 const PER_DIR: usize = 50;
 

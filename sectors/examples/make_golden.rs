@@ -3,7 +3,8 @@
 //! `cargo run -p zoneward-sectors --example make_golden -- DIR`; DIR must not exist yet.
 //!
 //! Golden files are only ever added, never made again: each release must open what all releases before it wrote.
-//! `sectors/tests/golden/v1` was made once with this program; a new case is a new program that makes new files beside the old.
+//! `sectors/tests/golden/v1` was made once with this program; a new case is a new program that makes new files beside
+//! the old.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)] // A test helper: it stops at anything unexpected.
 
 #[path = "../tests/common/mod.rs"]
@@ -16,22 +17,21 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
-
 use common::{Copy, add_member, meta, mint, noise};
+use serde_json::{Value, json};
 use zoneward_sectors::catalog::{CatalogPartWriter, SectorTable};
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{GcmKey, Secret32, Signer, SigningKey, hkdf32, keyed_fingerprint, sha256};
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, Meta, Stamp, Xattrs, path_cmp};
-use zoneward_sectors::header::HeaderCore;
+use zoneward_sectors::format::encryption::SectorLayout;
+use zoneward_sectors::format::header::HeaderCore;
+use zoneward_sectors::format::pax::{self, SparseMap};
+use zoneward_sectors::format::sector_writer::FinishedSector;
 use zoneward_sectors::ids::{CopyId, Digest, LayerId, SectorId, SourceId, TargetId, ZoneAlias, hex};
-use zoneward_sectors::keyfile::{KdfCost, OwnerKeyFile, Words};
+use zoneward_sectors::keys::keyfile::{KdfCost, OwnerKeyFile, Words};
+use zoneward_sectors::keys::owner::{OwnerKeys, RsaSize};
+use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 use zoneward_sectors::limits::HEADER_LEN;
-use zoneward_sectors::owner::{OwnerKeys, RsaSize};
-use zoneward_sectors::pax::{self, SparseMap};
-use zoneward_sectors::sector_writer::FinishedSector;
-use zoneward_sectors::stream::SectorLayout;
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret, ZoneSecrets};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Meta, Stamp, Xattrs, path_cmp};
 
 const TARGET: TargetId = TargetId([0x66; 16]);
 const SOURCE: SourceId = SourceId([0x88; 16]);

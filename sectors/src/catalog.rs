@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use crate::extents::{ExtentsBuilder, ExtentsSpill};
 use crate::ids::SectorId;
+use crate::tree::extents::{ExtentsBuilder, ExtentsSpill};
 
 pub use merge::{MergedEntries, MergedLines};
 pub use reader::{CatalogError, CatalogLine, EarlierPartOpener, OpenPart, PartReader, path_is_inside};
 pub use writer::CatalogPartWriter;
 
-pub use crate::extents::{DATA_EXTENT_LEN, hole_len};
+pub use crate::tree::extents::{DATA_EXTENT_LEN, hole_len};
 
 /// The sectors that extents refer to, numbered from 0 for this process. Shared by readers and writers.
 #[derive(Clone, Debug, Default)]

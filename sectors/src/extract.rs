@@ -13,19 +13,19 @@
 //! Crash rule: a file whose name is free is written under that name, and gets its mtime last. So the mtime reveals a
 //! file that a power cut interrupted, and a later run compares the content before it trusts a file.
 
-mod aside;
 mod dirs;
 mod extractor;
 mod file;
 mod folders;
 mod groups;
-mod homes;
 mod indirect_dirs;
 mod link_policy;
 mod metadata;
+mod move_aside;
 mod names;
-mod over;
-mod used;
+mod overwrite;
+mod protected_dirs;
+mod state_dirs;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -35,21 +35,23 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 use rustix::fs::{Mode, OFlags, openat};
+use zoneward_base::message::{Text, messages};
 
-use crate::above::ParentFolder;
-use crate::entry::{Meta, Stamp};
 use crate::fsx::{FileCall, gate};
+use crate::tree::ancestors::ParentFolder;
+use crate::tree::entry::{Meta, Stamp};
 
-pub use aside::{AsideFolders, AsideReport, KEPT_PREFIX, MovedAside};
 pub use extractor::Extractor;
 pub use file::PlacedFile;
 pub use folders::{EnteredFolder, FolderPresence};
 pub use link_policy::{Claims, LinkPolicy};
 pub use metadata::UNDER_WAY;
-pub use metadata::{Lack, LackWarning};
-pub use over::NEW_PREFIX;
+pub use metadata::{MissingProperty, MissingPropertyWarning};
+pub use move_aside::{AsideFolders, AsideReport, KEPT_PREFIX, MovedAside};
+pub use overwrite::NEW_PREFIX;
 
 /// Why an entry cannot be created. A plain retry helps with none of these.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ExtractError {
     #[error("the catalog names a path that leads outside: refused")]
@@ -65,7 +67,7 @@ pub enum ExtractError {
     #[error("it is not moved: restored files lie there, behind the link {0}")]
     LedTo(String),
     #[error("{0} uses this database, and would keep using the old one: stop it first")]
-    InUse(String),
+    InUse(Text),
     #[error("it is an SQLite log, and would damage the database beside it, which is not restored")]
     LoneLog,
     #[error("another restore writes it too, so this one skips it: run this one again afterwards")]
@@ -92,7 +94,7 @@ impl ExtractError {
 }
 
 /// The result of creating an entry, with a warning for each property that could not be set.
-pub type ExtractResult = Result<Vec<LackWarning>, ExtractError>;
+pub type ExtractResult = Result<Vec<MissingPropertyWarning>, ExtractError>;
 
 /// The rule for a file that is in the way of an entry. An existing directory is always used where one belongs. A
 /// directory with content is never removed.
@@ -135,7 +137,7 @@ pub struct ExtractRoot {
     gid: u32,
     overwrite: Overwrite,
     /// Keeps replaced files, in one of `tops` or below it. Only a root with an [`AsideFolders`] follows symlinks to
-    /// folders, and only if no other user could have planted them and no other stored path lies at their target.
+    /// folders, and only if no other user could have planted them and no other stored path is at their target.
     aside: Option<Arc<AsideFolders>>,
     tops: Vec<Vec<u8>>,
     /// By path: the metadata that proves an existing entry to be stored.

@@ -14,12 +14,13 @@ pub use raw::{CapturedSector, InMemory, RecordSector};
 use std::io;
 
 use serde::{Deserialize, Serialize};
+use zoneward_base::message::messages;
 
 use crate::crypto::{GcmKey, Secret32, Signer, TAG_LEN, hkdf32, sha256, verify_ed25519};
+use crate::format::encryption::Trailer;
+use crate::format::sector_reader::SectorIn;
 use crate::ids::{CheckpointId, CopyId, Digest, LayerId, SectorId, SourceId};
 use crate::limits::HEADER_LEN;
-use crate::sector_reader::SectorIn;
-use crate::stream::Trailer;
 
 /// The class of the raw sector in a record.
 pub const CLASS_LOG2: u8 = 24;
@@ -88,6 +89,7 @@ impl RecordNote {
 }
 
 /// Why a journal cannot be read beyond some record.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     #[error(transparent)]

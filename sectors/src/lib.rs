@@ -7,69 +7,46 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | `limits`, `priority`, `current`, `scratch`, `room` | limits, priority, progress, temporary files, space |
-//! | `clone`, `form`, `glob`, `homes`, `database_files` | reflinks; recognising special kinds of files |
-//! | `owner`, `keyfile`, `zonekeys`, `headcode` | the keys of the owner and of the zone; the head code |
-//! | `extents`, `entry`, `attrs` | one entry of a tree, and where its content is |
-//! | `above`, `accounts` | the folders above a source; the names of users and groups |
-//! | `header`, `stream`, `frames`, `leaves`, `stripes`, `pax` | a sector's format: encryption, zstd, hashes, tar |
-//! | `sector_writer`, `sector_reader`, `salvage` | writing and reading one sector, also a damaged one |
-//! | `walk`, `database` | scanning a source; consistent copies of databases in use |
+//! | `limits`, `system::priority`, `system::current_item`, `system::scratch`, `system::free_space` | limits, priority, progress, temporary files, space |
+//! | `system::reflink`, `ransomware::content_profile`, `scan::glob`, `scan::state_dirs`, `scan::database_files` | reflinks; recognising special kinds of files |
+//! | `keys::owner`, `keys::keyfile`, `keys::zone_keys`, `keys::head_code` | the keys of the owner and of the zone; the head code |
+//! | `tree::extents`, `tree::entry`, `tree::attrs` | one entry of a tree, and where its content is |
+//! | `tree::ancestors`, `tree::accounts` | the folders above a source; the names of users and groups |
+//! | `format::header`, `format::encryption`, `format::frames`, `format::leaves`, `format::stripes`, `format::pax` | a sector's format: encryption, zstd, hashes, tar |
+//! | `format::sector_writer`, `format::sector_reader`, `format::salvage` | writing and reading one sector, also a damaged one |
+//! | `scan::walk`, `scan::database` | scanning a source; consistent copies of databases in use |
 //! | `catalog` | the list of a source's entries in a backup |
-//! | `chunk`, `blocks`, `index` | deduplication: chunking, block hashes, the chunk index |
-//! | `damage` | whether ransomware has changed a file |
-//! | `diff` | comparing a scan with a catalog |
+//! | `dedup::chunk`, `dedup::blocks`, `dedup::index` | deduplication: chunking, block hashes, the chunk index |
+//! | `ransomware::detection` | whether ransomware has changed a file |
+//! | `scan::diff` | comparing a scan with a catalog |
 //! | `extract`, `restore` | creating files safely; reading their content from sectors |
 //! | `pack` | turning changes into sectors, and moving stored content |
 //! | `journal` | the records of continuous sources |
 //!
-//! Start at `docs/dev/format.md`, then [`header`] and [`stream`] (the encrypted container), [`catalog`] (what it
-//! holds), [`pack`] (writing) and [`restore`] (reading).
+//! Start at `docs/dev/format.md`, then [`crate::format::header`] and [`crate::format::encryption`] (the encrypted
+//! container), [`catalog`] (what it holds), [`pack`] (writing) and [`restore`] (reading).
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-pub mod above;
-pub mod accounts;
-pub mod attrs;
-pub mod blocks;
+#[macro_use]
+extern crate zoneward_base;
+
 pub mod catalog;
-pub mod chunk;
-pub mod clone;
-pub mod current;
-pub mod damage;
-pub mod database;
-mod database_files;
-pub mod diff;
-pub mod entry;
-pub mod extents;
+pub mod dedup;
 pub mod extract;
-pub mod form;
-pub mod frames;
-pub mod glob;
-pub mod headcode;
-pub mod header;
-pub mod homes;
-pub mod index;
+pub mod format;
 pub mod journal;
-pub mod keyfile;
-pub mod leaves;
+pub mod keys;
 pub mod limits;
-pub mod owner;
 pub mod pack;
-pub mod pax;
-pub mod priority;
+pub mod ransomware;
 pub mod restore;
-pub mod room;
-pub mod salvage;
-pub mod scratch;
-pub mod sector_reader;
-pub mod sector_writer;
-pub mod stream;
-pub mod stripes;
-pub mod walk;
-pub mod zonekeys;
+pub mod scan;
+pub mod system;
+pub mod tree;
 
 pub use zoneward_base::{
-    base32, beneath, cert, child, crypto, fsx, ids, kernel, medium, page_cache, parity, planted, repeats, shown, text,
+    base32, beneath, cert, child, crypto, fsx, ids, kernel, log_throttle, medium, page_cache, parity, path_display,
+    planted, text,
 };
 
 #[cfg(test)]

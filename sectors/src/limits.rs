@@ -2,7 +2,7 @@
 
 pub use zoneward_base::limits::{CLASS_LOG2_MAX, CLASS_LOG2_MIN, SEGMENT_LEN, SEGMENTS_MAX};
 
-/// Fixed room of the header and of the trailer, bytes.
+/// Fixed space of the header and of the trailer, bytes.
 pub const HEADER_LEN: usize = 4096;
 /// Bytes of tar in one zstd frame at most: what a reader must be ready to hold.
 pub const FRAME_TAR_MAX: usize = 8 << 20;
@@ -16,7 +16,7 @@ pub const INDEX_LEN_MAX: u64 = 16 << 20;
 pub const CATALOG_PART_MAX: u64 = 1 << 30;
 /// Bytes of one catalog part that is written: every release reads it.
 pub const CATALOG_PART_WRITTEN_MAX: u64 = 64 << 20;
-/// Catalog bytes for the extents of one file, which lie in one part.
+/// Catalog bytes for the extents of one file, which are in one part.
 pub const EXTENTS_LEN_MAX: u64 = CATALOG_PART_WRITTEN_MAX - CATALOG_LINE_MAX as u64;
 /// Bytes of one catalog line: the longest extended attributes as base64, two long paths with every byte escaped, and a
 /// line's extents fit.

@@ -14,35 +14,35 @@
 //! A file that cannot be read fails no backup: it is reported, and keeps its last version. After any other error the
 //! sealed sectors stay valid, and the open one must be thrown away.
 
+mod backpressure;
 mod chunks;
 mod cutter;
 mod disk;
 mod feed;
 mod flags;
-mod fresh;
 mod image;
 mod index_member;
 mod layout;
 mod links;
-mod moving;
-mod outlet;
 mod patch;
 mod prefetch;
+mod recent_writes;
+mod repack;
 mod spans;
 mod stream;
 mod tracking;
 mod unit;
-mod untold;
+mod unreadable_xattrs;
 mod work;
 
 pub use disk::is_zero;
 pub use image::CloneUse;
 pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts, IndexSystem};
-pub use moving::{LiveContent, Overlaps};
+pub use repack::{LiveContent, Overlaps};
 pub use tracking::HashUse;
-pub use untold::OmittedAttributes;
+pub use unreadable_xattrs::OmittedAttributes;
 
-pub use crate::diff::{DiskAsFile, DiskBlocks, DiskTally};
+pub use crate::scan::diff::{DiskAsFile, DiskBlocks, DiskTally};
 
 use std::collections::HashSet;
 use std::io;
@@ -51,25 +51,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crossbeam_channel::{bounded, unbounded};
+use zoneward_base::message::{Text, messages};
 
-use crate::blocks::BlockHasher;
 use crate::catalog::{CatalogError, CatalogLine, SectorTable};
-use crate::chunk::Chunker;
-use crate::current::CurrentPath;
-use crate::database::DatabaseCopier;
-use crate::diff::EntryChange;
-use crate::entry::{Meta, Stamp};
-use crate::form::ContentForm;
-use crate::header::Header;
+use crate::dedup::blocks::BlockHasher;
+use crate::dedup::chunk::Chunker;
+use crate::dedup::index::ChunkIndex;
+use crate::format::encryption::RecordKeys;
+use crate::format::header::Header;
+use crate::format::sector_writer::{FinishedSector, SectorFacts, SectorOut, SectorWriteError, SkippedHashing};
 use crate::ids::{LayerId, SectorId, SourceId};
-use crate::index::ChunkIndex;
 use crate::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX, FRAMES_MAX};
-use crate::priority::worker;
+use crate::ransomware::content_profile::ContentProfile;
 use crate::restore::{NoReadableCopy, OpenSectors};
-use crate::sector_writer::{FinishedSector, SectorFacts, SectorOut, SectorWriteError, SkippedHashing};
-use crate::stream::RecordKeys;
+use crate::scan::database::DatabaseCopier;
+use crate::scan::diff::EntryChange;
+use crate::system::current_item::CurrentPath;
+use crate::system::priority::worker;
+use crate::tree::entry::{Meta, Stamp};
 
 /// Why packing stopped. Sealed sectors stay; the open one is to be thrown away.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum PackError {
     #[error("the base catalog cannot be read")]
@@ -81,7 +83,7 @@ pub enum PackError {
     #[error("the chunk index cannot be written")]
     Index(#[source] io::Error),
     #[error("{0}")]
-    Provider(String, #[source] Option<Box<dyn std::error::Error + Send + Sync>>),
+    Provider(Text, #[source] Option<Box<dyn std::error::Error + Send + Sync>>),
     /// Content of another zone is unreadable. It cannot stay where it is, so the packing ends.
     #[error("the content of {path} cannot be read")]
     Content { path: String, source: NoReadableCopy },
@@ -102,7 +104,7 @@ pub struct OpenedSector {
     pub spare: SkippedHashing,
 }
 
-/// A part of a layer that now lies in a sector.
+/// A part of a layer that now is in a sector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedPart {
     pub source: SourceId,
@@ -145,9 +147,9 @@ pub struct PackTask {
     pub prefix: Vec<u8>,
     pub root: PathBuf,
     /// The folders above the source, the nearest first.
-    pub above: Vec<crate::above::ParentFolder>,
+    pub above: Vec<crate::tree::ancestors::ParentFolder>,
     /// The names of the owners in it.
-    pub accounts: crate::accounts::SystemAccounts,
+    pub accounts: crate::tree::accounts::SystemAccounts,
     pub clones: CloneUse,
     /// The source is a snapshot, so no file can change.
     pub still: bool,
@@ -205,14 +207,14 @@ pub struct PackSettings {
     pub hashing: HashUse,
     /// Whether a file's extents may fill several catalog parts. The parts of a moment are read one by one.
     pub splits_entries: bool,
-    pub forms: FormUse,
+    pub forms: ProfileMode,
     /// A full backup has no base, so any of its files may have replaced an earlier version.
     pub is_full: bool,
 }
 
-/// What the catalog records of the [form](ContentForm) of each file that is read.
+/// What the catalog records of the [form](ContentProfile) of each file that is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FormUse {
+pub enum ProfileMode {
     None,
     /// Only what a node of the previous release can read.
     PreviousLevel,
@@ -235,13 +237,13 @@ impl PackSettings {
             blocks: None,
             hashing: HashUse::Kept,
             splits_entries: true,
-            forms: FormUse::None,
+            forms: ProfileMode::None,
             is_full: false,
         }
     }
 
     /// For live files, in a backup that began at this time, in milliseconds.
-    pub fn of_live(threads: usize, zstd_level: i32, started_ms: u64, forms: FormUse) -> Self {
+    pub fn of_live(threads: usize, zstd_level: i32, started_ms: u64, forms: ProfileMode) -> Self {
         let before = |ms: u64| {
             let at = started_ms.saturating_sub(ms);
             Stamp { secs: (at / 1000) as i64, nanos: (at % 1000) as u32 * 1_000_000 }
@@ -249,19 +251,19 @@ impl PackSettings {
         Self {
             racy_after: before(TICK_MS),
             racy_after_coarse: before(TICK_MS + COARSE_TICK_MS),
-            fresh_after: before(fresh::waits_ms()),
+            fresh_after: before(recent_writes::waits_ms()),
             // With this bug, tests get the catalogs of releases before 0.5.0.
-            forms: if crate::planted::is("NoForms") { FormUse::None } else { forms },
+            forms: if crate::planted::is("NoForms") { ProfileMode::None } else { forms },
             ..Self::of_stored(threads, zstd_level)
         }
     }
 
     /// The form that is recorded for a file of this name.
-    fn form(&self, name: &[u8], describe: impl FnOnce() -> ContentForm) -> ContentForm {
+    fn form(&self, name: &[u8], describe: impl FnOnce() -> ContentProfile) -> ContentProfile {
         match self.forms {
-            FormUse::None => ContentForm::default(),
-            FormUse::PreviousLevel => describe().for_previous_level(name),
-            FormUse::Complete => describe(),
+            ProfileMode::None => ContentProfile::default(),
+            ProfileMode::PreviousLevel => describe().for_previous_level(name),
+            ProfileMode::Complete => describe(),
         }
     }
 
@@ -295,7 +297,7 @@ pub struct PackProgress {
 #[derive(Debug, Default)]
 pub struct CopyBytes {
     pub sent: AtomicU64,
-    /// Bytes that the targets had already, from copies that were cut.
+    /// Bytes that the targets had already, from copies that were interrupted.
     pub skipped: AtomicU64,
     /// These two, and all that still waits.
     pub total: AtomicU64,
@@ -311,10 +313,10 @@ pub struct PackReport {
     /// Files that changed while they were read.
     pub unsteady: Vec<Vec<u8>>,
     /// Paths that could not be read, with the reason. They keep their entries of the base.
-    pub unread: Vec<(Vec<u8>, String)>,
+    pub unread: Vec<(Vec<u8>, Text)>,
     pub unread_count: u64,
     pub unsteady_count: u64,
-    /// Files that were read, and [may be damaged](crate::entry::Entry::may_be_damaged).
+    /// Files that were read, and [may be damaged](crate::tree::entry::Entry::may_be_damaged).
     pub odd: u64,
     /// Paths that vanished between scan and reading.
     pub vanished: u64,
@@ -325,7 +327,7 @@ pub struct PackReport {
     pub absent_bytes: u64,
     /// Content that was to be moved and stays where it is, because it cannot be read; and why, for the first.
     pub unmoved_bytes: u64,
-    pub unmoved_why: Option<String>,
+    pub unmoved_why: Option<Text>,
     /// The marks of the files whose block hashes were written.
     pub tracked: Vec<u64>,
     /// Why block hashes could not be written. The next backup of such a file stores more.
@@ -390,8 +392,8 @@ struct PackContext<'a> {
     progress: &'a PackProgress,
     buffers: Buffers,
     raws: Buffers,
-    fresh: fresh::FreshFiles,
-    untold: untold::MissingXattrs,
+    fresh: recent_writes::FreshFiles,
+    untold: unreadable_xattrs::MissingXattrs,
     flagged: flags::FlaggedEntries,
     /// Tar bytes that the first stage has sent, at most.
     fed: AtomicU64,
@@ -480,7 +482,7 @@ impl<'a, S: SectorSupply> Packer<'a, S> {
     where
         I: Iterator<Item = Result<CatalogLine, CatalogError>> + Send,
     {
-        self.run_with(task, estimate_after, progress, Some(moving), |shared, out| moving::feed(shared, lines, out))
+        self.run_with(task, estimate_after, progress, Some(moving), |shared, out| repack::feed(shared, lines, out))
     }
 
     fn run_with(
@@ -489,7 +491,7 @@ impl<'a, S: SectorSupply> Packer<'a, S> {
         estimate_after: u64,
         progress: &PackProgress,
         moving: Option<ContentMove<'_>>,
-        feed: impl FnOnce(&PackContext<'_>, outlet::Outlet<'_>) -> Result<(), PackError> + Send,
+        feed: impl FnOnce(&PackContext<'_>, backpressure::PieceSender<'_>) -> Result<(), PackError> + Send,
     ) -> Result<PackReport, PackError> {
         let threads = self.settings.threads.max(1);
         let permits = threads * 2 + 1;
@@ -505,8 +507,8 @@ impl<'a, S: SectorSupply> Packer<'a, S> {
             // The first stage holds two more while it waits for a permit.
             buffers: Buffers::new(permits + 2),
             raws: Buffers::new(permits),
-            fresh: fresh::FreshFiles::new(self.settings.fresh_after, task.still),
-            untold: untold::MissingXattrs::default(),
+            fresh: recent_writes::FreshFiles::new(self.settings.fresh_after, task.still),
+            untold: unreadable_xattrs::MissingXattrs::default(),
             flagged: flags::FlaggedEntries::default(),
             fed: AtomicU64::new(0),
             placed: AtomicU64::new(0),
@@ -535,7 +537,10 @@ impl<'a, S: SectorSupply> Packer<'a, S> {
             drop((work_rx, seal_rx, done_tx));
             let feed_done = std::thread::Builder::new()
                 .name("feed".into())
-                .spawn_scoped(scope, worker(move || feed(shared, outlet::Outlet::new(shared, &permit_rx, &work_tx))))
+                .spawn_scoped(
+                    scope,
+                    worker(move || feed(shared, backpressure::PieceSender::new(shared, &permit_rx, &work_tx))),
+                )
                 .map_err(|_| PackError::Threads)?;
             let placed = self.place.run(shared, &done_rx, &permit_tx);
             // Whatever happened, the other threads end once their queues are gone.

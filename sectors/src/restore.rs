@@ -9,15 +9,15 @@
 //! Crash rule: a file gets its mtime last, and by default an existing file counts as right only if its content matches
 //! the fingerprints. So running an interrupted restore again resumes it.
 
-mod ahead;
 mod database;
 mod dry_run;
+mod existing_entries;
 mod in_order;
-mod judge;
 mod limits;
 mod link;
 mod rights;
-mod spare;
+mod stale_logs;
+mod state_dirs;
 mod strays;
 mod window;
 
@@ -26,24 +26,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crate::catalog::CatalogError;
-use crate::current::CurrentPath;
-use crate::entry::{Entry, EntryKind, Meta, is_below};
 use crate::extract::{
-    AsideFolders, EnteredFolder, ExtractError, ExtractRoot, Extractor, FolderPresence, Lack, LackWarning, MovedAside,
-    Overwrite,
+    AsideFolders, EnteredFolder, ExtractError, ExtractRoot, Extractor, FolderPresence, MissingProperty,
+    MissingPropertyWarning, MovedAside, Overwrite,
 };
-use crate::sector_reader::{SectorReadError, SectorReader};
+use crate::format::sector_reader::{SectorReadError, SectorReader};
+use crate::system::current_item::CurrentPath;
+use crate::tree::entry::{Entry, EntryKind, Meta, is_below};
 
-pub use dry_run::{DryRunFindings, PathFate, dry_run};
+pub use dry_run::{DryRunFindings, PlannedAction, dry_run};
+pub use existing_entries::has_content;
 pub use in_order::{FilePiece, InOrder};
-pub use judge::has_content;
-pub use limits::{LackGroup, LackGroups};
+pub use limits::{MissingPropertyGroup, MissingPropertyGroups};
 use parking_lot::Mutex;
 pub use rights::WithoutRights;
-use spare::HomeFilter;
+use state_dirs::HomeFilter;
 pub use strays::{StrayScope, UnlistableDir, strays};
 use window::RestoreWindow;
 pub(crate) use window::open_frames;
+use zoneward_base::message::{Text, messages};
 
 /// Entries in one window.
 const WINDOW_ENTRIES: usize = 48 << 10;
@@ -57,7 +58,7 @@ pub trait OpenSectors: Sync {
     /// The same, as a reader that compares each segment with its leaf hash. `key` is the fingerprint key.
     fn open_comparing(&self, sector: u32, key: &[u8; 32]) -> Result<Arc<SectorReader>, NoReadableCopy> {
         let failed =
-            |e: SectorReadError| NoReadableCopy { why: e.to_string(), damage: e.is_damage(), owner_only: false };
+            |e: SectorReadError| NoReadableCopy { why: Text::of(&e), damage: e.is_damage(), owner_only: false };
         self.open(sector)?.comparing(key).map(Arc::new).map_err(failed)
     }
     /// Switches to another copy after a read through `failed` has failed. Several threads may report the same copy, so
@@ -71,11 +72,12 @@ pub trait OpenSectors: Sync {
 }
 
 /// No copy of a sector is readable.
+#[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct NoReadableCopy {
     /// The problem of each copy.
-    pub why: String,
+    pub why: Text,
     /// A copy's bytes are wrong or gone, rather than out of reach for now.
     pub damage: bool,
     /// Only the owner's key opens one of the copies.
@@ -171,14 +173,14 @@ pub struct TornFile {
 
 impl TornFile {
     /// The warning for the user, without the file's own path.
-    pub fn warning(&self) -> String {
+    pub fn warning(&self) -> Text {
         match &self.intact {
-            Some(intact) => format!(
+            Some(intact) => t!(
                 "this file changed during its backup, and may be corrupt. Its last intact version is beside it: {}",
-                crate::shown::show_path(crate::beneath::split(intact).1)
+                crate::path_display::show_path(crate::beneath::split(intact).1)
             ),
             None => {
-                "this file changed during its backup, and may be corrupt. No earlier intact version was found".into()
+                t!("this file changed during its backup, and may be corrupt. No earlier intact version was found")
             }
         }
     }
@@ -195,19 +197,19 @@ pub struct RestoreReport {
     /// Files that were already right.
     pub kept: u64,
     /// Paths that could not be restored, with the reason.
-    pub failed: Vec<(Vec<u8>, String)>,
+    pub failed: Vec<(Vec<u8>, Text)>,
     pub failed_count: u64,
     /// Failures because stored bytes are damaged or gone.
     pub damage_count: u64,
     /// Failures because stored bytes could not be read for now: the target is out of reach, or its disk fails.
     pub unreachable_count: u64,
     /// Entries that were restored without some property, such as an owner or an attribute.
-    pub warnings: Vec<(Vec<u8>, String)>,
+    pub warnings: Vec<(Vec<u8>, Text)>,
     pub warnings_count: u64,
     /// The warnings that are due to permanent limits of the file system or the user.
-    pub limits: LackGroups,
+    pub limits: MissingPropertyGroups,
     /// The other warnings.
-    pub flaws: Vec<(Vec<u8>, String)>,
+    pub flaws: Vec<(Vec<u8>, Text)>,
     pub flaws_count: u64,
     /// Each of these is a flaw too.
     pub torn: Vec<TornFile>,
@@ -225,13 +227,13 @@ pub struct RestoreReport {
     /// Homes of zones that were left as they are, though something in them is stored.
     pub homes: Vec<Vec<u8>>,
     /// Users and groups whose files do not get their name, in words.
-    pub owners: BTreeSet<String>,
+    pub owners: BTreeSet<Text>,
     /// A folder that was made on the way to the files, and that the person behind `sudo` cannot open.
     pub roots_only: Option<Vec<u8>>,
     /// Something failed because the disk is full.
     pub no_room: bool,
     /// Descriptions of unreadable copies. Unless a path failed, other copies were read instead.
-    pub bad_copies: Vec<String>,
+    pub bad_copies: Vec<Text>,
 }
 
 impl RestoreReport {
@@ -266,16 +268,16 @@ impl RestoreReport {
     }
 
     /// Records a path that was skipped, although neither the stored data nor the root is at fault.
-    pub fn leave_out(&mut self, path: &[u8], why: String) {
+    pub fn leave_out(&mut self, path: &[u8], why: Text) {
         self.fail(path, why, FailureCause::Destination);
     }
 
     /// Notes a path whose catalog is damaged, or out of reach.
-    pub fn leave_unread(&mut self, path: &[u8], why: String, is_damage: bool) {
+    pub fn leave_unread(&mut self, path: &[u8], why: Text, is_damage: bool) {
         self.fail(path, why, FailureCause::of_stored(is_damage));
     }
 
-    fn fail(&mut self, path: &[u8], why: String, cause: FailureCause) {
+    fn fail(&mut self, path: &[u8], why: Text, cause: FailureCause) {
         self.failed_count += 1;
         match cause {
             FailureCause::Damage => self.damage_count += 1,
@@ -291,8 +293,8 @@ impl RestoreReport {
     fn tell(&mut self, root: &ExtractRoot) {
         self.tell_aside(root);
         for (path, name) in root.other_names() {
-            let name = crate::shown::show_path(&name);
-            self.warn(&path, format!("this disk cannot tell its name from another one: it is called {name} there"));
+            let name = crate::path_display::show_path(&name);
+            self.warn(&path, t!("this disk cannot tell its name from another one: it is called {name} there"));
         }
     }
 
@@ -323,7 +325,7 @@ impl RestoreReport {
     }
 
     /// Notes a path that came back, but not as it was.
-    pub fn warn(&mut self, path: &[u8], why: String) {
+    pub fn warn(&mut self, path: &[u8], why: Text) {
         self.flaws_count += 1;
         if self.flaws.len() < REPORT_MAX {
             self.flaws.push((path.to_vec(), why.clone()));
@@ -336,7 +338,7 @@ impl RestoreReport {
         self.torn.push(file);
     }
 
-    fn miss(&mut self, path: &[u8], why: String) {
+    fn miss(&mut self, path: &[u8], why: Text) {
         self.warnings_count += 1;
         if self.warnings.len() < REPORT_MAX {
             self.warnings.push((path.to_vec(), why));
@@ -344,19 +346,16 @@ impl RestoreReport {
     }
 
     /// Records the properties that a restored entry lacks.
-    pub fn lacks(&mut self, path: &[u8], is_dir: bool, all: &[LackWarning]) {
+    pub fn lacks(&mut self, path: &[u8], is_dir: bool, all: &[MissingPropertyWarning]) {
         self.limits.note(path, is_dir, all);
         for warning in all {
-            if warning.is_natural() {
-                self.miss(path, warning.to_string())
-            } else {
-                self.warn(path, warning.to_string())
-            }
+            if warning.is_natural() { self.miss(path, Text::of(warning)) } else { self.warn(path, Text::of(warning)) }
         }
     }
 }
 
 /// Why a restore stopped.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error("the catalog cannot be read")]
@@ -442,7 +441,7 @@ where
         }
         let unlisted = unlisted_ancestors(&mut above, &wish.entry);
         if let Err(e) = make_unlisted_dirs(&mut extractor, top, &unlisted) {
-            report.fail(&at, e.to_string(), FailureCause::Destination);
+            report.fail(&at, Text::of(&e), FailureCause::Destination);
             continue;
         }
         if wish.entry.meta.kind == EntryKind::Dir {
@@ -476,7 +475,7 @@ where
 const COVERED: &str =
     "the backup has both a link here and a folder with files of another source: only the folder can be made";
 
-/// Whether the next entry lies below one that is no directory. Nested sources are backed up at different times, and the
+/// Whether the next entry is below one that is no directory. Nested sources are backed up at different times, and the
 /// path to the inner one may lead through a symlink.
 fn is_covered(entry: &Entry, next: Option<&Result<WantedEntry, CatalogError>>) -> bool {
     let Some(Ok(next)) = next else { return false };
@@ -504,7 +503,7 @@ fn enter(
             return None;
         }
         Err(e) => {
-            report.fail(&at, e.to_string(), FailureCause::Destination);
+            report.fail(&at, Text::of(&e), FailureCause::Destination);
             return None;
         }
     };
@@ -530,10 +529,14 @@ fn make_parents(
             Err(ExtractError::NotPermitted { source, .. } | ExtractError::Io { source, .. })
                 if matches!(extractor.find_dir(dir), Ok(FolderPresence::There)) =>
             {
-                report.lacks(dir, true, &[LackWarning { lack: Lack::Mode, what: "mode".into(), source }]);
+                report.lacks(
+                    dir,
+                    true,
+                    &[MissingPropertyWarning { lack: MissingProperty::Mode, what: "mode".into(), source }],
+                );
             }
             Err(e) => {
-                report.fail(dir, format!("{e}; nothing is restored below it"), FailureCause::Destination);
+                report.fail(dir, t!("{e}; nothing is restored below it"), FailureCause::Destination);
                 return false;
             }
         }
@@ -589,10 +592,10 @@ fn finish_dirs(
                 (ExtractError::NotPermitted { .. }, Some(now)) => {
                     let looks = |m: &Meta| (m.mode, m.uid, m.gid, m.mtime);
                     if looks(&now) != looks(&dir.entry.meta) {
-                        report.lacks(&dir.at, true, &[LackWarning::foreign()]);
+                        report.lacks(&dir.at, true, &[MissingPropertyWarning::foreign()]);
                     }
                 }
-                (e, _) => report.fail(&dir.at, e.to_string(), FailureCause::Destination),
+                (e, _) => report.fail(&dir.at, Text::of(&e), FailureCause::Destination),
             },
         }
     }

@@ -9,17 +9,18 @@ use std::sync::{Arc, LazyLock};
 
 use common::{Copy, Memory, copy, frame, meta, noise, raw_of};
 use proptest::prelude::*;
+use zoneward_base::message::Text;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, Meta};
 use zoneward_sectors::extract::ExtractRoot;
-use zoneward_sectors::frames::{FrameWriter, SeekTable};
-use zoneward_sectors::leaves::ChunkHash;
+use zoneward_sectors::format::encryption::{SectorLayout, Trailer};
+use zoneward_sectors::format::frames::{FrameWriter, SeekTable};
+use zoneward_sectors::format::leaves::ChunkHash;
+use zoneward_sectors::format::sector_reader::{OtherCopies, ReadRecords, SectorReadError, SectorReader, SectorRecords};
+use zoneward_sectors::format::sector_writer::{SectorWriter, SkippedHashing};
 use zoneward_sectors::limits::{HEADER_LEN, SEGMENT_LEN};
 use zoneward_sectors::restore::{NoReadableCopy, OpenSectors, RestoreProgress, RestoreSettings, restore};
-use zoneward_sectors::sector_reader::{OtherCopies, ReadRecords, SectorReadError, SectorReader, SectorRecords};
-use zoneward_sectors::sector_writer::{SectorWriter, SkippedHashing};
-use zoneward_sectors::stream::{SectorLayout, Trailer};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Meta};
 
 const KEY: [u8; 32] = [3; 32];
 const SMALL: u8 = 200;
@@ -33,7 +34,7 @@ const LARGE_PART: usize = 1_000_000;
 /// A sector of small files and a large one, and three whole copies of it.
 struct Sector {
     table: SeekTable,
-    /// Where that lies in the raw sector.
+    /// Where that is in the raw sector.
     table_at: (u64, u64),
     trailer: Trailer,
     copies: Vec<(Copy, Vec<u8>)>,
@@ -89,7 +90,7 @@ static SECTOR: LazyLock<Sector> = LazyLock::new(|| {
     Sector { table, table_at, trailer, copies, raw, files }
 });
 
-/// Copies as they lie there now.
+/// Copies as they are there now.
 struct Shelf(Vec<Arc<Memory>>);
 
 struct Others {
@@ -116,7 +117,7 @@ impl Shelf {
 }
 
 fn no_copy(e: &SectorReadError) -> NoReadableCopy {
-    NoReadableCopy { why: e.to_string(), damage: e.is_damage(), owner_only: e.is_owner_only() }
+    NoReadableCopy { why: Text::plain(e.to_string()), damage: e.is_damage(), owner_only: e.is_owner_only() }
 }
 
 impl OpenSectors for Shelf {
@@ -169,7 +170,7 @@ fn lost(files: Vec<Vec<u8>>) -> BTreeSet<String> {
     lost
 }
 
-/// The segment that a byte of a file lies in.
+/// The segment that a byte of a file is in.
 fn segment_of(at: usize) -> Option<u64> {
     // The last segment is short, and the leaves follow it.
     let end = SectorLayout::of_raw(SECTOR.trailer.raw_len).unwrap().leaves_at();
@@ -239,13 +240,13 @@ fn damage_around_the_content_of_the_only_copy_spares_intact_segments() {
     let layout = SectorLayout::of_raw(SECTOR.trailer.raw_len).unwrap();
     let (leaves, end) = (layout.leaves_at() as usize, layout.file_len() as usize - 1);
     assert_eq!(lost(vec![flipped(0, &[0, 700, 4000, leaves, end])]), BTreeSet::new());
-    // The seek table lies in the last segment.
+    // The seek table is in the last segment.
     let last = SECTOR.trailer.segments - 1;
     assert_eq!(SECTOR.table_at.0 / SEGMENT_LEN as u64, last);
     let hit = in_segments(&BTreeSet::from([last]));
     assert_eq!(hit, BTreeSet::from(["large".to_owned()]));
     assert_eq!(lost(vec![flipped(0, &[begin_of(last) + 9])]), hit);
-    // A copy that was cut short has what lies before the cut.
+    // A copy that was cut short has what is before the cut.
     let mut cut = flipped(0, &[]);
     cut.truncate(begin_of(last));
     assert_eq!(lost(vec![cut]), hit);

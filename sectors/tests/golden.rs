@@ -1,6 +1,6 @@
 //! Files of earlier releases still open, field by field, and damaged ones still give the same errors.
 //!
-//! The files lie in `sectors/tests/golden`. `examples/make_golden.rs` made version 1; they are only ever added.
+//! The files are in `sectors/tests/golden`. `examples/make_golden.rs` made version 1; they are only ever added.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -14,20 +14,19 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
-
 use common::{Memory, error_name, read_everything};
+use serde_json::{Value, json};
 use zoneward_sectors::catalog::{CatalogLine, PartReader, SectorTable};
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{Secret32, keyed_fingerprint, sha256, verify_ed25519};
-use zoneward_sectors::entry::{Entry, Extent};
+use zoneward_sectors::format::pax;
+use zoneward_sectors::format::sector_reader::{ExpectedSector, SectorReadError, SectorReader, read_header};
 use zoneward_sectors::ids::{CopyId, Digest, LayerId, SectorId, SourceId, TargetId, ZoneId, hex, unhex};
-use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::keys::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::keys::owner::OwnerKeys;
+use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, FRAME_TAR_MAX};
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::pax;
-use zoneward_sectors::sector_reader::{ExpectedSector, SectorReadError, SectorReader, read_header};
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret, ZoneSecrets};
+use zoneward_sectors::tree::entry::{Entry, Extent};
 
 const SECTORS: [&str; 3] = ["basic", "extents", "system"];
 
@@ -83,7 +82,7 @@ fn open_good(owner: &OwnerKeys, want: &Value) -> SectorReader {
     open(owner, bytes(text(&want["file"])), &expected).unwrap()
 }
 
-/// The content of a file, from whatever sectors it lies in; every chunk is checked against its fingerprint.
+/// The content of a file, from whatever sectors it is in; every chunk is checked against its fingerprint.
 fn content(e: &Entry, readers: &HashMap<u32, Arc<SectorReader>>, key: &[u8; 32]) -> Vec<u8> {
     let mut out = Vec::new();
     for x in &e.extents.to_vec().unwrap() {

@@ -1,12 +1,13 @@
-//! The key files of `sectors/tests/golden/v2` open: whole, with one wrong bit, and from paper. `sectors/tests/make/make_golden_keys.py` made them.
+//! The key files of `sectors/tests/golden/v2` open: whole, with one wrong bit, and from paper.
+//! `sectors/tests/make/make_golden_keys.py` made them.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use zoneward_sectors::keyfile::{KeyFileOpener, OwnerSecret, Words, printed};
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::keyfile::{KeyFileOpener, OwnerSecret, Words, printed};
+use zoneward_sectors::keys::owner::OwnerKeys;
 
 fn bytes(name: &str) -> Vec<u8> {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v2");

@@ -11,12 +11,12 @@ use std::ops::Range;
 use common::{Copy, Memory, copy, error_name, frame, mint, noise, raw_of, read_everything};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, PartReader, SectorTable};
 use zoneward_sectors::crypto::{GcmKey, hkdf32};
-use zoneward_sectors::header::HeaderCore;
+use zoneward_sectors::format::encryption::{SectorLayout, Trailer, TrailerError};
+use zoneward_sectors::format::header::HeaderCore;
+use zoneward_sectors::format::pax::{self, ReadError};
+use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::ids::{CopyId, LayerId, SectorId, SourceId};
 use zoneward_sectors::limits::{CATALOG_LINE_MAX, FRAME_RAW_MAX, FRAME_TAR_MAX, FRAMES_MAX, HEADER_LEN, INDEX_LEN_MAX};
-use zoneward_sectors::pax::{self, ReadError};
-use zoneward_sectors::sector_reader::SectorReadError;
-use zoneward_sectors::stream::{SectorLayout, Trailer, TrailerError};
 
 /// A good sector whose tar is about so long and does not compress.
 fn sector(c: &Copy, tar_len: usize) -> Vec<u8> {
@@ -28,7 +28,7 @@ fn layout(file: &[u8]) -> SectorLayout {
     SectorLayout::of_file(file.len() as u64).unwrap()
 }
 
-/// Where segment `i`, tag included, lies in the file.
+/// Where segment `i`, tag included, is in the file.
 fn segment(file: &[u8], i: u64) -> Range<usize> {
     let from = SectorLayout::segment_at(i) as usize;
     from..from + layout(file).segment_len(i) + 16
@@ -265,8 +265,8 @@ fn trailers_that_lie_are_refused() {
     }
 }
 
-/// The trailer is of the raw sector and comes from the node that packed it; the header is of the copy and comes from the
-/// node that made the copy.
+/// The trailer is of the raw sector and comes from the node that packed it; the header is of the copy and comes from
+/// the node that made the copy.
 #[test]
 fn a_copy_that_another_node_made_is_whole() {
     let c = copy(1, 2, 26);

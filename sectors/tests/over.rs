@@ -1,4 +1,5 @@
-//! Restoring over what is there: nothing that exists only on the disk is lost, and a look beforehand tells what will happen.
+//! Restoring over what is there: nothing that exists only on the disk is lost, and a look beforehand tells what will
+//! happen.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -14,15 +15,16 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use common::{copy, frame, meta, raw_of};
 use proptest::prelude::*;
+use zoneward_base::message::Text;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, Meta, Stamp, path_cmp};
 use zoneward_sectors::extract::{AsideFolders, ExtractRoot, Overwrite};
+use zoneward_sectors::format::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::restore::{
-    NewestEntry, NoReadableCopy, OpenSectors, PathFate, RestoreError, RestoreProgress, RestoreReport, RestoreSettings,
-    WantedEntry, dry_run, restore,
+    NewestEntry, NoReadableCopy, OpenSectors, PlannedAction, RestoreError, RestoreProgress, RestoreReport,
+    RestoreSettings, WantedEntry, dry_run, restore,
 };
-use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Meta, Stamp, path_cmp};
 
 const KEY: [u8; 32] = [3; 32];
 /// Contents that are stored, one each 64 bytes; two have the same length.
@@ -44,7 +46,11 @@ impl OpenSectors for One {
         _: &Arc<SectorReader>,
         why: &SectorReadError,
     ) -> Result<Arc<SectorReader>, NoReadableCopy> {
-        Err(NoReadableCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
+        Err(NoReadableCopy {
+            why: Text::plain(why.to_string()),
+            damage: why.is_damage(),
+            owner_only: why.is_owner_only(),
+        })
     }
 }
 
@@ -95,7 +101,7 @@ fn run(dest: &Path, rule: Overwrite, date: &str, wishes: &[WantedEntry]) -> Rest
     restore(all, b"", &place(dest, rule, date), &sectors(), &settings(), &RestoreProgress::default()).unwrap()
 }
 
-fn look(dest: &Path, rule: Overwrite, date: &str, wishes: &[WantedEntry]) -> BTreeMap<Vec<u8>, PathFate> {
+fn look(dest: &Path, rule: Overwrite, date: &str, wishes: &[WantedEntry]) -> BTreeMap<Vec<u8>, PlannedAction> {
     let all = wishes.iter().cloned().map(Ok::<_, CatalogError>);
     let (place, mut fates) = (place(dest, rule, date), BTreeMap::new());
     let mut each = |path: &[u8], _: Option<&WantedEntry>, fate| drop(fates.insert(path.to_vec(), fate));
@@ -108,7 +114,7 @@ fn set_time(path: &Path, secs: i64) {
     file.set_modified(UNIX_EPOCH + Duration::from_secs(secs as u64)).unwrap();
 }
 
-/// Kind, inode, time and content of all that lies below, by path.
+/// Kind, inode, time and content of all that is below, by path.
 type Picture = BTreeMap<PathBuf, (u32, u64, i64, Vec<u8>)>;
 
 fn picture(top: &Path) -> Picture {
@@ -173,10 +179,10 @@ fn each_overwrite_rule_treats_each_existing_entry_as_the_table_says() {
             assert_eq!(at.is_file() && fs::read(&at).unwrap() == STORED[0], is_made, "{says}");
             assert_eq!(dir.path().join(".zoneward-kept-today").exists(), is_kept, "{says}");
             let told = match fate {
-                PathFate::New => what == "missing",
-                PathFate::Same => what == "same",
-                PathFate::Replaces { kept } => is_made && what != "same" && kept.is_some() == is_kept,
-                PathFate::Stays => !is_made || what == "same",
+                PlannedAction::New => what == "missing",
+                PlannedAction::Same => what == "same",
+                PlannedAction::Replaces { kept } => is_made && what != "same" && kept.is_some() == is_kept,
+                PlannedAction::Stays => !is_made || what == "same",
                 _ => false,
             };
             assert!(told, "{says}");
@@ -212,7 +218,11 @@ impl OpenSectors for Stopped<'_> {
         _: &Arc<SectorReader>,
         why: &SectorReadError,
     ) -> Result<Arc<SectorReader>, NoReadableCopy> {
-        Err(NoReadableCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
+        Err(NoReadableCopy {
+            why: Text::plain(why.to_string()),
+            damage: why.is_damage(),
+            owner_only: why.is_owner_only(),
+        })
     }
 }
 
@@ -313,7 +323,7 @@ fn newest(dest: &Path, wishes: &mut [WantedEntry]) {
         let at = dest.join(std::ffi::OsStr::from_bytes(&w.entry.path));
         let Ok(content) = fs::read(&at) else { continue };
         let Some(n) = STORED.iter().position(|s| **s == content) else { continue };
-        let now = zoneward_sectors::attrs::meta_of(fs::File::open(&at).unwrap()).unwrap();
+        let now = zoneward_sectors::tree::attrs::meta_of(fs::File::open(&at).unwrap()).unwrap();
         let held = Entry { meta: now, ..file("", n, 0) };
         w.held = NewestEntry::Other(Box::new(Entry { path: w.entry.path.clone(), ..held }));
     }
@@ -367,9 +377,9 @@ proptest! {
             });
             let fate = &fates[&w.entry.path];
             let right = match fate {
-                PathFate::New => is_stored,
+                PlannedAction::New => is_stored,
                 // This rule compares only size and time. Other content stays, and reading it back names it.
-                PathFate::Same if matches!(rule, Overwrite::IfChanged) && !is_stored => {
+                PlannedAction::Same if matches!(rule, Overwrite::IfChanged) && !is_stored => {
                     mistaken += 1;
                     let facts = (w.entry.meta.size, w.entry.meta.mtime.secs);
                     was.is_some_and(|was| (was.3.len() as u64, was.2) == facts)
@@ -377,20 +387,20 @@ proptest! {
                         && report.failed.iter().any(|(p, _)| *p == w.entry.path)
                 }
                 // Links are short, and always made anew.
-                PathFate::Same => is_stored && (w.entry.meta.kind == EntryKind::Symlink || was.map(|w| w.1) == is.map(|i| i.1)),
-                PathFate::Stays => was.is_some() && was.map(|w| (w.1, &w.3)) == is.map(|i| (i.1, &i.3)),
-                PathFate::Replaces { kept: to } => {
+                PlannedAction::Same => is_stored && (w.entry.meta.kind == EntryKind::Symlink || was.map(|w| w.1) == is.map(|i| i.1)),
+                PlannedAction::Stays => was.is_some() && was.map(|w| (w.1, &w.3)) == is.map(|i| (i.1, &i.3)),
+                PlannedAction::Replaces { kept: to } => {
                     kept.extend(to.clone().map(|to| (w.entry.path.clone(), to)));
                     is_stored && was.is_some()
                 }
-                PathFate::Cannot(_) => report.failed.iter().any(|(p, _)| *p == w.entry.path),
-                PathFate::Goes { .. } => false,
+                PlannedAction::Cannot(_) => report.failed.iter().any(|(p, _)| *p == w.entry.path),
+                PlannedAction::Goes { .. } => false,
             };
             prop_assert!(right, "{}: {fate:?}, {was:?} became {is:?}", path.display());
         }
         let told: BTreeSet<_> = report.put_aside.iter().map(|m| (m.from.clone(), m.to.clone())).collect();
         prop_assert_eq!(kept, told);
-        let cannot = fates.values().filter(|f| matches!(f, PathFate::Cannot(_))).count() as u64;
+        let cannot = fates.values().filter(|f| matches!(f, PlannedAction::Cannot(_))).count() as u64;
         prop_assert_eq!(report.failed_count, cannot + mistaken);
     }
 }

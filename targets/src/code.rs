@@ -6,6 +6,7 @@
 use zeroize::Zeroizing;
 use zoneward_base::base32;
 use zoneward_base::crypto::sha256;
+use zoneward_base::message::messages;
 use zoneward_base::text::is_blank;
 
 use crate::credentials::{Credentials, CredentialsError};
@@ -34,6 +35,7 @@ pub struct TargetCode {
 }
 
 /// Why a text is no code of a target. No message repeats what could be a secret.
+#[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CodeError {
     #[error("the code of a target begins with {PREFIX}")]

@@ -3,7 +3,11 @@
 //! [`run`] is given a way to make handles of one and the same store, as two processes would have them. It works under
 //! fresh zone aliases, so it can run against a store that is in use; what it wrote it removes, where removing works.
 //! Some checks depend on what the target says it can do, and are skipped by name otherwise: never silently.
+//!
+//! `conformance/example.rs` is the smallest target that passes, and a starting point for a new one.
 
+#[cfg(test)]
+mod example;
 mod journals;
 mod objects;
 #[cfg(test)]
@@ -141,8 +145,8 @@ impl<'a> StoreUnderTest<'a> {
         for (copy, _) in self.target.list(self.alias).unwrap_or_default().sectors {
             let _ = self.target.remove(self.alias, copy);
         }
-        for (id, _) in self.target.list_journals(self.alias).unwrap_or_default() {
-            let _ = self.target.remove_journal(self.alias, id);
+        for (id, _) in self.target.journals().lengths(self.alias).unwrap_or_default() {
+            let _ = self.target.journals().delete(self.alias, id);
         }
         for copy in self.target.list_incoming(self.alias).unwrap_or_default() {
             let _ = self.target.discard_incoming(self.alias, copy);

@@ -13,10 +13,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
+use zoneward_base::message::messages;
 use zoneward_base::text::{self, TextError};
 
 use crate::code::{CodeError, TargetCode, is_code};
-use crate::given_file;
+use crate::input_file;
 use crate::limits::CREDENTIALS_LEN_MAX;
 use crate::protocol::TOKEN_PREFIX;
 
@@ -25,6 +26,7 @@ use crate::protocol::TOKEN_PREFIX;
 pub struct Credentials(BTreeMap<String, Zeroizing<String>>);
 
 /// Why credentials are refused. No message repeats what could be a secret.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
     #[error("the credentials are longer than {CREDENTIALS_LEN_MAX} bytes")]
@@ -70,7 +72,7 @@ impl Credentials {
     /// Their JSON form.
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
         let texts: BTreeMap<&str, &str> = self.0.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-        // Room for all of it at once: a vector that grows leaves copies behind.
+        // Space for all of it at once: a vector that grows leaves copies behind.
         let mut out = Zeroizing::new(Vec::with_capacity(2 * CREDENTIALS_LEN_MAX));
         // Texts always become JSON; a vector takes every byte.
         let _ = serde_json::to_writer(&mut *out, &texts);
@@ -79,10 +81,10 @@ impl Credentials {
 
     /// Reads them from a pipe, or from a file that was not left open to others.
     pub fn read(path: &Path) -> Result<Self, CredentialsError> {
-        if given_file::is_left_open(path) {
+        if input_file::is_left_open(path) {
             return Err(CredentialsError::Exposed(path.to_owned()));
         }
-        let bytes = given_file::read(path, CREDENTIALS_LEN_MAX as u64);
+        let bytes = input_file::read(path, CREDENTIALS_LEN_MAX as u64);
         Self::from_file(&bytes.map_err(|source| CredentialsError::Io { path: path.to_owned(), source })?)
     }
 

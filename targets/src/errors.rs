@@ -6,6 +6,7 @@ use std::io;
 use rustix::io::Errno;
 use serde::{Deserialize, Deserializer, Serialize};
 use zoneward_base::ids::TargetId;
+use zoneward_base::message::{Text, messages};
 
 /// A fixed text. Under this name, serde does not try to borrow it from its input.
 type Constant = &'static str;
@@ -41,7 +42,7 @@ pub enum Op {
 
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+        Text::from(match self {
             Op::CreateTarget => "make the target",
             Op::OpenTarget => "open the target",
             Op::Open => "begin",
@@ -58,6 +59,7 @@ impl fmt::Display for Op {
             Op::TakeBack => "take back",
             Op::Ask => "ask",
         })
+        .fmt(f)
     }
 }
 
@@ -72,7 +74,8 @@ pub enum TargetRetry {
     Operator,
 }
 
-/// Why a target did not do what it was asked. Its names travel between nodes ([`crate::lent`]), so they stay.
+/// Why a target did not do what it was asked. Its names travel between nodes ([`crate::adapters::lent`]), so they stay.
+#[messages]
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum TargetError {
     /// The target works, but does not hold this.
@@ -87,17 +90,17 @@ pub enum TargetError {
     /// The target is not where it was: no marker, the marker of another target, or another directory than before.
     /// Nothing was written.
     #[error("cannot {op} {what}: the target is not there ({reason}). {}, then try again", to_find(what, reason))]
-    Unplugged { op: Op, what: String, reason: String },
+    Unplugged { op: Op, what: String, reason: Text },
     /// The place is already the target of a zone, under another id.
     #[error("cannot {op} {what}: backups lie there already (target {found}){}", to_share(what))]
     OtherTarget { op: Op, what: String, found: TargetId },
     /// The marker is there but cannot be understood.
     #[error("cannot {op} {what}: zoneward-target.json in it is not a marker of this release ({reason})")]
-    BadMarker { op: Op, what: String, reason: String },
+    BadMarker { op: Op, what: String, reason: Text },
     /// Somebody else is writing it.
     #[error("cannot {op} {what}: another writer holds it")]
     Busy { op: Op, what: String },
-    /// No room is left, or the quota is used up.
+    /// No space is left, or the quota is used up.
     #[error("cannot {op} {what}: the target is full. Free some room on it, or add another target")]
     Full {
         op: Op,
@@ -111,7 +114,8 @@ pub enum TargetError {
          LimitRequestBody in Apache)"
     )]
     TakesLess { op: Op, what: String },
-    /// Files on the target's disk end before this sector does. It has learnt that, and takes sectors of this class from now on.
+    /// Files on the target's disk end before this sector does. It has learnt that, and takes sectors of this class from
+    /// now on.
     #[error("cannot {op} {what}: files on this disk cannot reach {} bytes, so it gets shorter ones now", beyond(*.class_log2))]
     FilesEnd { op: Op, what: String, class_log2: u8 },
     /// The target refuses: permissions, or it is mounted read-only.
@@ -123,7 +127,7 @@ pub enum TargetError {
         source: io::Error,
     },
     /// Something that Zoneward did not make stands where one of its files belongs. It was not touched or followed.
-    #[error("cannot {op} {what}: {reason} stands in its place. Find out who put it there, and remove it")]
+    #[error("cannot {op} {what}: {reason:t} stands in its place. Find out who put it there, and remove it")]
     Foreign {
         op: Op,
         what: String,
@@ -138,21 +142,21 @@ pub enum TargetError {
     Poisoned { op: Op, what: String },
     /// The target does not take the credentials, or needs some that were not given. No secret is in the reason.
     #[error("cannot {op} {what}: its credentials are refused ({reason}). Give it the right ones")]
-    Auth { op: Op, what: String, reason: String },
+    Auth { op: Op, what: String, reason: Text },
     /// The time in the signed request differs from the target's clock. The credentials may be right.
     #[error("cannot {op} {what}: the target reports that the clock of this device is wrong ({reason}). Set the clock")]
-    Clock { op: Op, what: String, reason: String },
+    Clock { op: Op, what: String, reason: Text },
     /// The target asks to be left alone for a while; it was asked again as often as is fair.
     #[error("cannot {op} {what}: the target gets too many requests{}", wait_text(*.wait_ms))]
     Throttled { op: Op, what: String, wait_ms: Option<u64> },
     /// Nobody answers, or the connection does not hold.
     #[error("cannot {op} {what}: the target does not answer ({reason})")]
-    Unreachable { op: Op, what: String, reason: String },
+    Unreachable { op: Op, what: String, reason: Text },
     /// The target answers what makes no sense: it is another kind of server, or it lies.
     #[error(
         "cannot {op} {what}: the target's answer makes no sense ({reason}). Check its URL and the server behind it"
     )]
-    Protocol { op: Op, what: String, reason: String },
+    Protocol { op: Op, what: String, reason: Text },
     /// The target server runs a release that is only read from.
     #[error("cannot {op} {what}: its server runs a release older than 0.5.0. Update zoneward on that server")]
     Outdated { op: Op, what: String },
@@ -161,7 +165,7 @@ pub enum TargetError {
         "cannot {op} {what}: another server than the pinned one answers ({reason}). Ask its operator before you \
              trust it"
     )]
-    Untrusted { op: Op, what: String, reason: String },
+    Untrusted { op: Op, what: String, reason: Text },
     /// The target keeps what was removed until its lock ends.
     #[error("cannot {op} {what}: the target's lock keeps it for {left_s} more seconds")]
     Locked { op: Op, what: String, left_s: u64 },
@@ -173,7 +177,7 @@ pub enum TargetError {
         "cannot {op} {what}: the store has moved it to its archive ({reason}). Thaw it at the store, and remove the rule \
          that archives. Then run: zoneward check"
     )]
-    Archived { op: Op, what: String, reason: String },
+    Archived { op: Op, what: String, reason: Text },
     /// The store failed.
     #[error("cannot {op} {what}: {source}")]
     Io {
@@ -185,20 +189,20 @@ pub enum TargetError {
 }
 
 /// Advice for a target that is missing.
-fn to_find(what: &str, reason: &str) -> &'static str {
-    match what.contains("://") && !what.contains("file://") {
-        true if reason == NO_BUCKET => "Make the bucket",
+fn to_find(what: &str, reason: &Text) -> Text {
+    Text::from(match what.contains("://") && !what.contains("file://") {
+        true if *reason == NO_BUCKET => "Make the bucket",
         true => "Check its URL, and whether its server has lost data",
         false => "Plug in or mount its disk",
-    }
+    })
 }
 
 /// Advice for a server's account that others use.
-fn to_share(what: &str) -> &'static str {
-    match what.contains("zoneward://") {
+fn to_share(what: &str) -> Text {
+    Text::from(match what.contains("zoneward://") {
         true => ". Ask for a separate account for this zone: zoneward target token add --account NAME, on the server",
         false => "",
-    }
+    })
 }
 
 /// Bytes that no file has where this is the largest class.
@@ -206,8 +210,8 @@ fn beyond(class_log2: u8) -> u64 {
     2u64 << class_log2
 }
 
-fn wait_text(wait_ms: Option<u64>) -> String {
-    wait_ms.map_or_else(String::new, |ms| format!("; it asks to wait {} seconds", ms.div_ceil(1000)))
+fn wait_text(wait_ms: Option<u64>) -> Text {
+    wait_ms.map_or_else(Text::default, |ms| t!("; it asks to wait {} seconds", ms.div_ceil(1000)))
 }
 
 impl TargetError {
@@ -225,7 +229,7 @@ impl TargetError {
             Errno::NOTDIR => TargetError::Foreign { op, what, reason: "something that is not a directory" },
             Errno::ISDIR => TargetError::Foreign { op, what, reason: "a directory" },
             Errno::NODEV | Errno::NXIO | Errno::STALE | Errno::NOTCONN => {
-                TargetError::Unplugged { op, what, reason: source.to_string() }
+                TargetError::Unplugged { op, what, reason: Text::of(&source) }
             }
             _ => TargetError::Io { op, what, source },
         }
@@ -235,7 +239,7 @@ impl TargetError {
     pub fn is_unverified_server(&self) -> bool {
         match self {
             TargetError::Untrusted { .. } => true,
-            TargetError::Auth { reason, .. } => reason == OTHER_HOST_KEY || reason.contains(HOST_KEY),
+            TargetError::Auth { reason, .. } => *reason == OTHER_HOST_KEY || reason.english().contains(HOST_KEY),
             _ => false,
         }
     }
@@ -371,7 +375,7 @@ mod tests {
         assert!(std::error::Error::source(&e).is_some());
         let told = |e: TargetError| e.on("file:///disk").to_string();
         assert!(told(e).starts_with("cannot seal sector 12 on file:///disk: the target is full"));
-        let away = |what: &str, reason: &str| {
+        let away = |what: &str, reason: &'static str| {
             TargetError::Unplugged { op: Op::OpenTarget, what: what.into(), reason: reason.into() }.to_string()
         };
         assert!(away("file:///disk", "it is empty").ends_with("Plug in or mount its disk, then try again"));

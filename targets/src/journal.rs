@@ -1,8 +1,8 @@
 //! Journals as files of `zones/<alias>/journal/`, the same on every store.
 //!
-//! A journal is a chain of pieces: `<id>.zwj`, then `<id>.<offset>.zwj` for the offset at which the chain ends so far. A
-//! store that can append extends the last piece, and any other adds one. So a folder that was copied from another kind of
-//! store stays readable.
+//! A journal is a chain of pieces: `<id>.zwj`, then `<id>.<offset>.zwj` for the offset at which the chain ends so far.
+//! A store that can append extends the last piece, and any other adds one. So a folder that was copied from another
+//! kind of store stays readable.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use crate::errors::{Op, TargetError};
 use crate::limits::{JOURNAL_APPEND_MAX, JOURNAL_READS_AT_ONCE};
-use crate::target::{JournalSupport, Target, in_range};
+use crate::target::{JournalSupport, Journals, in_range};
 
 pub(crate) const JOURNAL: &str = "journal";
 
 pub(crate) fn folder(alias: ZoneAlias) -> String {
-    format!("{}/{JOURNAL}", crate::net::object_names::zone(alias))
+    format!("{}/{JOURNAL}", crate::transfer::net::object_names::zone(alias))
 }
 
 /// A journal's name in messages.
@@ -50,7 +50,12 @@ impl JournalPiece {
 }
 
 /// The calls that journals need of a store.
-pub(crate) trait PieceStore: Target {
+pub(crate) trait PieceStore: Sync {
+    /// Whether a file can grow. If not, each append is a piece of its own.
+    fn can_append(&self) -> bool {
+        false
+    }
+
     /// Names and lengths of the files in the folder. Those without the prefix may be left out.
     fn journal_files(&self, alias: ZoneAlias, prefix: &str) -> Result<Vec<(String, u64)>, TargetError>;
 
@@ -107,71 +112,65 @@ pub(crate) fn ends_at(id: CopyId, expected: u64, found: u64) -> Result<(), Targe
     Ok(())
 }
 
-pub(crate) fn append(
-    store: &impl PieceStore,
-    alias: ZoneAlias,
-    id: CopyId,
-    offset: u64,
-    bytes: &[u8],
-) -> Result<(), TargetError> {
-    append_fits(id, bytes)?;
-    // Listed each time: many stores ignore the condition of a PUT, and no condition notices a lost piece.
-    let (last, end) = JournalPieces::of(store, alias, id)?.chain().last().unwrap_or_default();
-    ends_at(id, offset, end)?;
-    let start = if store.journals() == JournalSupport::Appends { last } else { end };
-    if bytes.is_empty() { Ok(()) } else { store.write_piece(JournalPiece { alias, id, start }, end - start, bytes) }
-}
-
-pub(crate) fn list(store: &impl PieceStore, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {
-    Ok(JournalPieces::all(store, alias, "")?.iter().map(|(id, pieces)| (*id, pieces.end())).collect())
-}
-
-pub(crate) fn read(
-    store: &impl PieceStore,
-    alias: ZoneAlias,
-    id: CopyId,
-    offset: u64,
-    mut buf: &mut [u8],
-) -> Result<(), TargetError> {
-    let pieces = JournalPieces::of(store, alias, id)?;
-    let op = Op::Read;
-    let what = subject(id);
-    if pieces.0.is_empty() {
-        return Err(TargetError::NotFound { op, what });
+impl<S: PieceStore> Journals for S {
+    fn support(&self) -> JournalSupport {
+        if self.can_append() { JournalSupport::Appends } else { JournalSupport::Pieces }
     }
-    in_range(&what, offset, buf.len() as u64, pieces.end())?;
-    let until = offset + buf.len() as u64;
-    let mut reads = Vec::new();
-    for (start, end) in pieces.chain() {
-        let from = start.max(offset);
-        let to = end.min(until);
-        if from < to {
-            let (part, rest) = buf.split_at_mut((to - from) as usize);
-            reads.push(move || store.read_piece(JournalPiece { alias, id, start }, from - start, part));
-            buf = rest;
+
+    fn append(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+        append_fits(id, bytes)?;
+        // Listed each time: many stores ignore the condition of a PUT, and no condition notices a lost piece.
+        let (last, end) = JournalPieces::of(self, alias, id)?.chain().last().unwrap_or_default();
+        ends_at(id, offset, end)?;
+        let start = if self.can_append() { last } else { end };
+        if bytes.is_empty() { Ok(()) } else { self.write_piece(JournalPiece { alias, id, start }, end - start, bytes) }
+    }
+
+    fn lengths(&self, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {
+        Ok(JournalPieces::all(self, alias, "")?.iter().map(|(id, pieces)| (*id, pieces.end())).collect())
+    }
+
+    fn read(&self, alias: ZoneAlias, id: CopyId, offset: u64, mut buf: &mut [u8]) -> Result<(), TargetError> {
+        let pieces = JournalPieces::of(self, alias, id)?;
+        let op = Op::Read;
+        let what = subject(id);
+        if pieces.0.is_empty() {
+            return Err(TargetError::NotFound { op, what });
         }
-    }
-    if let [only] = &mut reads[..] {
-        return only();
-    }
-    for some in reads.chunks_mut(JOURNAL_READS_AT_ONCE) {
-        std::thread::scope(|scope| -> Result<(), TargetError> {
-            let begun: Vec<_> =
-                some.iter_mut().map(|read| std::thread::Builder::new().spawn_scoped(scope, read)).collect();
-            for thread in begun {
-                let thread = thread.map_err(|e| TargetError::from_io(op, &what, e))?;
-                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        in_range(&what, offset, buf.len() as u64, pieces.end())?;
+        let until = offset + buf.len() as u64;
+        let mut reads = Vec::new();
+        for (start, end) in pieces.chain() {
+            let from = start.max(offset);
+            let to = end.min(until);
+            if from < to {
+                let (part, rest) = buf.split_at_mut((to - from) as usize);
+                reads.push(move || self.read_piece(JournalPiece { alias, id, start }, from - start, part));
+                buf = rest;
             }
-            Ok(())
-        })?;
+        }
+        if let [only] = &mut reads[..] {
+            return only();
+        }
+        for some in reads.chunks_mut(JOURNAL_READS_AT_ONCE) {
+            std::thread::scope(|scope| -> Result<(), TargetError> {
+                let begun: Vec<_> =
+                    some.iter_mut().map(|read| std::thread::Builder::new().spawn_scoped(scope, read)).collect();
+                for thread in begun {
+                    let thread = thread.map_err(|e| TargetError::from_io(op, &what, e))?;
+                    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
-    Ok(())
-}
 
-/// The last piece goes first, so that a cut removal leaves a journal that can be read and removed again.
-pub(crate) fn remove(store: &impl PieceStore, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
-    for start in JournalPieces::of(store, alias, id)?.0.into_keys().rev() {
-        store.remove_piece(JournalPiece { alias, id, start })?;
+    /// The last piece goes first, so that a cut removal leaves a journal that can be read and removed again.
+    fn delete(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
+        for start in JournalPieces::of(self, alias, id)?.0.into_keys().rev() {
+            self.remove_piece(JournalPiece { alias, id, start })?;
+        }
+        Ok(())
     }
-    Ok(())
 }

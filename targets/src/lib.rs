@@ -9,14 +9,14 @@
 //! | --- | --- |
 //! | `limits`, `errors`, `url`, `marker` | limits; errors; the URL of a target, and the file that holds its id |
 //! | `target` | the trait that every store implements |
-//! | `protocol`, `tls` | the messages and the TLS parts that our own server and its client share |
-//! | `given_file`, `credentials` + `code` | files that a person names; a target's secrets; a target as a text |
-//! | `flow`, `named` | rate limits and cancellation; the wrapper that applies them, or adds the URL to errors |
-//! | `runtime`, `xml`, `said`, `provider` | the tokio runtime; a store's XML and error texts; rules of hosted stores |
-//! | `remote_client`, `rclone` | the trait for reading another computer's files; rclone as a child process |
-//! | `net`, `read_ahead` | HTTP with retries and timeouts, and uploads in parts; prefetching |
-//! | `journal`, `kept` | journals as files; a view of a target with the deleted files that it still keeps |
-//! | `directory`, `disk`, `s3`, `webdav`, `sftp`, `client`, `lent` | the adapters |
+//! | `protocol`, `transfer::tls` | the messages and the TLS parts that our own server and its client share |
+//! | `input_file`, `credentials` + `code` | files that a person names; a target's secrets; a target as a text |
+//! | `transfer::rate_limit`, `named` | rate limits and cancellation; the wrapper that applies them, or adds the URL to errors |
+//! | `transfer::runtime`, `transfer::xml`, `transfer::error_text`, `provider` | the tokio runtime; a store's XML and error texts; rules of hosted stores |
+//! | `remote_client`, `adapters::rclone` | the trait for reading another computer's files; rclone as a child process |
+//! | `transfer::net`, `transfer::read_ahead` | HTTP with retries and timeouts, and uploads in parts; prefetching |
+//! | `journal`, `deleted_files` | journals as files; a view of a target with the deleted files that it still keeps |
+//! | `adapters::directory`, `adapters::disk`, `adapters::s3`, `adapters::webdav`, `adapters::sftp`, `adapters::server_client`, `adapters::lent` | the adapters |
 //! | `server` | our own target server |
 //! | `remote` | reads another computer's files, as a source |
 //! | `opening` | chooses the adapter for a URL |
@@ -29,59 +29,50 @@
 //! own target server) and [`ServerTarget`] (its adapter); `docs/dev/target-protocol.md` is what those two speak.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-mod client;
+#[macro_use]
+extern crate zoneward_base;
+
+pub mod adapters;
 pub mod code;
 pub mod conformance;
 mod credentials;
-mod directory;
-mod disk;
+mod deleted_files;
 mod errors;
-mod flow;
-pub mod given_file;
+pub mod input_file;
 mod journal;
-mod kept;
-pub mod lent;
 pub mod limits;
 mod marker;
 mod named;
-mod net;
 mod opening;
 pub mod protocol;
 mod provider;
-mod rclone;
-mod read_ahead;
 pub mod remote;
 mod remote_client;
-mod runtime;
-mod s3;
-mod said;
 pub mod server;
-mod sftp;
 mod target;
-mod tls;
+mod transfer;
 mod url;
-mod webdav;
-mod xml;
 
-pub use client::{ServerTarget, Timing};
+pub use crate::adapters::directory::{DirectoryTarget, FAIL_POINTS, has_any_file_to_rewrite, has_files_to_rewrite};
+pub use crate::adapters::s3::{S3Target, objects};
+pub use crate::adapters::server_client::{ServerTarget, Timing};
+pub use crate::adapters::sftp::SftpTarget;
+pub use crate::adapters::webdav::WebDavTarget;
+pub use crate::transfer::net::how_to_certify;
+pub use crate::transfer::rate_limit::{Bandwidth, Flow, TransferRates};
+pub use crate::transfer::read_ahead::{Announced, ReadAhead};
 pub use credentials::{Credentials, CredentialsError};
-pub use directory::{DirectoryTarget, FAIL_POINTS, has_any_file_to_rewrite, has_files_to_rewrite};
+pub use deleted_files::{DeletedFilesUnavailable, KeptSector, UndeletedTarget};
 pub use errors::{Op, TargetError, TargetRetry};
-pub use flow::{Bandwidth, Flow, TransferRates};
-pub use kept::{KeptSector, KeptTarget, NotKept};
 pub use marker::{ExistingTargetPolicy, NAME as MARKER_NAME, render as marker_text};
-pub use net::how_to_certify;
 pub use opening::{caveat, create, open, open_knowing, open_share};
 pub use provider::StorageProvider;
-pub use read_ahead::{Announced, ReadAhead};
-pub use s3::{S3Target, objects};
-pub use sftp::SftpTarget;
 pub use target::{
-    Capabilities, IncomingSector, JournalSupport, MendedFile, NewCopy, ObjectName, OperatorOffer, ParityWork,
-    Protection, ProtectionReport, RangeStream, ReadAccess, SectorListing, Target, TargetReader,
+    BeginOptions, Capabilities, Connection, IncomingSector, JournalSupport, Journals, ObjectName, OperatorOffer,
+    ParityWork, Protection, ProtectionReport, RangeStream, ReadAccess, RepairedFile, SectorListing, Target,
+    TargetReader, Upkeep, Versioning,
 };
 pub use url::{RcloneUrl, S3Url, ServerHost, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
-pub use webdav::WebDavTarget;
 
 #[cfg(test)]
 mod tests {

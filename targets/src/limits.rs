@@ -30,16 +30,17 @@ pub const URL_LEN_MAX: usize = 16 << 10;
 pub const PATH_LEN_MAX: usize = 4095;
 /// Bytes of a target's credentials as JSON: a private key and a few certificates fit.
 pub const CREDENTIALS_LEN_MAX: usize = 64 << 10;
-/// Bytes that a directory target keeps so that something can be forgotten when its disk is full: a new head, and the system
-/// data that it leads to. No more than this part of what is free, and nothing on a disk that is too small for it.
+/// Bytes that a directory target keeps so that something can be forgotten when its disk is full: a new head, and the
+/// system data that it leads to. No more than this part of what is free, and nothing on a disk that is too small for
+/// it.
 pub const RESERVE_LEN_MAX: u64 = 16 << 20;
 pub const RESERVE_LEN_MIN: u64 = 256 << 10;
 /// Bytes of it that give way at once: about a segment of a sector.
 pub const RESERVE_PIECE: u64 = 1 << 20;
 pub const RESERVE_PART: u64 = 32;
-/// The reserve grows to so many times a zone's system data: two writes, and room for parity and for growth.
+/// The reserve grows to so many times a zone's system data: two writes, and space for parity and for growth.
 pub const RESERVE_SYSTEMS: u64 = 4;
-/// Bytes of system data for which room is kept at most: no recovery reads a longer state.
+/// Bytes of system data for which space is kept at most: no recovery reads a longer state.
 pub const RESERVED_SYSTEM_LEN_MAX: u64 = 1 << 30;
 /// Characters of the text that names a target: URL and credentials in base32, and blanks among them.
 pub const CODE_TEXT_MAX: usize = 160 << 10;
@@ -50,22 +51,23 @@ pub const LOCK_TRIES: usize = 16;
 /// Bytes of one piece of a sector on its way over the network, and of one part file: a sector of the largest class has
 /// fewer than the 10,000 parts that S3 allows.
 pub const PART_LEN: u64 = 8 << 20;
-/// Parts of one sector on their way at once, on any line and on a quick one. They, and [`PARTS_OPEN_MAX`], are all that a
-/// writer holds in memory.
+/// Parts of one sector on their way at once, on any line and on a quick one. They, and [`PARTS_OPEN_MAX`], are all that
+/// a writer holds in memory.
 pub const PARTS_IN_FLIGHT: usize = 4;
 pub const QUICK_PARTS_IN_FLIGHT: usize = 6;
 /// Parts of one sector that may be partly filled at once: writers go nearly in order.
 pub const PARTS_OPEN_MAX: usize = 4;
 /// Bytes that OpenSSH lets one session have in flight in each direction.
 pub const SSH_WINDOW: u64 = 2 << 20;
-/// SSH sessions to one target during a large transfer. Hosted storage often allows a user ten, and `ufw limit` refuses the
-/// sixth connection within 30 s.
+/// SSH sessions to one target during a large transfer. Hosted storage often allows a user ten, and `ufw limit` refuses
+/// the sixth connection within 30 s.
 pub const SSH_SESSIONS_MAX: usize = 5;
 /// Bytes of an answer that is no content: a page of a listing has about 400 KiB, of a target server's 1 MB.
 pub const ANSWER_LEN_MAX: u64 = 4 << 20;
 /// Time for a connection to be made, ms.
 pub const CONNECT_MS: u64 = 10_000;
-/// Silence after which a request that carries nothing is given up, ms; [`SLOWEST_BYTES_PER_S`] says what content adds to it.
+/// Silence after which a request that carries nothing is abandoned, ms; [`SLOWEST_BYTES_PER_S`] says what content adds
+/// to it.
 pub const REQUEST_MS: u64 = 60_000;
 /// Time for the first answer of a server that has taken the call. The disks of a NAS may have to wake up for it.
 pub const OPEN_TIME: Duration = Duration::from_secs(30);
@@ -79,8 +81,8 @@ pub const TRIES: u32 = 4;
 pub const PAUSE_MS: u64 = 200;
 /// The longest pause between two tries of one's own accord, ms.
 pub const PAUSE_MS_MOST: u64 = 20_000;
-/// The longest pause that a server may ask for where somebody waits for the answer, ms; who asks for more is left to the
-/// caller.
+/// The longest pause that a server may ask for where somebody waits for the answer, ms; who asks for more is left to
+/// the caller.
 pub const PAUSE_MS_MAX: u64 = 10_000;
 /// How long "not now" is believed in a transfer that has begun: a router takes two or three minutes to start.
 pub const PATIENCE: Duration = Duration::from_secs(300);
@@ -104,8 +106,8 @@ const _: () = assert!(SECTOR_LEN_MAX < i64::MAX as u64);
 /// Bytes of one append to a target server, and of what the adapter holds until it is acknowledged; two of them at most
 /// for each sector that is being written.
 pub const APPEND_LEN_MAX: u64 = 8 << 20;
-/// Bytes of one append to a server that takes several at once, and how many are in flight. If the oldest one is cut,
-/// the others were sent in vain: together they are no longer than one long append.
+/// Bytes of one append to a server that takes several at once, and how many are in flight. If the oldest one is
+/// interrupted, the others were sent in vain: together they are no longer than one long append.
 pub const SHORT_APPEND_LEN: u64 = 2 << 20;
 pub const APPENDS_IN_FLIGHT: usize = 1 + (APPEND_LEN_MAX / SHORT_APPEND_LEN) as usize;
 /// Bytes that the adapter asks for in one range.
@@ -145,8 +147,8 @@ pub const APPEND_RATE_MIN: u64 = 1 << 10;
 pub const SLOW_APPEND_LEN: usize = 64 << 10;
 /// How long a server waits for the next bytes of an append.
 pub const APPEND_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// How long a stretch waits for the one before it, which another thread has in hand, while nothing comes: that thread may
-/// wait for its share of a narrow upload limit.
+/// How long a stretch waits for the one before it, which another thread has in hand, while nothing comes: that thread
+/// may wait for its share of a narrow upload limit.
 pub const TURN_TIME: Duration = Duration::from_secs(1800);
 /// How long a writer's hold on a sector lasts without a sign of life.
 pub const WRITER_HOLD: Duration = Duration::from_secs(30);
@@ -158,10 +160,11 @@ pub const READ_AHEAD: usize = 64 << 10;
 /// Connections to a server, and how long an idle one is kept.
 pub const CONNECTIONS_MAX: usize = 256;
 pub const KEEP_ALIVE: Duration = Duration::from_secs(75);
-/// Free bytes that a server leaves on its disk, so that there is room to remove things and to note it.
+/// Free bytes that a server leaves on its disk, so that there is space to remove things and to note it.
 pub const DISK_RESERVE: u64 = 64 << 20;
-/// Bytes of a sector of system data that may take this room, and so many of them beyond an account's quota: without them a zone
-/// could not forget anything. A zone with longer system data says so, and gets the rest from within its quota.
+/// Bytes of a sector of system data that may take this space, and so many of them beyond an account's quota: without
+/// them a zone could not forget anything. A zone with longer system data says so, and gets the rest from within its
+/// quota.
 pub const SYSTEM_LEN_MAX: u64 = 16 << 20;
 pub const SYSTEM_BEYOND_QUOTA: u64 = 64 << 20;
 /// Zone aliases of an account, unless its operator says otherwise.
@@ -179,12 +182,12 @@ pub const CLOCK_SLACK: Duration = Duration::from_secs(5);
 /// How often a server looks at its tokens, and how often at its clocks, its locks and its scrub.
 pub const TOKENS_EVERY: Duration = Duration::from_secs(1);
 pub const CHORES_EVERY: Duration = Duration::from_secs(60);
-/// Days of credited time from one scrub to the next, and the bytes a second that it reads.
+/// Days of trusted time from one scrub to the next, and the bytes a second that it reads.
 pub const SCRUB_EVERY_DAYS: u64 = 7;
 pub const SCRUB_RATE: u64 = 128 << 20;
 /// Bytes of the hashes of the largest sector.
 pub const HASHES_LEN_MAX: u64 = 32 * (SECTOR_LEN_MAX / LEAF_LEN as u64 + 1);
-/// Sectors that a scrub names as damaged in one zone; beyond, the target is replaced, not mended.
+/// Sectors that a scrub names as damaged in one zone; beyond, the target is replaced, not repaired.
 pub const DAMAGED_MAX: usize = 10_000;
 
 const _: () = assert!(WRITER_HOLD.as_secs() >= 3 * 10, "a hold lasts over two lost signs of life");

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use zoneward_base::ids::TargetId;
+use zoneward_base::message::Text;
 
 use crate::errors::{Op, TargetError};
 
@@ -28,13 +29,13 @@ struct Marker {
 }
 
 /// The id in a marker, or why it cannot be understood.
-pub(crate) fn parse(bytes: &[u8]) -> Result<TargetId, String> {
+pub(crate) fn parse(bytes: &[u8]) -> Result<TargetId, Text> {
     // The format is looked at alone first, so that a later release's marker is called by its name.
-    let Format { format } = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+    let Format { format } = serde_json::from_slice(bytes).map_err(|e| Text::of(&e))?;
     if format != 1 {
-        return Err(format!("format {format}: a newer release made it"));
+        return Err(t!("format {format}: a newer release made it"));
     }
-    serde_json::from_slice(bytes).map(|m: Marker| m.target).map_err(|e| e.to_string())
+    serde_json::from_slice(bytes).map(|m: Marker| m.target).map_err(|e| Text::of(&e))
 }
 
 /// A marker's bytes.
@@ -53,11 +54,7 @@ pub(crate) fn created(
     match found {
         Some(found) if found == id || existing == ExistingTargetPolicy::Adopt => Ok(found),
         Some(found) => Err(TargetError::OtherTarget { op, what, found }),
-        None => Err(TargetError::Protocol {
-            op,
-            what,
-            reason: "the marker is missing right after it was written".to_owned(),
-        }),
+        None => Err(TargetError::Protocol { op, what, reason: t!("the marker is missing right after it was written") }),
     }
 }
 
@@ -65,8 +62,25 @@ pub(crate) fn created(
 pub(crate) fn opened(what: &str, found: Option<TargetId>, id: Option<TargetId>) -> Result<TargetId, TargetError> {
     let away = |reason| Err(TargetError::Unplugged { op: Op::OpenTarget, what: what.to_owned(), reason });
     match (found, id) {
-        (None, _) => away(format!("it holds no {NAME}")),
-        (Some(found), Some(id)) if id != found => away(format!("it is the target {found}, not {id}")),
+        (None, _) => away(t!("it holds no {NAME}")),
+        (Some(found), Some(id)) if id != found => away(t!("it is the target {found}, not {id}")),
         (Some(found), _) => Ok(found),
+    }
+}
+
+/// The id in the marker of the place `what`, from the result of reading it. `None`: there is no marker.
+pub(crate) fn found(
+    op: Op,
+    what: &str,
+    read: Result<impl AsRef<[u8]>, TargetError>,
+) -> Result<Option<TargetId>, TargetError> {
+    match read {
+        Ok(bytes) => parse(bytes.as_ref()).map(Some).map_err(|reason| TargetError::BadMarker {
+            op,
+            what: what.to_owned(),
+            reason,
+        }),
+        Err(e) if e.is_not_found() => Ok(None),
+        Err(e) => Err(e),
     }
 }

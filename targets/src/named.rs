@@ -1,5 +1,5 @@
-//! The wrapper around any target. It adds the target's name to its errors, because a zone has several targets, or it puts
-//! the calls that move content under a [`Flow`].
+//! The wrapper around any target. It adds the target's name to its errors, because a zone has several targets, or it
+//! puts the calls that move content under a [`Flow`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use std::sync::Arc;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
 use crate::errors::TargetError;
-use crate::flow::{Flow, GovernedIncoming, GovernedReader, read_paced};
 use crate::target::{
-    Capabilities, Challenge, IncomingSector, JournalSupport, MendedFile, NewCopy, ObjectName, OperatorOffer,
-    ParityWork, Protection, ProtectionReport, SectorListing, Target, TargetReader,
+    BeginOptions, Capabilities, Challenge, Connection, IncomingSector, JournalSupport, Journals, ObjectName,
+    ParityWork, Protection, ProtectionReport, RepairedFile, SectorListing, Target, TargetReader, Upkeep, Versioning,
 };
+use crate::transfer::rate_limit::{Flow, GovernedIncoming, GovernedReader, read_paced};
 
 struct Wrapped {
     /// Added to errors that lack it.
@@ -23,14 +23,6 @@ struct Wrapped {
 impl Wrapped {
     fn say<V>(&self, result: Result<V, TargetError>) -> Result<V, TargetError> {
         result.map_err(|e| e.on(&self.url))
-    }
-
-    fn begin(
-        &self,
-        open: impl FnOnce() -> Result<Box<dyn IncomingSector>, TargetError>,
-    ) -> Result<Box<dyn IncomingSector>, TargetError> {
-        let inner = Box::new(GovernedIncoming::new(self.flow.clone(), self.say(self.flow.enter(open))?));
-        Ok(Box::new(Named::<dyn IncomingSector> { url: self.url.clone(), inner }))
     }
 }
 
@@ -68,50 +60,14 @@ impl Target for Wrapped {
         self.inner.describe()
     }
 
-    fn through(&self) -> Option<&str> {
-        self.inner.through()
-    }
-
     fn capabilities(&self) -> Capabilities {
         self.inner.capabilities()
     }
 
-    fn offer(&self) -> OperatorOffer {
-        self.inner.offer()
-    }
-
-    fn prepare_for(&self, bytes: u64) {
-        self.inner.prepare_for(bytes);
-    }
-
-    fn dialect(&self) -> Option<String> {
-        self.inner.dialect()
-    }
-
-    fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn IncomingSector>, TargetError> {
-        self.begin(|| self.inner.open(alias, copy))
-    }
-
-    fn open_with_epoch(
-        &self,
-        alias: ZoneAlias,
-        copy: CopyId,
-        epoch: Option<u64>,
-    ) -> Result<Box<dyn IncomingSector>, TargetError> {
-        self.begin(|| self.inner.open_with_epoch(alias, copy, epoch))
-    }
-
-    fn open_urgent(
-        &self,
-        alias: ZoneAlias,
-        copy: CopyId,
-        epoch: Option<u64>,
-    ) -> Result<Box<dyn IncomingSector>, TargetError> {
-        self.begin(|| self.inner.open_urgent(alias, copy, epoch))
-    }
-
-    fn open_new(&self, alias: ZoneAlias, copy: CopyId, new: NewCopy) -> Result<Box<dyn IncomingSector>, TargetError> {
-        self.begin(|| self.inner.open_new(alias, copy, new))
+    fn begin(&self, alias: ZoneAlias, copy: CopyId, how: BeginOptions) -> Result<Box<dyn IncomingSector>, TargetError> {
+        let begun = self.say(self.flow.enter(|| self.inner.begin(alias, copy, how)))?;
+        let inner = Box::new(GovernedIncoming::new(self.flow.clone(), begun));
+        Ok(Box::new(Named::<dyn IncomingSector> { url: self.url.clone(), inner }))
     }
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
@@ -132,10 +88,6 @@ impl Target for Wrapped {
         Ok(Box::new(Named::<dyn TargetReader> { url: self.url.clone(), inner }))
     }
 
-    fn read_at(&self, alias: ZoneAlias, copy: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
-        self.say(read_paced(&self.flow, buf, offset, |piece, at| self.inner.read_at(alias, copy, at, piece)))
-    }
-
     fn list(&self, alias: ZoneAlias) -> Result<SectorListing, TargetError> {
         self.say(self.inner.list(alias))
     }
@@ -152,26 +104,6 @@ impl Target for Wrapped {
         self.say(self.inner.remove_all(alias, copies))
     }
 
-    fn journals(&self) -> JournalSupport {
-        self.inner.journals()
-    }
-
-    fn append_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
-        self.say(self.flow.enter(|| self.inner.append_journal(alias, id, offset, bytes)))
-    }
-
-    fn list_journals(&self, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {
-        self.say(self.inner.list_journals(alias))
-    }
-
-    fn read_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
-        self.say(read_paced(&self.flow, buf, offset, |piece, at| self.inner.read_journal(alias, id, at, piece)))
-    }
-
-    fn remove_journal(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
-        self.say(self.inner.remove_journal(alias, id))
-    }
-
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
         self.say(self.inner.put_object(alias, name, bytes))
     }
@@ -180,40 +112,82 @@ impl Target for Wrapped {
         self.say(self.inner.get_object(alias, name, limit))
     }
 
-    fn is_outdated(&self) -> bool {
-        self.inner.is_outdated()
+    fn journals(&self) -> &dyn Journals {
+        self
     }
 
-    fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
-        self.say(self.inner.replaced_objects(alias, name, limit))
+    fn upkeep(&self) -> &dyn Upkeep {
+        self
     }
 
+    fn versioning(&self) -> &dyn Versioning {
+        self
+    }
+
+    fn connection(&self) -> &dyn Connection {
+        self.inner.connection()
+    }
+}
+
+impl Journals for Wrapped {
+    fn support(&self) -> JournalSupport {
+        self.inner.journals().support()
+    }
+
+    fn append(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+        self.say(self.flow.enter(|| self.inner.journals().append(alias, id, offset, bytes)))
+    }
+
+    fn lengths(&self, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {
+        self.say(self.inner.journals().lengths(alias))
+    }
+
+    fn read(&self, alias: ZoneAlias, id: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
+        self.say(read_paced(&self.flow, buf, offset, |piece, at| self.inner.journals().read(alias, id, at, piece)))
+    }
+
+    fn delete(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
+        self.say(self.inner.journals().delete(alias, id))
+    }
+}
+
+impl Upkeep for Wrapped {
     fn lacks_parity(&self, alias: ZoneAlias, copy: CopyId) -> Result<bool, TargetError> {
-        self.say(self.inner.lacks_parity(alias, copy))
+        self.say(self.inner.upkeep().lacks_parity(alias, copy))
     }
 
-    fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<MendedFile>, TargetError> {
-        self.say(self.inner.parity(alias, work))
+    fn parity(&self, alias: ZoneAlias, work: ParityWork) -> Result<Vec<RepairedFile>, TargetError> {
+        self.say(self.inner.upkeep().parity(alias, work))
     }
 
     fn reserve_for(&self, alias: ZoneAlias, system_len: u64) -> Result<(), TargetError> {
-        self.say(self.inner.reserve_for(alias, system_len))
+        self.say(self.inner.upkeep().reserve_for(alias, system_len))
     }
 
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {
-        self.say(self.inner.reserve_is_whole())
+        self.say(self.inner.upkeep().reserve_is_whole())
     }
 
-    fn mend(&self) -> Result<bool, TargetError> {
-        self.say(self.inner.mend())
+    fn repair(&self) -> Result<bool, TargetError> {
+        self.say(self.inner.upkeep().repair())
+    }
+
+    fn prove(&self, alias: ZoneAlias, copy: CopyId, challenge: &Challenge) -> Result<Option<Digest>, TargetError> {
+        self.say(self.inner.upkeep().prove(alias, copy, challenge))
+    }
+}
+
+impl Versioning for Wrapped {
+    fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
+        self.say(self.inner.versioning().replaced_objects(alias, name, limit))
     }
 
     fn protection(&self) -> Result<Protection, TargetError> {
-        self.say(self.inner.protection())
+        self.say(self.inner.versioning().protection())
     }
 
     fn lock_for(&self, seconds: u64) {
-        self.inner.lock_for(seconds);
+        self.inner.versioning().lock_for(seconds);
     }
 
     fn protect(
@@ -222,11 +196,7 @@ impl Target for Wrapped {
         living: &BTreeSet<CopyId>,
         purge: bool,
     ) -> Result<ProtectionReport, TargetError> {
-        self.say(self.inner.protect(alias, living, purge))
-    }
-
-    fn prove(&self, alias: ZoneAlias, copy: CopyId, challenge: &Challenge) -> Result<Option<Digest>, TargetError> {
-        self.say(self.inner.prove(alias, copy, challenge))
+        self.say(self.inner.versioning().protect(alias, living, purge))
     }
 }
 

@@ -2,21 +2,21 @@
 
 use zoneward_base::ids::TargetId;
 
-use crate::client::ServerTarget;
+use crate::adapters::directory::DirectoryTarget;
+use crate::adapters::disk::DiskTarget;
+use crate::adapters::rclone;
+use crate::adapters::s3::S3Target;
+use crate::adapters::server_client::ServerTarget;
+use crate::adapters::sftp::{self, SftpTarget};
+use crate::adapters::webdav::{self, WebDavTarget};
 use crate::credentials::Credentials;
-use crate::directory::DirectoryTarget;
-use crate::disk::DiskTarget;
+use crate::deleted_files::{DeletedFilesUnavailable, UndeletedTarget, VersionedStore};
 use crate::errors::{Op, TargetError};
-use crate::kept::{KeepingStore, KeptTarget, NotKept};
 use crate::marker::ExistingTargetPolicy;
 use crate::named::named;
 use crate::provider::StorageProvider;
-use crate::rclone;
-use crate::s3::S3Target;
-use crate::sftp::{self, SftpTarget};
 use crate::target::Target;
 use crate::url::Url;
-use crate::webdav::{self, WebDavTarget};
 
 /// Opens the target that a URL names. `id` is the id that the zone knows it by; a restore that has only the URL gives
 /// `None` and asks the target for its [`Target::id`]. A target over the network needs credentials.
@@ -40,7 +40,7 @@ pub fn open_share(path: &std::path::Path, id: TargetId) -> Result<Box<dyn Target
     Ok(named(DiskTarget::on_share(path, id)?))
 }
 
-/// Like [`open`], with the [`Target::dialect`] of an earlier handle. Outdated ones are dropped.
+/// Like [`open`], with the [`dialect`](crate::Connection::dialect) of an earlier handle. Outdated ones are dropped.
 pub fn open_knowing(
     url: &Url,
     id: Option<TargetId>,
@@ -89,20 +89,20 @@ pub fn caveat(url: &Url, credentials: Option<&Credentials>) -> Option<&'static s
     }
 }
 
-impl KeptTarget {
+impl UndeletedTarget {
     /// Opens a target server, the folder of one, or a bucket with versions.
-    pub fn open(url: &Url, credentials: Option<&Credentials>) -> Result<Self, NotKept> {
-        let store: Box<dyn KeepingStore> = match url {
+    pub fn open(url: &Url, credentials: Option<&Credentials>) -> Result<Self, DeletedFilesUnavailable> {
+        let store: Box<dyn VersionedStore> = match url {
             Url::File(path) => Box::new(DirectoryTarget::open(path, None)?),
             Url::S3(url) => Box::new(S3Target::open_kept(url, credentials)?),
             Url::Server(url) => {
                 let server = ServerTarget::open(url, None, credentials)?;
                 if !server.document()?.kept {
-                    return Err(NotKept::OlderServer);
+                    return Err(DeletedFilesUnavailable::OlderServer);
                 }
                 Box::new(server)
             }
-            Url::WebDav(_) | Url::Sftp(_) | Url::Rclone(_) => return Err(NotKept::DeletesAtOnce),
+            Url::WebDav(_) | Url::Sftp(_) | Url::Rclone(_) => return Err(DeletedFilesUnavailable::DeletesAtOnce),
         };
         Ok(Self::new(store))
     }

@@ -3,8 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
+use zoneward_base::message::Text;
 
-use crate::target::MendedFile;
+use crate::target::RepairedFile;
 pub use crate::target::{Challenge, OfferedPrice};
 
 /// Version that a capability document tells, and the first part of every path.
@@ -24,7 +25,7 @@ pub(crate) const PARTIAL_UPLOAD: &str = "application/partial-upload";
 pub(crate) const WRITER: &str = "zoneward-writer";
 /// A number that rises with each writer whom the zone gives a sector to: a later one need not wait for an earlier one.
 pub(crate) const TURN: &str = "zoneward-turn";
-/// `?1`: the sector is needed before anything can be forgotten, and may take the room that is kept for such.
+/// `?1`: the sector is needed before anything can be forgotten, and may take the space that is kept for such.
 pub(crate) const SYSTEM: &str = "zoneward-system";
 /// In the answer to a begin: appends may overlap. In an append: it waits until the server holds the bytes before it.
 pub const AHEAD: &str = "zoneward-ahead";
@@ -35,7 +36,7 @@ pub(crate) const PROBLEM: &str = "application/problem+json";
 pub struct ServerDocument {
     pub protocol: u32,
     pub target: TargetId,
-    /// Every sector takes the room of its whole class.
+    /// Every sector takes the space of its whole class.
     pub fixed_sectors: bool,
     /// Largest class, as log2 of bytes.
     pub max_class_log2: u8,
@@ -102,9 +103,9 @@ impl TokenRole {
         }
     }
 
-    pub fn parse(text: &str) -> Result<TokenRole, String> {
+    pub fn parse(text: &str) -> Result<TokenRole, Text> {
         let all = TokenRole::ALL.into_iter();
-        all.clone().find(|r| r.name().eq_ignore_ascii_case(text)).ok_or_else(|| "writer, auditor or marker".to_owned())
+        all.clone().find(|r| r.name().eq_ignore_ascii_case(text)).ok_or_else(|| t!("writer, auditor or marker"))
     }
 }
 
@@ -139,7 +140,7 @@ pub(crate) struct JournalPage {
 pub struct TrashEntry {
     pub copy: CopyId,
     pub len: u64,
-    /// Seconds of credited time until it is purged.
+    /// Seconds of trusted time until it is purged.
     pub locked_s: u64,
 }
 
@@ -180,7 +181,7 @@ pub(crate) struct ReplacedObject {
     /// 16 hex digits: its name in requests.
     pub mark: String,
     pub len: u64,
-    /// Seconds of credited time until it is purged.
+    /// Seconds of trusted time until it is purged.
     pub locked_s: u64,
 }
 
@@ -198,16 +199,16 @@ pub(crate) struct ProofDigest {
 /// The result of the last scrub of a zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubReport {
-    /// Seconds of credited time since it ended; none: none has ended yet.
+    /// Seconds of trusted time since it ended; none: none has ended yet.
     pub age_s: Option<u64>,
     pub sectors: u64,
     /// Sealed sectors whose bytes are no longer those that were received.
     pub damaged: Vec<CopyId>,
     /// Sealed sectors without hashes of their own: put there by other ways than this server.
     pub unknown: u64,
-    /// Files that parity has mended since the server started. Release 0.3 does not say.
+    /// Files that parity has repaired since the server started. Release 0.3 does not say.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub mended: Vec<MendedFile>,
+    pub mended: Vec<RepairedFile>,
 }
 
 /// A refusal: problem details (RFC 9457) with a code of ours.
@@ -215,7 +216,7 @@ pub struct ScrubReport {
 pub(crate) struct ServerProblem {
     #[serde(rename = "type")]
     pub kind: String,
-    pub title: String,
+    pub title: Text,
     pub status: u16,
     pub code: ProblemCode,
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "expected-offset")]

@@ -61,8 +61,8 @@ impl StorageProvider {
         age_ms < self.billed_days * 24 * 3600 * 1000
     }
 
-    /// Counts a request of this process, and returns how long that must wait. Half of the allowance may be spent at once,
-    /// and the other half comes back evenly.
+    /// Counts a request of this process, and returns how long that must wait. Half of the allowance may be spent at
+    /// once, and the other half comes back evenly.
     pub(crate) fn wait(&self, now: Instant) -> Duration {
         let Some((count, time)) = self.requests else { return Duration::ZERO };
         let mut all = SPENT.lock();

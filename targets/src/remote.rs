@@ -27,8 +27,8 @@ const ENCRYPTION_OPTIONAL: &str = "optional";
 
 type Names = HashSet<Vec<u8>>;
 
-/// A place with files. It logs in with the first call, and again after a broken connection. Once a login has failed, every
-/// call fails at once.
+/// A place with files. It logs in with the first call, and again after a broken connection. Once a login has failed,
+/// every call fails at once.
 pub struct Remote {
     address: RemoteAddress,
     credentials: Credentials,
@@ -48,15 +48,17 @@ impl Remote {
     fn connect(&self) -> Result<Arc<dyn RemoteClient>, RemoteFault> {
         Ok(match &self.address {
             RemoteAddress::Smb(share) => Arc::new(self.connect_smb(share)?),
-            RemoteAddress::Sftp(url) => Arc::new(crate::sftp::files::SftpFiles::connect(url, &self.credentials)?),
-            RemoteAddress::Rclone(url) => Arc::new(crate::rclone::files::RcloneFiles::connect(url)?),
+            RemoteAddress::Sftp(url) => {
+                Arc::new(crate::adapters::sftp::files::SftpFiles::connect(url, &self.credentials)?)
+            }
+            RemoteAddress::Rclone(url) => Arc::new(crate::adapters::rclone::files::RcloneFiles::connect(url)?),
         })
     }
 
     fn connect_smb(&self, share: &address::SmbShare) -> Result<smb::Smb, RemoteFault> {
         let choice = self.credentials.get(ENCRYPTION);
         if !matches!(choice, None | Some(ENCRYPTION_REQUIRED | ENCRYPTION_OPTIONAL)) {
-            return Err(RemoteFault::Refused("encryption in its credentials must be required or optional".into()));
+            return Err(RemoteFault::Refused(t!("encryption in its credentials must be required or optional")));
         }
         let smb = smb::Smb::connect(share, &self.credentials, self.must_encrypt.load(Ordering::Relaxed))?;
         if choice.is_none() && !smb.caveats().is_unencrypted {
@@ -102,7 +104,8 @@ impl Remote {
         Ok(items)
     }
 
-    /// A server may list a name that it cannot open, and call that missing. Only a new listing tells whether it is gone.
+    /// A server may list a name that it cannot open, and call that missing. Only a new listing tells whether it is
+    /// gone.
     fn unless_listed(&self, path: &[u8], fault: RemoteFault) -> RemoteFault {
         if fault != RemoteFault::Gone || path.is_empty() {
             return fault;
@@ -117,7 +120,7 @@ impl Remote {
         let listing = self.list(folder);
         // A disk that is unplugged there has not lost its files. The next backup judges the empty or missing folder.
         if folder.is_empty() && listing.as_ref().map_or_else(|fault| *fault == RemoteFault::Gone, Vec::is_empty) {
-            return RemoteFault::Silent("its whole folder has gone".into());
+            return RemoteFault::Silent(t!("its whole folder has gone"));
         }
         let names = match listing {
             Ok(items) => HashSet::from_iter(items.into_iter().map(|item| item.name)),
@@ -125,7 +128,7 @@ impl Remote {
         };
         let is_listed = names.contains(name);
         *last() = Some((folder.to_vec(), names));
-        if is_listed { RemoteFault::Other("it is listed, but its server does not give it".into()) } else { fault }
+        if is_listed { RemoteFault::Other(t!("it is listed, but its server does not give it")) } else { fault }
     }
 
     /// Reads a file that had `size` bytes, or the target of a link. `false`: it changed while it was read.
@@ -160,5 +163,5 @@ impl Remote {
 }
 
 fn broke() -> RemoteFault {
-    RemoteFault::Other("the connection broke while it was read".into())
+    RemoteFault::Other(t!("the connection broke while it was read"))
 }

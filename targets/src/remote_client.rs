@@ -5,19 +5,21 @@ pub(crate) mod reach;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use zoneward_base::message::{Text, messages};
 
 /// Bytes that one piece of a file has at most.
 pub const PIECE_LEN: usize = 2 << 20;
 
 /// Why a folder or a file cannot be had. No text holds a file's name, except in rclone's own words.
+#[messages]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RemoteFault {
     /// The computer is off, asleep or away.
     #[error("it gives no answer ({0})")]
-    Silent(String),
+    Silent(Text),
     /// The login or the address is wrong.
     #[error("{0}")]
-    Refused(String),
+    Refused(Text),
     #[error("it is not there")]
     Gone,
     #[error("another program has it locked")]
@@ -27,12 +29,12 @@ pub enum RemoteFault {
     #[error("it changed before all of it had come")]
     Changed,
     #[error("{0}")]
-    Other(String),
+    Other(Text),
 }
 
 impl RemoteFault {
     pub(crate) fn too_many() -> Self {
-        Self::Other("it has more than a million entries".into())
+        Self::Other(t!("it has more than a million entries"))
     }
 }
 

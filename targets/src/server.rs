@@ -1,14 +1,14 @@
 //! Our own target server: keeps the sectors of zones that it knows nothing of, behind tokens, over TLS 1.3.
 //!
 //! It never sees a key or a name, changes a sealed sector, or removes one before its lock ends. It uses the layout of a
-//! [`DirectoryTarget`], so `file://` and the rescue script can read the disk. Its own files lie in `server/`:
+//! [`DirectoryTarget`], so `file://` and the rescue script can read the disk. Its own files are in `server/`:
 //!
 //! ```text
 //! server/certificate.pem, key.pem           what it shows in the handshake
 //! server/tokens.json                        tokens (hashed) and accounts
 //! server/url                                its URL at its last start
-//! server/clock.json                         credited time
-//! server/notices.json                       channels for notices to its operator; the program keeps it
+//! server/clock.json                         trusted time
+//! server/notices.json                       channels for notifications to its operator; the program keeps it
 //! server/scrub.json                         what the last scrub found
 //! server/zones/<alias>/account.json         whose zone it is
 //! server/zones/<alias>/hashes/<copy>        hashes of what was received
@@ -17,17 +17,17 @@
 mod accounts;
 pub mod address;
 mod append;
-mod chores;
-mod credit;
 mod hashes;
 mod identity;
 mod listen;
+mod maintenance;
 mod range;
 mod refusal;
 mod routes;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tokens;
+mod trusted_time;
 mod uploads;
 
 use std::collections::BTreeMap;
@@ -42,18 +42,19 @@ use parking_lot::{Mutex, RwLock};
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
+use zoneward_base::message::{Text, messages};
 
 use self::accounts::ServerAccounts;
 pub use self::accounts::used_by;
-use self::chores::{ScrubFindings, ServerChores};
-pub use self::credit::ClockJump;
-use self::credit::CreditedClock;
 pub use self::identity::GivenCertificate;
 use self::identity::Identity;
+use self::maintenance::{ScrubFindings, ServerChores};
 use self::refusal::ServerRefusal;
 pub use self::tokens::{Account, NewToken, TokenError, TokenFile, TokenRecord, Tokens};
+pub use self::trusted_time::ClockJump;
+use self::trusted_time::TrustedClock;
 use self::uploads::Uploads;
-use crate::directory::DirectoryTarget;
+use crate::adapters::directory::DirectoryTarget;
 use crate::errors::TargetError;
 use crate::limits::{APPENDS_AT_ONCE, CONNECTIONS_MAX, KEEP_ALIVE, REQUEST_TIME};
 use crate::marker::ExistingTargetPolicy;
@@ -70,7 +71,7 @@ pub fn own_folder(data: &Path) -> PathBuf {
 /// How a server is to serve.
 #[derive(Clone, Debug)]
 pub struct ServerSettings {
-    /// Days of credited time that a removed sector is kept.
+    /// Days of trusted time that a removed sector is kept.
     pub lock_days: u32,
     /// Tell zones that every sector takes its whole class.
     pub fixed_sectors: bool,
@@ -103,27 +104,28 @@ pub enum ServerEvent {
     ClockJumped(ClockJump),
     /// A sealed sector is no longer what was received.
     Damaged(ZoneAlias, CopyId),
-    /// Parity has mended a sector, or with `None` the marker.
-    Mended(ZoneAlias, crate::MendedFile),
+    /// Parity has repaired a sector, or with `None` the marker.
+    Mended(ZoneAlias, crate::RepairedFile),
     /// A removed sector's lock ended and it is gone.
     Purged(ZoneAlias, CopyId),
     /// A chore failed and is tried again.
-    Failed(String),
+    Failed(Text),
 }
 
 /// Why a server does not serve.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     #[error("cannot use {path}: {source}")]
-    Io { path: String, source: std::io::Error },
+    Io { path: Text, source: std::io::Error },
     #[error(transparent)]
     Target(#[from] TargetError),
     #[error(transparent)]
     Tokens(#[from] TokenError),
     #[error("{path} cannot be used as the server's certificate: {why}")]
-    Certificate { path: String, why: String },
+    Certificate { path: String, why: Text },
     #[error("TLS cannot be set up: {0}")]
-    Tls(String),
+    Tls(Text),
     #[error("another server already uses {0}")]
     Busy(String),
 }
@@ -131,7 +133,7 @@ pub enum ServeError {
 impl ServeError {
     fn at(path: &Path) -> impl Fn(std::io::Error) -> ServeError {
         let path = path.display().to_string();
-        move |source| ServeError::Io { path: path.clone(), source }
+        move |source| ServeError::Io { path: Text::plain(path.clone()), source }
     }
 }
 
@@ -150,7 +152,7 @@ pub struct TargetServer {
     accounts: ServerAccounts,
     uploads: Uploads,
     appends: tokio::sync::Semaphore,
-    clock: Mutex<CreditedClock>,
+    clock: Mutex<TrustedClock>,
     scrubbed: Mutex<ScrubFindings>,
     tell: Tell,
     _alone: fsx::LockedFile,
@@ -167,7 +169,7 @@ impl TargetServer {
     /// Opens a data directory, which is made if it is not there. One server works in it at a time.
     pub fn open(data: &Path, settings: ServerSettings, tell: Tell) -> Result<Arc<Self>, ServeError> {
         let target = DirectoryTarget::create(data, TargetId::random(), ExistingTargetPolicy::Adopt)?;
-        fsx::heir::follow(data, ".");
+        fsx::file_owner::follow(data, ".");
         let own = own_folder(data);
         fsx::create_dir_all(&own, 0o700).map_err(ServeError::at(&own))?;
         let lock = own.join("serving.lock");
@@ -176,7 +178,7 @@ impl TargetServer {
         let identity = Identity::open(&own, settings.certificate.as_ref())?;
         let tokens = RwLock::new(TokenFile::of(data).load()?);
         let accounts = ServerAccounts::open(&own, &target).map_err(ServeError::at(&own))?;
-        let clock = Mutex::new(target.urgently(|| CreditedClock::open(&own)).map_err(ServeError::at(&own))?);
+        let clock = Mutex::new(target.urgently(|| TrustedClock::open(&own)).map_err(ServeError::at(&own))?);
         let scrubbed = Mutex::new(ScrubFindings::open(&own).map_err(ServeError::at(&own))?);
         Ok(Arc::new(Self {
             data: data.to_owned(),
@@ -201,8 +203,8 @@ impl TargetServer {
         self.identity.fingerprint
     }
 
-    /// When each account that has a token last stored something, in ms since 1970. One that has stored nothing counts from
-    /// its oldest token.
+    /// When each account that has a token last stored something, in ms since 1970. One that has stored nothing counts
+    /// from its oldest token.
     pub fn last_stored(&self) -> Result<BTreeMap<String, u64>, TargetError> {
         let tokens = self.tokens.read().tokens.clone();
         let mut all = BTreeMap::new();
@@ -233,7 +235,7 @@ impl TargetServer {
     }
 
     fn run(self: &Arc<Self>, listener: TcpListener, tls: Option<rustls::ServerConfig>) -> Result<Running, ServeError> {
-        let failed = |source| ServeError::Io { path: "the address to listen at".to_owned(), source };
+        let failed = |source| ServeError::Io { path: t!("the address to listen at"), source };
         let address = listener.local_addr().map_err(failed)?;
         let server = self.clone();
         let (tell, told) = std::sync::mpsc::sync_channel(1);

@@ -1,5 +1,5 @@
-//! URLs of targets: `file:///a/folder`, `zoneward://host:port/#fingerprint` for a target server, `s3://host/bucket/folder`,
-//! `webdav://host/folder`, `sftp://host/directory`.
+//! URLs of targets: `file:///a/folder`, `zoneward://host:port/#fingerprint` for a target server,
+//! `s3://host/bucket/folder`, `webdav://host/folder`, `sftp://host/directory`.
 //!
 //! URLs are shown, logged and stored in the zone's state, so they never carry a secret: a user and password in one is
 //! refused, and the message does not repeat it.
@@ -16,6 +16,7 @@ use std::path::{Component, Path, PathBuf};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use std::str::FromStr;
 
+use zoneward_base::message::messages;
 use zoneward_base::text::is_blank;
 
 pub use self::net::{S3Url, ServerHost, SftpUrl, WebDavUrl};
@@ -44,20 +45,21 @@ pub enum Url {
 }
 
 /// Why a text is not the URL of a target. No message repeats what could be a secret.
+#[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum UrlError {
-    #[error("the URL is empty; {SUPPORTED}")]
+    #[error("the URL is empty; {SUPPORTED:t}")]
     Empty,
     #[error("the URL is longer than {URL_LEN_MAX} bytes")]
     TooLong,
     #[error("the path of the URL is longer than {PATH_LEN_MAX} bytes")]
     PathTooLong,
-    #[error("this is not a URL: it has no scheme; {SUPPORTED}")]
+    #[error("this is not a URL: it has no scheme; {SUPPORTED:t}")]
     NoScheme,
-    #[error("no target can be opened with {scheme}: yet; {SUPPORTED} (for a folder of this name write ./{scheme}:…)")]
+    #[error("no target can be opened with {scheme}: yet; {SUPPORTED:t} (for a folder of this name write ./{scheme}:…)")]
     UnknownScheme { scheme: String },
     #[error(
-        "a URL must not carry a user or password: it is shown and logged. Put them in the file of credentials; {SUPPORTED}"
+        "a URL must not carry a user or password: it is shown and logged. Put them in the file of credentials; {SUPPORTED:t}"
     )]
     Credentials,
     #[error(
@@ -80,9 +82,9 @@ pub enum UrlError {
          s3+http:// without TLS"
     )]
     Web,
-    #[error("a file URL names a folder of this machine, without a host: {SUPPORTED}")]
+    #[error("a file URL names a folder of this machine, without a host: {SUPPORTED:t}")]
     Host,
-    #[error("the path of a file URL must begin with /; {SUPPORTED}")]
+    #[error("the path of a file URL must begin with /; {SUPPORTED:t}")]
     NotAbsolute,
     #[error("a file URL has no query or fragment; write %3F for ? and %23 for # in a name")]
     QueryOrFragment,
@@ -90,7 +92,7 @@ pub enum UrlError {
     BadPercent,
     #[error("the path holds a zero byte, an encoded slash or a control character")]
     BadByte,
-    #[error("the URL names no server; {SUPPORTED}")]
+    #[error("the URL names no server; {SUPPORTED:t}")]
     NoHost,
     #[error("the server in the URL has an invalid name, address or port")]
     BadHost,
@@ -110,7 +112,7 @@ pub enum UrlError {
     Fragment,
     #[error("a target server is named zoneward://host:port/#fingerprint; {0}")]
     Server(&'static str),
-    #[error("the current directory is unknown, so a relative path cannot be used; {SUPPORTED}")]
+    #[error("the current directory is unknown, so a relative path cannot be used; {SUPPORTED:t}")]
     NoCurrentDir,
 }
 

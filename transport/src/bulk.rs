@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, timeout};
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::Text;
 
 use crate::error::{CallError, CallRefusal, LinkFailure};
 use crate::limits::{BULK_ANSWER_MAX, BULK_IDLE_MS_MAX, BULK_LEN_MAX, BULK_STALL_MS_MAX, HEADER_MS_MAX};
@@ -71,7 +72,7 @@ impl BulkReceiver {
         let mut byte = [0u8; 1];
         match self.read(&mut byte).await? {
             0 => Ok(()),
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "not all bytes were read before the end")),
+            _ => Err(io::Error::new(io::ErrorKind::InvalidData, t!("not all bytes were read before the end"))),
         }
     }
 
@@ -83,7 +84,7 @@ impl BulkReceiver {
                 Poll::Ready(done.map(|()| buf.filled().len()))
             }
             Poll::Pending if self.idle.as_mut().poll(cx).is_ready() => {
-                let text = format!("the sender sent nothing for {IDLE:?}, with {} bytes to come", self.left);
+                let text = t!("the sender sent nothing for {IDLE:?}, with {} bytes to come", self.left);
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)))
             }
             Poll::Pending => Poll::Pending,
@@ -103,7 +104,12 @@ impl BulkReceiver {
                 (0, None) => self.complete.store(true, Ordering::Relaxed),
                 (0, Some(_)) => return Poll::Ready(Err(self.cut())),
                 (_, Some(want)) if byte[0] == *want => self.mark += 1,
-                _ => return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, "bytes follow the last one"))),
+                _ => {
+                    return Poll::Ready(Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        t!("bytes follow the last one"),
+                    )));
+                }
             }
         }
         Poll::Ready(Ok(()))
@@ -112,7 +118,7 @@ impl BulkReceiver {
     fn cut(&self) -> io::Error {
         let got = self.open.length - self.left;
         let want = self.open.length;
-        io::Error::new(io::ErrorKind::UnexpectedEof, format!("the sender stopped after {got} of {want} bytes"))
+        io::Error::new(io::ErrorKind::UnexpectedEof, t!("the sender stopped after {got} of {want} bytes"))
     }
 }
 
@@ -165,7 +171,7 @@ impl BulkSender {
         let mut buf = vec![0u8; COPY_LEN];
         loop {
             let n =
-                reader.read(&mut buf).await.map_err(|e| CallError::Source { node: self.node, text: e.to_string() })?;
+                reader.read(&mut buf).await.map_err(|e| CallError::Source { node: self.node, text: Text::of(&e) })?;
             if n == 0 {
                 return self.finish().await;
             }
@@ -194,7 +200,7 @@ impl BulkSender {
                 Err(e) => Err(e),
                 Ok(_) => Err(CallError::Frame { node, source: LinkFrameError::Damaged("an answer before the end") }),
             },
-            Ok(Err(e)) => Err(CallError::Broken { node, source: LinkFailure::Other(e.to_string()) }),
+            Ok(Err(e)) => Err(CallError::Broken { node, source: LinkFailure::Other(Text::of(&e)) }),
         }
     }
 }

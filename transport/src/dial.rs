@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::Text;
 
 use crate::endpoint::{EndpointCore, LinkSide, transport, widen};
 use crate::error::{CallError, DialError, LinkFailure};
@@ -235,7 +236,7 @@ impl Dialer {
             peer.dialed(&result);
             result
         });
-        dial.await.unwrap_or_else(|e| Err(DialError::Tls(format!("the dial ended early: {e}"))))
+        dial.await.unwrap_or_else(|e| Err(DialError::Tls(t!("the dial ended early: {e}"))))
     }
 }
 
@@ -289,7 +290,7 @@ async fn handshake(
     addr: SocketAddr,
 ) -> Result<quinn::Connection, DialError> {
     let connecting =
-        socket.connect_with(config, addr, SERVER_NAME).map_err(|e| DialError::Address(addr, e.to_string()))?;
+        socket.connect_with(config, addr, SERVER_NAME).map_err(|e| DialError::Address(addr, Text::of(&e)))?;
     let shaken = timeout(DIAL, connecting).await.map_err(|_| DialError::TimedOut(addr, DIAL))?;
     shaken.map_err(|e| match LinkFailure::from(e) {
         // A member refuses a key only after it has proved its own. Nobody else may tell this node that it was removed.

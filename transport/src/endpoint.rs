@@ -1,5 +1,5 @@
 //! This node's end of all links: one UDP socket that serves members and dials them on demand. While an invite is open,
-//! new nodes can join through it. Except by TLS and the [`DoorHandler`], no byte of a stranger is parsed.
+//! new nodes can join through it. Except by TLS and the [`BootstrapHandler`], no byte of a stranger is parsed.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -13,16 +13,17 @@ use socket2::{Domain, SockRef, Socket, Type};
 use tokio::time::{Instant, timeout_at};
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::messages;
 
+use crate::bootstrap_rpc::{self, BootstrapHandler};
 use crate::bulk::{self, BulkSender};
 use crate::dial::{Dialer, PeerHints, PeerInfo};
-use crate::door::{self, DoorHandler};
 use crate::error::CallError;
-use crate::gate::HandshakeGate;
+use crate::handshake_limit::HandshakeGate;
 use crate::hints::HintOrigin;
 use crate::identity::NodeIdentity;
 use crate::invite::{InviteCode, TokenHash};
-use crate::join::{DeskFull, InviteDesk, JoinHost};
+use crate::join::{JoinHost, OpenInvites, TooManyInvites};
 use crate::limits::*;
 use crate::members::{MemberView, close};
 use crate::rpc::{BoxFuture, RpcCaller, RpcServices, check_call};
@@ -53,6 +54,7 @@ pub struct EndpointConfig {
 }
 
 /// Why an endpoint could not be opened.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     #[error("listening on UDP {addr} failed: is the port free and the address this machine's?")]
@@ -71,8 +73,8 @@ pub(crate) struct EndpointCore {
     pub services: RpcServices,
     pub clock: Clock,
     pub gate: HandshakeGate,
-    pub desk: InviteDesk,
-    pub door: OnceLock<Arc<dyn DoorHandler>>,
+    pub desk: OpenInvites,
+    pub door: OnceLock<Arc<dyn BootstrapHandler>>,
 }
 
 impl EndpointCore {
@@ -109,7 +111,7 @@ impl Endpoint {
     pub fn bind(addr: SocketAddr, config: EndpointConfig) -> Result<Self, BindError> {
         let EndpointConfig { identity, members, incarnation, services, clock } = config;
         let gate = HandshakeGate::default();
-        let desk = InviteDesk::default();
+        let desk = OpenInvites::default();
         let door = OnceLock::new();
         let core = Arc::new(EndpointCore { identity, members, incarnation, services, clock, gate, desk, door });
         let configs = serve::ServerConfigs::new(&core)?;
@@ -205,7 +207,7 @@ impl Endpoint {
     }
 
     /// Lets `door` answer all knocks from now on. Only the first one counts.
-    pub fn set_door(&self, door: Arc<dyn DoorHandler>) {
+    pub fn set_door(&self, door: Arc<dyn BootstrapHandler>) {
         self.0.core.door.get_or_init(|| door);
     }
 
@@ -213,11 +215,11 @@ impl Endpoint {
     pub async fn knock(&self, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
         let peer = self.0.dialer.peer(node)?;
         let connection = self.0.dialer.door(&peer).await.map_err(|source| CallError::Unreachable { node, source })?;
-        door::knock(&connection, node, body).await
+        bootstrap_rpc::knock(&connection, node, body).await
     }
 
     /// Opens `invite` on this node, until it expires, is used, or is closed. `host` speaks for the zone.
-    pub fn open_invite(&self, invite: &InviteCode, host: Arc<dyn JoinHost>) -> Result<(), DeskFull> {
+    pub fn open_invite(&self, invite: &InviteCode, host: Arc<dyn JoinHost>) -> Result<(), TooManyInvites> {
         self.0.core.desk.open(invite, host, (self.0.core.clock)())
     }
 

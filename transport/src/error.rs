@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::{Text, messages};
 
 use crate::limits::TEXT_LEN_MAX;
 use crate::members::close;
@@ -11,6 +12,7 @@ use crate::tls::TlsError;
 use crate::wire::{CallRetry, CallStatus, LinkFrameError};
 
 /// A service's refusal, as it travels to the caller.
+#[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct CallRefusal {
@@ -20,23 +22,17 @@ pub struct CallRefusal {
     pub retry: CallRetry,
     /// The text for a person: what failed, why, and what to do. It is cut at [`TEXT_LEN_MAX`] bytes, and holds no
     /// secrets.
-    pub text: String,
+    pub text: Text,
 }
 
 impl CallRefusal {
     /// A service's refusal.
-    pub fn new(retry: CallRetry, text: impl Into<String>) -> Self {
+    pub fn new(retry: CallRetry, text: impl Into<Text>) -> Self {
         Self::with(CallStatus::Refused, retry, text)
     }
 
-    pub(crate) fn with(status: CallStatus, retry: CallRetry, text: impl Into<String>) -> Self {
-        let mut text = text.into();
-        let mut end = TEXT_LEN_MAX.min(text.len());
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
-        text.truncate(end);
-        Self { status, retry, text }
+    pub(crate) fn with(status: CallStatus, retry: CallRetry, text: impl Into<Text>) -> Self {
+        Self { status, retry, text: text.into().shortened(TEXT_LEN_MAX - '…'.len_utf8()) }
     }
 }
 
@@ -48,11 +44,12 @@ impl From<LinkFrameError> for CallRefusal {
             LinkFrameError::Magic { .. } | LinkFrameError::Damaged(_) | LinkFrameError::Cut => CallStatus::BadFrame,
         };
         let retry = if status == CallStatus::WrongVersion { CallRetry::Operator } else { CallRetry::Never };
-        Self::with(status, retry, e.to_string())
+        Self::with(status, retry, Text::of(&e))
     }
 }
 
 /// Why a link broke.
+#[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFailure {
     #[error("it refuses this device's key: it does not, or no longer, know this device as a member")]
@@ -74,7 +71,7 @@ pub enum LinkFailure {
     #[error("it is too busy with others")]
     Crowded,
     #[error("{0}")]
-    Other(String),
+    Other(Text),
 }
 
 /// TLS alert numbers as QUIC carries them (RFC 9001 §4.8).
@@ -87,32 +84,33 @@ impl From<quinn::ConnectionError> for LinkFailure {
         use quinn::ConnectionError::*;
         match e {
             TransportError(e) if u64::from(e.code) == ACCESS_DENIED => Self::OtherKey,
-            TransportError(e) => Self::Other(e.to_string()),
+            TransportError(e) => Self::Other(Text::of(&e)),
             ConnectionClosed(c) => match u64::from(c.error_code) {
                 ACCESS_DENIED => Self::KeyRefused,
                 NO_APPLICATION_PROTOCOL => Self::NoJoins,
                 2 => Self::Crowded, // CONNECTION_REFUSED of RFC 9000.
-                _ => Self::Other(c.to_string()),
+                _ => Self::Other(Text::of(&c)),
             },
             ApplicationClosed(c) => match u32::try_from(c.error_code.into_inner()) {
                 Ok(close::NOT_MEMBER) => Self::KeyRefused,
                 Ok(close::REPLACED) => Self::Replaced,
                 Ok(close::SHUTDOWN) => Self::Stopped,
-                _ => Self::Other(c.to_string()),
+                _ => Self::Other(Text::of(&c)),
             },
             LocallyClosed => Self::ClosedHere,
             TimedOut => Self::Silent,
             Reset => Self::Forgotten,
-            e @ (VersionMismatch | CidsExhausted) => Self::Other(e.to_string()),
+            e @ (VersionMismatch | CidsExhausted) => Self::Other(Text::of(&e)),
         }
     }
 }
 
 /// Why one address did not lead to the node.
+#[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
     #[error("the address {0} cannot be dialed: {1}")]
-    Address(SocketAddr, String),
+    Address(SocketAddr, Text),
     #[error("no answer from {0} within {1:?}: is the device up, and does a firewall let UDP through?")]
     TimedOut(SocketAddr, Duration),
     #[error("{0} broke the connection off: {1}")]
@@ -128,16 +126,17 @@ pub enum DialError {
     #[error("the last dial failed and the next is due in {0:?}: {1}")]
     Waiting(Duration, Box<DialError>),
     #[error("{0}")]
-    Tls(String),
+    Tls(Text),
 }
 
 impl From<TlsError> for DialError {
     fn from(e: TlsError) -> Self {
-        Self::Tls(e.to_string())
+        Self::Tls(Text::of(&e))
     }
 }
 
 /// Why a call or a bulk stream failed.
+#[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     #[error("device {0} is not a member of this zone")]
@@ -161,7 +160,7 @@ pub enum CallError {
     #[error("{got} bytes were given to a bulk stream to device {node} that was opened for {want}")]
     Length { node: NodeId, got: u64, want: u64 },
     #[error("reading the data for device {node} failed: {text}")]
-    Source { node: NodeId, text: String },
+    Source { node: NodeId, text: Text },
     #[error("this device's links are closed")]
     Closed,
 }
@@ -248,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_long_text_is_cut_between_characters() {
-        let r = CallRefusal::new(CallRetry::Never, "ä".repeat(TEXT_LEN_MAX));
-        assert!(r.text.len() <= TEXT_LEN_MAX && r.text.len() > TEXT_LEN_MAX - 4);
+        let r = CallRefusal::new(CallRetry::Never, Text::plain("ä".repeat(TEXT_LEN_MAX)));
+        assert!(r.text.english().len() <= TEXT_LEN_MAX && r.text.english().len() > TEXT_LEN_MAX - 4);
     }
 }

@@ -24,10 +24,10 @@ pub enum HintOrigin {
 
 /// The hints for one peer.
 #[derive(Default)]
-pub(crate) struct Hints(BTreeMap<HintOrigin, Given>);
+pub(crate) struct Hints(BTreeMap<HintOrigin, SettingValue>);
 
 #[derive(Default)]
-struct Given {
+struct SettingValue {
     addresses: Vec<SocketAddr>,
     name: Option<String>,
     /// The last answer for the name. It stays while look-ups fail.

@@ -19,6 +19,7 @@ use zoneward_base::cert::{CERT_LEN, CertError, NodeCertificate};
 use zoneward_base::crypto::{Secret32, Signer, SigningKey};
 use zoneward_base::fsx;
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::messages;
 
 /// Name of the file in the directory for secrets.
 pub const FILE_NAME: &str = "node-identity";
@@ -29,6 +30,7 @@ const CERT_AT: usize = 40;
 const FILE_LEN: usize = CERT_AT + CERT_LEN;
 
 /// Why an identity could not be made or read.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error("this device has an identity already, {}: it is never replaced", path.display())]

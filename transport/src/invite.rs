@@ -7,6 +7,7 @@ use zeroize::Zeroizing;
 use zoneward_base::base32::{self, Base32Error};
 use zoneward_base::crypto::{fill_random, sha256};
 use zoneward_base::ids::{Digest, ZoneId};
+use zoneward_base::message::messages;
 
 use crate::limits::{INVITE_ADDRESSES_MAX, INVITE_TEXT_MAX};
 
@@ -52,6 +53,7 @@ impl std::fmt::Debug for InviteCode {
 }
 
 /// Why a text is not an invite.
+#[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InviteError {
     #[error("an invite begins with {PREFIX}")]

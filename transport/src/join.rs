@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 use zoneward_base::cert::{CERT_LEN, CertError, NodeCertificate};
 use zoneward_base::crypto::{Signer, sha256};
 use zoneward_base::ids::{Digest, NodeId, ZoneId};
+use zoneward_base::message::{Text, messages};
 
 use crate::endpoint::{BindError, EndpointCore, LinkSide, open_socket, transport};
 use crate::error::{CallRefusal, LinkFailure};
@@ -35,7 +36,8 @@ use crate::tls::{self, ExpectedServer, SERVER_NAME, TlsError};
 use crate::wire::{CallRetry, CallStatus, LinkFrameError, VERSION, VERSION_MIN};
 
 const ASK: [u8; 4] = *b"zwjh";
-/// The highest version in a hello. Each has the messages of version 1, and names the feature level that the node speaks.
+/// The highest version in a hello. Each has the messages of version 1, and names the feature level that the node
+/// speaks.
 const ASK_VERSION: u16 = 6;
 const ASK_LEN: usize = 8;
 const PROVE: [u8; 4] = *b"zwjp";
@@ -83,9 +85,10 @@ pub trait JoinHost: Send + Sync + 'static {
 }
 
 /// Too many invites are open.
+#[messages]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{INVITES_MAX} invites are open on this device: close one first")]
-pub struct DeskFull;
+pub struct TooManyInvites;
 
 struct Open {
     secret: Zeroizing<[u8; 16]>,
@@ -102,35 +105,36 @@ impl Open {
         now.saturating_sub(self.expires_unix) < INVITE_REMEMBERED_S
     }
 
-    fn used_text(&self, by: &[u8; 32]) -> String {
+    fn used_text(&self, by: &[u8; 32]) -> Text {
+        const USED: &str = "the invite was used by another device: ask for a new one";
         match self.host.user(by) {
-            Some((name, time)) => format!("the invite was used by device {name} at {time}: ask for a new one"),
-            None => "the invite was used by another device: ask for a new one".into(),
+            Some((name, time)) => t!("{USED:t} ({name}, {time})"),
+            None => USED.into(),
         }
     }
 }
 
 /// The invites that are open on this node.
-pub(crate) struct InviteDesk {
+pub(crate) struct OpenInvites {
     open: Mutex<BTreeMap<TokenHash, Open>>,
     room: Semaphore,
 }
 
-impl Default for InviteDesk {
+impl Default for OpenInvites {
     fn default() -> Self {
         Self { open: Mutex::default(), room: Semaphore::new(JOINS_MAX) }
     }
 }
 
-impl InviteDesk {
-    pub fn open(&self, invite: &InviteCode, host: Arc<dyn JoinHost>, now: u64) -> Result<(), DeskFull> {
+impl OpenInvites {
+    pub fn open(&self, invite: &InviteCode, host: Arc<dyn JoinHost>, now: u64) -> Result<(), TooManyInvites> {
         let mut open = self.lock();
         open.retain(|_, o| o.is_remembered(now));
         if open.len() >= INVITES_MAX {
             open.retain(|_, o| o.expires_unix > now);
         }
         if open.len() >= INVITES_MAX {
-            return Err(DeskFull);
+            return Err(TooManyInvites);
         }
         let InviteCode { secret, expires_unix, role, .. } = invite.clone();
         let new = Open { secret, expires_unix, role, failed: 0, used_by: None, closed: false, host };
@@ -161,12 +165,12 @@ impl InviteDesk {
         proof: &[u8],
         transcript: impl FnOnce(u64, InviteRole) -> Vec<u8>,
     ) -> Result<Accepted, CallRefusal> {
-        let refuse = |status, text: &str| CallRefusal::with(status, CallRetry::Operator, text);
+        let refuse = |status, text: &Text| CallRefusal::with(status, CallRetry::Operator, text);
         let mut open = self.lock();
         let unknown = || {
             refuse(
                 CallStatus::InviteUnknown,
-                "no such invite is open on this device: it was used or taken back, or is another's",
+                &t!("no such invite is open on this device: it was used or taken back, or is another's"),
             )
         };
         let Some(found) = open.get_mut(token) else { return Err(unknown()) };
@@ -178,14 +182,14 @@ impl InviteDesk {
             if found.failed >= JOIN_FAILED_MAX {
                 open.remove(token);
             }
-            return Err(refuse(CallStatus::InviteProof, "the proof does not stand under the invite's secret"));
+            return Err(refuse(CallStatus::InviteProof, &t!("the proof does not stand under the invite's secret")));
         }
         // Only the holder of the secret learns the name of a node.
         if let Some(by) = found.used_by.filter(|by| by != key) {
             return Err(refuse(CallStatus::InviteUsed, &found.used_text(&by)));
         }
         if found.closed || found.expires_unix <= now {
-            return Err(refuse(CallStatus::InviteExpired, "the invite has expired: ask for a new one"));
+            return Err(refuse(CallStatus::InviteExpired, &t!("the invite has expired: ask for a new one")));
         }
         let proof = hmac::sign(&secret, &[LABEL_HOST, &transcript].concat()).as_ref().to_vec();
         Ok(Accepted { proof, session: sha256(&[LABEL_WORDS, &transcript]), role: found.role, host: found.host.clone() })
@@ -254,7 +258,7 @@ pub(crate) fn exported(connection: &quinn::Connection) -> Option<[u8; 32]> {
 /// Serves one node that joins, within the time and places for joins. Until it has proved something, it gets only the
 /// time of a handshake.
 pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]) {
-    if let Ok(_room) = core.desk.room.try_acquire() {
+    if let Ok(_space) = core.desk.room.try_acquire() {
         let proof_by = Duration::from_millis(HANDSHAKE_MS_MAX);
         // If the new node breaks off or is too slow, it has to try again.
         if let Ok(Some((prove, send))) = timeout(proof_by, hear(core, connection)).await {
@@ -409,6 +413,7 @@ pub struct Joined {
 }
 
 /// Why joining failed.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     #[error(transparent)]
@@ -416,7 +421,7 @@ pub enum JoinError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error("{addr} cannot be dialed: {text}")]
-    Address { addr: SocketAddr, text: String },
+    Address { addr: SocketAddr, text: Text },
     #[error("no answer from {addr} in time: is the device up, and does a firewall let UDP through?")]
     TimedOut { addr: SocketAddr },
     #[error("{addr} broke the connection off: {source}")]
@@ -478,7 +483,7 @@ async fn join_at(
     let mut config = quinn::ClientConfig::new(tls::client(key, ExpectedServer::AnyoneYet)?);
     config.transport_config(transport(LinkSide::Dialing));
     let connecting =
-        socket.connect_with(config, addr, SERVER_NAME).map_err(|e| JoinError::Address { addr, text: e.to_string() })?;
+        socket.connect_with(config, addr, SERVER_NAME).map_err(|e| JoinError::Address { addr, text: Text::of(&e) })?;
     let connection = timeout(Duration::from_millis(HANDSHAKE_MS_MAX), connecting)
         .await
         .map_err(|_| JoinError::TimedOut { addr })?

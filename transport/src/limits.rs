@@ -21,7 +21,8 @@ pub const INITIAL_SEND_WINDOW: u64 = 10 * UDP_PAYLOAD_MAX as u64;
 /// Smallest UDP payload that a path must carry, bytes. This is the minimum of QUIC, to which it falls back if large
 /// packets vanish.
 pub const UDP_PAYLOAD_MIN: u16 = 1_200;
-/// A connection without any packet for this long is dead, ms. QUIC has repeated a lost keep-alive several times by then.
+/// A connection without any packet for this long is dead, ms. QUIC has repeated a lost keep-alive several times by
+/// then.
 pub const IDLE_MS_MAX: u32 = 10_000;
 /// Time between two keep-alives of an idle connection, ms. They reveal dead peers and keep firewalls open.
 /// The heartbeats of a resting leader come a little sooner, so its links need none.
@@ -34,8 +35,8 @@ pub const STREAM_WINDOW: u32 = 2 << 20;
 pub const CONNECTION_WINDOW: u32 = 32 << 20;
 /// Bytes in flight towards this node before the peer's hello, and while a node joins.
 pub const STRANGER_WINDOW: u32 = 64 << 10;
-/// Bytes of packets that the kernel holds for this node, as far as `net.core.rmem_max` allows. With the usual 208 KiB, a
-/// node that is busy for a moment loses packets, and its peer slows down.
+/// Bytes of packets that the kernel holds for this node, as far as `net.core.rmem_max` allows. With the usual 208 KiB,
+/// a node that is busy for a moment loses packets, and its peer slows down.
 pub const RECEIVE_BUFFER_LEN: usize = 4 << 20;
 /// Bytes sent and not yet acknowledged on one connection.
 pub const SEND_WINDOW: u64 = 8 << 20;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::ids::{NodeId, ZoneId};
+use zoneward_base::message::messages;
 
 use crate::limits::MEMBERS_MAX;
 
@@ -30,6 +31,7 @@ pub struct LinkMembers {
 }
 
 /// Why a membership is refused.
+#[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     #[error("a zone has at most {MEMBERS_MAX} members, not {0}")]

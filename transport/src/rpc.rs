@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, trace};
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::Text;
 
 use crate::bulk::BulkHandler;
 use crate::error::{CallError, CallRefusal, LinkFailure};
@@ -49,7 +50,7 @@ pub mod kind {
     pub const HEAD: u16 = 9;
     /// The use of a target that the asked node has at hand.
     pub const TARGET: u16 = 10;
-    /// The channels for notices and what they were told; for a node that keeps data.
+    /// The channels for notifications and what they were told; for a node that keeps data.
     pub const NOTICES: u16 = 11;
     /// The asked node is to propose its mandate for some voters.
     pub const MANDATE: u16 = 12;
@@ -120,8 +121,8 @@ impl RpcServices {
     }
 }
 
-fn unknown(what: &str, number: u16) -> CallRefusal {
-    let text = format!("this device serves no {what} {number}: it may be older, or still starting");
+fn unknown(what: &'static str, number: u16) -> CallRefusal {
+    let text = t!("this device serves no {what:t} {number}: it may be older, or still starting");
     CallRefusal::with(CallStatus::UnknownKind, CallRetry::Later, text)
 }
 
@@ -269,6 +270,9 @@ pub(crate) async fn read_response(
     }
     // People will see the text, so it must not contain anything that controls a terminal.
     let text = String::from_utf8_lossy(&body).chars().map(|c| if c.is_control() { ' ' } else { c }).collect::<String>();
+    // It can be translated if it is a fixed sentence, which facts in parentheses may follow.
+    let parts = text.strip_suffix(')').and_then(|text| text.rsplit_once(" ("));
+    let text = parts.map_or_else(|| Text::words(&text), |(words, facts)| t!("{} ({facts})", Text::words(words)));
     Ok(Err(CallRefusal::with(header.status, header.retry, text)))
 }
 
@@ -276,7 +280,7 @@ pub(crate) async fn read_response(
 fn response(answer: Result<Vec<u8>, CallRefusal>) -> ([u8; RESPONSE_LEN], Vec<u8>) {
     let (status, retry, body) = match answer {
         Ok(body) => (CallStatus::Ok, CallRetry::Never, body),
-        Err(r) => (r.status, r.retry, r.text.into_bytes()),
+        Err(r) => (r.status, r.retry, r.text.english().into()),
     };
     // Callers keep bodies below RPC_BODY_MAX, which fits.
     let body_len = u32::try_from(body.len()).unwrap_or(u32::MAX);
@@ -324,7 +328,7 @@ pub(crate) async fn call(
             // A peer that wants no more bytes has said why.
             Ok(()) | Err(quinn::WriteError::Stopped(_)) => {}
             Err(quinn::WriteError::ConnectionLost(e)) => return Err(broken(node, e)),
-            Err(e) => return Err(CallError::Broken { node, source: LinkFailure::Other(e.to_string()) }),
+            Err(e) => return Err(CallError::Broken { node, source: LinkFailure::Other(Text::of(&e)) }),
         }
         let _ = send.finish();
         match read_response(&mut recv, RPC_BODY_MAX).await {
@@ -389,7 +393,7 @@ async fn answer(
     let work = async {
         let lane = limits.lane(header.kind);
         let _slot = lane.calls.clone().acquire_owned().await;
-        let _room = lane.body_bytes.clone().acquire_many_owned(header.body_len).await;
+        let _space = lane.body_bytes.clone().acquire_many_owned(header.body_len).await;
         let body = match read_body(recv, header.body_len).await {
             Err(FrameReadError::Lost(_)) => return None,
             Err(FrameReadError::Frame(e)) => return Some(Err(e.into())),
@@ -402,7 +406,7 @@ async fn answer(
     };
     let deadline = Duration::from_millis(u64::from(header.deadline_ms));
     timeout(deadline, work).await.unwrap_or_else(|_| {
-        let text = format!("not done within {deadline:?}; it may still happen");
+        let text = t!("not done within {deadline:?}; it may still happen");
         Some(Err(CallRefusal::with(CallStatus::Deadline, CallRetry::Later, text)))
     })
 }
@@ -421,7 +425,7 @@ pub(crate) async fn run_handler(
         Err(failed())
     })?;
     if answer.len() > RPC_BODY_MAX {
-        let text = format!("the answer has {} bytes, over the limit of {RPC_BODY_MAX}: ask for less", answer.len());
+        let text = t!("the answer has {} bytes, over the limit of {RPC_BODY_MAX}: ask for less", answer.len());
         return Err(CallRefusal::with(CallStatus::TooLarge, CallRetry::Never, text));
     }
     Ok(answer)

@@ -8,14 +8,14 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 use zoneward_base::ids::NodeId;
-use zoneward_base::repeats::{Repeats, count};
+use zoneward_base::log_throttle::{Repeats, count};
 
+use crate::bootstrap_rpc;
 use crate::bulk;
 use crate::dial::Dialer;
-use crate::door;
 use crate::endpoint::{EndpointCore, LinkSide, transport, widen};
 use crate::error::CallRefusal;
-use crate::gate::GateVerdict;
+use crate::handshake_limit::GateVerdict;
 use crate::join;
 use crate::limits::{HANDSHAKE_MS_MAX, HEADER_MS_MAX, INCOMING_BYTES_MAX, INCOMING_MAX, LAST_WORD_MS_MAX};
 use crate::members::{ConnectionEntry, LinkDirection, NotAdmitted, close};
@@ -97,7 +97,7 @@ pub(crate) async fn accept(
                     drop(entered);
                 }
                 Some((protocol, key)) if protocol == ALPN_DOOR => {
-                    door::host(&core, &connection, key).await;
+                    bootstrap_rpc::host(&core, &connection, key).await;
                     drop(entered);
                 }
                 Some((protocol, key)) if protocol == ALPN => {
@@ -155,7 +155,7 @@ pub(crate) fn told(core: &EndpointCore, connection: &quinn::Connection, what: &'
     static SAID: Repeats = Repeats::new();
     let ip = connection.remote_address().ip().to_canonical();
     if let Some(more) = SAID.say((what, ip), &refusal.text, (core.clock)().saturating_mul(1000)) {
-        warn!(%ip, error = refusal.text, more = count(more), "{what}");
+        warn!(%ip, error = %refusal.text, more = count(more), "{what}");
     }
 }
 
@@ -177,20 +177,17 @@ fn judge(
     if theirs.common_version().is_none() {
         let a = theirs.version_min;
         let b = theirs.version_max;
-        let text = format!("this device speaks versions {VERSION_MIN} to {VERSION}, not {a} to {b}: upgrade the older");
+        let text = t!("this device speaks versions {VERSION_MIN} to {VERSION}, not {a} to {b}: upgrade the older");
         return refuse(CallStatus::WrongVersion, text);
     }
     if theirs.zone != members.zone() {
         return refuse(
             CallStatus::WrongZone,
-            format!("this device belongs to zone {}, not {}", members.zone(), theirs.zone),
+            t!("this device belongs to zone {}, not {}", members.zone(), theirs.zone),
         );
     }
     if theirs.peer != us {
-        return refuse(
-            CallStatus::WrongNode,
-            format!("this is device {us}, not {}: the address is wrong", theirs.peer),
-        );
+        return refuse(CallStatus::WrongNode, t!("this is device {us}, not {}: the address is wrong", theirs.peer));
     }
     match core.members.admit(node, &key, theirs.incarnation, LinkDirection::Accepted, connection) {
         Ok(admission) => {
@@ -202,11 +199,9 @@ fn judge(
             let ours = Hello { version_min, version_max, zone, node: us, peer: node, incarnation, revision };
             Ok((ours, node, admission))
         }
-        Err(NotAdmitted::NotMember) => {
-            refuse(CallStatus::WrongNode, format!("the key shown is not that of device {node}"))
-        }
+        Err(NotAdmitted::NotMember) => refuse(CallStatus::WrongNode, t!("the key shown is not that of device {node}")),
         Err(NotAdmitted::Stale { shown, known }) => {
-            let text = format!(
+            let text = t!(
                 "device {node} shows start {shown} where {known} was seen: its disk was put back; let it rejoin as new"
             );
             refuse(CallStatus::StaleIncarnation, text)

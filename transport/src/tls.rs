@@ -19,6 +19,7 @@ use rustls::{
     SignatureScheme,
 };
 use zoneward_base::crypto::Signer;
+use zoneward_base::message::{Text, messages};
 
 use crate::members::MemberView;
 
@@ -40,9 +41,10 @@ const SPKI_LEN: usize = SPKI_PREFIX.len() + 32;
 pub(crate) type NodeKey = Arc<dyn Signer + Send + Sync>;
 
 /// The TLS settings could not be made, because the cryptographic library lacks something.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("setting up TLS 1.3 failed: {0}; this build of zoneward is broken, report it")]
-pub struct TlsError(String);
+pub struct TlsError(Text);
 
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = aws_lc_rs::default_provider();
@@ -63,7 +65,7 @@ pub(crate) enum ExpectedServer {
 
 /// TLS settings for dialing.
 pub(crate) fn client(key: &NodeKey, expect: ExpectedServer) -> Result<Arc<QuicClientConfig>, TlsError> {
-    let failed = |e: &dyn std::fmt::Display| TlsError(e.to_string());
+    let failed = |e: &dyn std::fmt::Display| TlsError(Text::of(e));
     let mut tls = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| failed(&e))?
@@ -96,7 +98,7 @@ pub(crate) fn server(
     members: &MemberView,
     strangers: Strangers,
 ) -> Result<Arc<QuicServerConfig>, TlsError> {
-    let failed = |e: &dyn std::fmt::Display| TlsError(e.to_string());
+    let failed = |e: &dyn std::fmt::Display| TlsError(Text::of(e));
     let allowed = if strangers == Strangers::None { Allowed::Members(members.clone()) } else { Allowed::AnyClientYet };
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])

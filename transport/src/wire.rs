@@ -3,6 +3,7 @@
 //! All numbers are little-endian. Every frame begins with four bytes that name its kind. Reserved bytes are zero.
 
 use zoneward_base::ids::{NodeId, ZoneId};
+use zoneward_base::message::messages;
 
 use crate::limits::{BULK_LEN_MAX, DEADLINE_MS_MAX, RPC_BODY_MAX, TEXT_LEN_MAX};
 
@@ -25,6 +26,7 @@ pub(crate) const BULK_OPEN: [u8; MAGIC_LEN] = *b"zwbo";
 pub(crate) const BULK_END: [u8; MAGIC_LEN] = *b"zwbe";
 
 /// Why bytes from a peer are not a frame.
+#[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFrameError {
     #[error("the frame starts with {got:02x?}, not with {want:?}: the peer does not speak this protocol")]

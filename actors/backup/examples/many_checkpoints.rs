@@ -2,13 +2,13 @@
 //!
 //!     many_checkpoints HOME COUNT
 //!
-//! The zone must have one device, one target and one backup. Each further backup rewrites `note.txt` in one source, which
-//! the real packer reads. The backup covers a fifth of the sources: the others are recorded as unchanged, without a scan.
-//! There are 20 a day, and the last one is an ordinary backup.
+//! The zone must have one device, one target and one backup. Each further backup rewrites `note.txt` in one source,
+//! which the real packer reads. The backup covers a fifth of the sources: the others are recorded as unchanged, without
+//! a scan. There are 20 a day, and the last one is an ordinary backup.
 //!
-//! It differs from a zone that has lived so long in these ways: only the first and the last backup write system data, no
-//! copy was audited, the chunk index knows only recent chunks, and the dates inside sectors are today's. The store is
-//! replaced without care for a crash, so never use this on a zone that matters.
+//! It differs from a zone that has lived so long in these ways: only the first and the last backup write system data,
+//! no copy was audited, the chunk index knows only recent chunks, and the dates inside sectors are today's. The store
+//! is replaced without care for a crash, so never use this on a zone that matters.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use parking_lot::Mutex;
 use zoneward_backup::copies::copy_sector::UnfinishedCopyPolicy;
 use zoneward_backup::work::checkpoint::{BackupRequest, backup};
 use zoneward_backup::work::{StepContext, run_one, under_lease};
-use zoneward_consensus::apply::{CommandOutcome, apply};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, State, TaskStats};
-use zoneward_consensus::plan::Work;
-use zoneward_consensus::retention_rules::needed;
 use zoneward_consensus::store::{Store, StoreError};
-use zoneward_consensus::time::redated;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::apply::{CommandOutcome, apply};
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::time::redated;
+use zoneward_model::records::{CheckpointKind, State, TaskStats};
+use zoneward_model::retention::retention_policy::needed;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sources::source_path;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::{Authority, Zone};
 
 type Done<T = ()> = Result<T, Box<dyn Error>>;
@@ -105,7 +105,8 @@ fn grow(young: Zone, count: usize) -> Done<State> {
     Ok(State { checkpoints, layers, sectors, copies, ..zone.state().clone() })
 }
 
-/// Copies the history to `all`. The working state keeps only the first backup, which its head names, and the last turns.
+/// Copies the history to `all`. The working state keeps only the first backup, which its head names, and the last
+/// turns.
 fn gather(all: &mut State, working: &mut State) {
     all.checkpoints.extend(working.checkpoints.values().map(|it| (it.id, it.clone())));
     all.layers.extend(working.layers.values().map(|it| (it.id, it.clone())));

@@ -7,22 +7,22 @@
 pub mod bucket_locks;
 pub mod copy_sector;
 pub(crate) mod first_target;
-pub mod found_again;
 pub(crate) mod hashing;
 pub mod keyless;
 pub mod listing;
 pub mod new_copy;
+pub mod readded_target;
 pub(crate) mod relay;
 pub(crate) mod removal;
 pub mod target_capacity;
 
 use zoneward_sectors::crypto::Secret32;
-use zoneward_sectors::header::Header;
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::format::header::Header;
+use zoneward_sectors::keys::owner::OwnerKeys;
 
 /// How many random segments an audit reads of a copy that it does not read whole. With the copy's tables, that is some
 /// 20 MiB a week. The occasional full read covers the rest.
-pub const SAMPLES: u64 = zoneward_consensus::audits::SAMPLES;
+pub const SAMPLES: u64 = zoneward_model::health::audits::SAMPLES;
 
 /// The data key in a header, if the owner's key opens it.
 pub(crate) fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {

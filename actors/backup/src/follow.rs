@@ -13,11 +13,11 @@ pub use recorder::MomentRecorder;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::model::Source;
+use zoneward_model::records::Source;
 use zoneward_sources::ReadingDevice;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::following::FollowStatus;
+use zoneward_zone::follow_status::FollowStatus;
 
 /// The backup that a follower asks for after a look, from the least urgent to the most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,8 +31,8 @@ pub enum BackupNeed {
 }
 
 pub trait SourceFollower {
-    /// Records the news. A follower that fails is dropped, and a new one begins a new run after a pause. One that can go
-    /// on by itself names its trouble in `told` instead, which keeps its values between looks.
+    /// Records the news. A follower that fails is dropped, and a new one begins a new run after a pause. One that can
+    /// go on by itself names its problem in `told` instead, which keeps its values between looks.
     fn look(
         &mut self,
         zone: &Zone,

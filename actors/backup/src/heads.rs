@@ -1,17 +1,17 @@
 //! After the loss of all devices, one target and the owner's key must be enough to get the zone back.
 //!
 //! So each backup also stores the zone's state in a *system sector*, and then writes a *head* to each target: a small
-//! signed file that names that sector. [`system`] writes both, and [`headchain`] verifies heads. [`freshness`]
-//! compares a target's head with the record of it before anything is replaced or deleted there, and [`lineage`] tells
-//! the zone's own heads from those of another history. Backups that were made without the zone come in through [`adoption`].
+//! signed file that names that sector. [`system`] writes both, and [`headchain`] verifies heads. [`freshness`] compares
+//! a target's head with the record of it before anything is replaced or deleted there, and [`lineage`] tells the zone's
+//! own heads from those of another history. Backups that were made without the zone come in through [`offline_import`].
 
-pub mod adoption;
-pub mod alone;
 pub mod base;
+pub mod forced_start;
 pub mod freshness;
 pub mod headchain;
 pub mod lineage;
-pub mod record;
+pub mod offline_import;
+pub mod offline_record;
 pub mod settings;
 pub mod system;
 mod system_tar;

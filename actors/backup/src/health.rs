@@ -2,16 +2,16 @@
 //! copies can still replace a bad one.
 //!
 //! Daemons [`audit`] copies in the background, [`check`] reads everything on request, and [`suspects`] follows up
-//! damage that a reader met. A [`drill`] proves that the backup of a database or a machine starts. [`mending`] and
-//! [`smart`] warn of failing disks. Throughout, a target that does not answer is not the same as a damaged copy.
+//! damage that a reader met. A [`drill`] proves that the backup of a database or a machine starts. [`parity_repair`]
+//! and [`smart`] warn of failing disks. Throughout, a target that does not answer is not the same as a damaged copy.
 
 pub mod audit;
+pub mod automatic_drill;
 pub mod check;
 pub mod drill;
 pub mod identify;
-pub mod mending;
+pub mod parity_repair;
 pub mod proof;
 pub mod smart;
 pub mod suspects;
-pub mod unasked_drill;
 pub(crate) mod verify_copy;

@@ -3,19 +3,19 @@
 //! one backup (their *base*) are a *run*. A later checkpoint takes them over in a *fold*, and the journal is deleted
 //! (`docs/dev/journal.md`). Until then it is the only copy of those changes.
 //!
-//! A device appends records to a file in its home ([`spool`]), and sends that to its targets ([`sender`]). Readers
-//! gather all copies ([`files`]), join their moments with the folded ones ([`timeline`]), and read the [`changes`]. A
-//! [`survey`] tells the zone which targets have them. [`tidy`] deletes spent journals, and [`room`] those that block a
-//! full target. `deleted` serves the readers that meet such a deletion.
+//! A device appends records to a file in its state directory ([`spool`]), and sends that to its targets ([`sender`]).
+//! Readers gather all copies ([`files`]), join their moments with the folded ones ([`timeline`]), and read the
+//! [`changes`]. A [`survey`] tells the zone which targets have them. [`tidy`] deletes spent journals, and [`space`]
+//! those that block a full target. `deleted` serves the readers that meet such a deletion.
 
 pub mod changes;
+pub(crate) mod compacted;
+pub(crate) mod compaction;
 mod deleted;
 pub mod files;
-pub(crate) mod fold;
-pub(crate) mod folded;
-pub mod room;
 pub mod saves;
 pub mod sender;
+pub mod space;
 pub mod spool;
 pub mod survey;
 pub mod tidy;
@@ -23,11 +23,11 @@ pub mod timeline;
 
 use std::collections::BTreeMap;
 
-use zoneward_consensus::continuous::MomentBase;
+use zoneward_model::sources::continuous::MomentBase;
 use zoneward_sectors::crypto::{Secret32, hkdf32};
 use zoneward_sectors::ids::{LayerId, TargetId, ZoneAlias};
 
-/// The id that stands for the home, where a header needs that of a target.
+/// The id that stands for the state directory, where a header needs that of a target.
 const HOME: TargetId = TargetId([0; 16]);
 
 /// The data key of one copy. All devices can derive a journal's `root`, because no state names its key.

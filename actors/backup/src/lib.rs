@@ -9,10 +9,10 @@
 //! | module | content |
 //! | --- | --- |
 //! | `copies` | making, checking and deleting the copies of sectors |
-//! | `heads` | system data and heads, by which a lost zone is found again; the adoption of side backups |
+//! | `heads` | system data and heads, by which a lost zone is found again; the adoption of offline backups |
 //! | `journal` | the journals of continuous sources: writing, sending and reading them |
-//! | `ruin` | finds the files that ransomware has ruined, and their good versions |
-//! | `packing`, `retention`, `repack` | packing sources; forgetting checkpoints; freeing their room |
+//! | `ransomware` | finds the files that ransomware has corrupted, and their good versions |
+//! | `packing`, `retention`, `repack` | packing sources; forgetting checkpoints; freeing their space |
 //! | `follow` | turns the changes of continuous sources into moments |
 //! | `health` | audits, drills and `check` |
 //! | `work` | the one executor of planned work |
@@ -20,15 +20,18 @@
 //! Start at [`work`] and [`work::checkpoint::backup`].
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+#[macro_use]
+extern crate zoneward_base;
+
 pub mod copies;
 pub mod follow;
 pub mod heads;
 pub mod health;
 pub mod journal;
 pub mod packing;
+pub mod ransomware;
 pub mod repack;
 pub mod retention;
-pub mod ruin;
 pub mod work;
 
 #[cfg(test)]

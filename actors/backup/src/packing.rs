@@ -5,52 +5,52 @@
 //! through one packer, the most important first. Last, each result is checked for signs of loss or ransomware, and its
 //! task is finished.
 //!
-//! A command records each effect, so the next holder of the work resumes after the last sealed sector. A source in
-//! trouble keeps its last backup, and must not stop the others.
+//! A command records each effect, so the next holder of the work resumes after the last sealed sector. A source with a
+//! problem keeps its last backup, and must not stop the others.
 
 pub(crate) mod chunk_index;
 mod compaction;
-pub mod dropped;
-mod feeding;
-mod finding;
-mod fold;
+pub mod dropped_files;
+mod expected_files;
+mod journal_compaction;
+mod mass_change;
 pub(crate) mod orphans;
 mod parts;
 pub mod patches;
 pub mod plan_source;
+mod ransomware_check;
 pub(crate) mod reachable_base;
 mod rounds;
 pub mod sector_provider;
 pub(crate) mod sector_time;
 pub(crate) mod source_report;
-mod sudden;
 pub(crate) mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits;
-use zoneward_consensus::model::{CheckpointKind, RefusedSource};
-use zoneward_sectors::diff::DiffCounts;
+use plan_source::{PackOptions, PlannedSource, SurveyedSources, plan_second_pass, plan_source};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::limits;
+use zoneward_model::records::{CheckpointKind, RefusedSource};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::pack::{PackProgress, PackReport, PackSettings, Packer};
+use zoneward_sectors::scan::diff::DiffCounts;
 use zoneward_sources::ready::SourceChanges;
 use zoneward_sources::source_path;
 use zoneward_sources::survey::{CompareMode, Survey};
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
-use zoneward_zone::log::{chain, dropped};
-use zoneward_zone::path_warnings::shorten;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::{chain, dropped};
 
 use crate::packing::reachable_base::ReachableBase;
 use crate::packing::sector_provider::{SectorGroup, SectorProvider};
 use crate::packing::sector_time::SectorTime;
 use crate::packing::unread::{LackingSource, UnreadPaths};
-use plan_source::{PackOptions, PlannedSource, SurveyedSources, plan_second_pass, plan_source};
 pub use source_report::SourceReport;
 use source_report::{recount, report_of};
 
@@ -79,7 +79,7 @@ pub enum PackEvent<'a> {
         rest_bytes: u64,
     },
     /// Other work than packing, in words.
-    Doing(String),
+    Doing(Text),
 }
 
 impl PackEvent<'_> {
@@ -87,11 +87,11 @@ impl PackEvent<'_> {
     pub const FINISHING: &'static str = "copies and system data";
 
     /// The new label of a progress display, if the event changes it.
-    pub fn label(&self) -> Option<String> {
+    pub fn label(&self) -> Option<Text> {
         match self {
-            Self::Scanning(path) => Some(format!("scanning {}", path.display())),
+            Self::Scanning(path) => Some(t!("scanning {}", path.display())),
             Self::Scanned(..) | Self::PartStored { .. } => None,
-            Self::Packing { path, .. } => Some(format!("packing {}", path.display())),
+            Self::Packing { path, .. } => Some(t!("packing {}", path.display())),
             Self::Finishing => Some(Self::FINISHING.into()),
             Self::Doing(label) => Some(label.clone()),
         }
@@ -104,8 +104,8 @@ impl PackEvent<'_> {
 }
 
 /// Packs sources of a checkpoint, from where their sealed work ended. Those that are not in `surveyed` are surveyed
-/// first. A source in trouble is left to another node if one `answers`, and else it is refused. The other sources go
-/// on.
+/// first. A source with a problem is left to another node if one `answers`, and else it is refused. The other sources
+/// go on.
 #[allow(clippy::too_many_arguments)] // The executor's context, taken apart: this folder does not know the executor.
 pub(crate) fn pack_sources(
     zone: &mut Zone,
@@ -129,7 +129,7 @@ pub(crate) fn pack_sources(
     let mut reachable_base = ReachableBase::of(zone, answers);
     for id in sources {
         let Some(source) = zone.state().sources.get(id).cloned() else {
-            let gone = RefusedSource { source: *id, code: RefusedSource::GONE, why: "the source was removed".into() };
+            let gone = RefusedSource { source: *id, code: RefusedSource::GONE, why: t!("the source was removed") };
             zone.propose(Command::RefuseTask { checkpoint, refused: gone })?;
             continue;
         };
@@ -142,7 +142,7 @@ pub(crate) fn pack_sources(
         match survey {
             Ok(source) => planned.push(source),
             Err(e) if e.is_about_the_source() => {
-                zone.propose(in_trouble(zone, checkpoint, *id, &e, &other_readers, answers))?;
+                zone.propose(has_problem(zone, checkpoint, *id, &e, &other_readers, answers))?;
                 refused.push(e);
             }
             Err(e) => return Err(e),
@@ -155,7 +155,7 @@ pub(crate) fn pack_sources(
 
 /// The command for a source that this node cannot read. Another node may try if one answers. Each node passes a source
 /// on only once, so that the checkpoint ends.
-fn in_trouble(
+fn has_problem(
     zone: &Zone,
     checkpoint: CheckpointId,
     source: SourceId,
@@ -170,9 +170,9 @@ fn in_trouble(
     let names: Vec<&str> = other_readers.iter().filter_map(|id| Some(&state.nodes.get(id)?.name[..])).collect();
     let mut why = chain(e);
     if !another_answers && !names.is_empty() {
-        why += &format!("; not heard, and may be able to read it: {}", names.join(", "));
+        why += &t!("; not heard, and may be able to read it: {}", Text::join(names.iter(), ", "));
     }
-    let why = shorten(why, limits::WHY_LEN_MAX - 4);
+    let why = why.shortened(limits::WHY_LEN_MAX - 4);
     let refused = RefusedSource { source, code: e.source_code(), why };
     if another_answers && !has_passed_it_on {
         Command::PassTask { checkpoint, refused }
@@ -227,7 +227,7 @@ fn pack_all(
     }
     for report in &mut packed.sources {
         if report.refusal.is_none() {
-            report.refusal = sudden::judge(zone, checkpoint, report).err();
+            report.refusal = mass_change::judge(zone, checkpoint, report).err();
         }
     }
     for report in packed.sources.extract_if(.., |report| report.refusal.is_some()) {
@@ -239,7 +239,7 @@ fn pack_all(
         if !e.is_about_the_source() {
             return Err(e);
         }
-        zone.propose(in_trouble(zone, checkpoint, source, &e, &[], &|_| false))?;
+        zone.propose(has_problem(zone, checkpoint, source, &e, &[], &|_| false))?;
         packed.refused.push(e);
     }
     for report in &mut packed.sources {
@@ -268,11 +268,11 @@ fn examine_changes(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceRep
         }
     }
     // If that fails, the alarm stays.
-    dropped("compare the content of changed files", sudden::clear_restored(zone, checkpoint, report));
-    if let Err(e) = finding::judge(zone, checkpoint, report, is_resumed) {
-        report.notes.insert(0, finding::not_judged(&e));
+    dropped("compare the content of changed files", mass_change::clear_restored(zone, checkpoint, report));
+    if let Err(e) = ransomware_check::judge(zone, checkpoint, report, is_resumed) {
+        report.notes.insert(0, ransomware_check::not_judged(&e));
     }
-    match feeding::is_fed(zone, checkpoint, report.source) {
+    match expected_files::is_fed(zone, checkpoint, report.source) {
         Ok(is_fed) => report.is_fed = is_fed,
         // It counts as having no new file, so the warning about that comes too early rather than never.
         failed => dropped("look for new files", failed),
@@ -346,8 +346,8 @@ fn pack_group(
     let started = group.iter().map(|p| p.begun_ms).min().unwrap_or_else(now_ms);
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
     let time = SectorTime::of(zone, &placement.targets)?;
-    let live = PackSettings::of_live(request.threads, zstd_level, started, crate::ruin::form_use(zone.state()));
-    // A source that has no room to leave the absent targets may as well share their content.
+    let live = PackSettings::of_live(request.threads, zstd_level, started, crate::ransomware::form_use(zone.state()));
+    // A source that has no space to leave the absent targets may as well share their content.
     let far = group.iter().map(|p| p.reach.far.clone()).min_by_key(|far| far.len()).unwrap_or_default();
     let mut meagre = placement.apart(zone);
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));
@@ -373,7 +373,8 @@ fn pack_group(
     }
     let mut layers = Vec::from_iter(todo.iter().map(|(_, layer)| *layer));
     layers.extend(later_rounds.iter().flat_map(|rounds| rounds.layers()));
-    let folds = fold::PendingFolds::open(zone, checkpoint, request.kind, todo.iter().map(|(p, _)| p).collect())?;
+    let folds =
+        journal_compaction::PendingFolds::open(zone, checkpoint, request.kind, todo.iter().map(|(p, _)| p).collect())?;
     // The estimated bytes that follow the source which is being packed.
     let mut after = todo.iter().map(|(p, _)| estimate(&p.survey)).sum::<u64>() + merges.estimate();
     let min_priority = todo.iter().map(|(p, _)| p.source.priority).min().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Forgetting a backup frees little room by itself, because one sector mixes the content of many backups and is never
+//! Forgetting a backup frees little space by itself, because one sector mixes the content of many backups and is never
 //! changed. A *prune* is the garbage collection: it copies the live content out of sectors that are mostly dead, or
 //! small, so that these can be deleted (decision 0032). Content is dead if the catalog of no kept checkpoint names it.
 //!
@@ -7,35 +7,35 @@
 //! must stay as they are. The figures are estimates. Safety does not rest on them: the state frees only sectors that no
 //! layer names.
 
-pub mod awaited;
+pub mod awaited_copies;
 mod choice;
 pub mod dead_data;
 pub mod plan;
+pub mod prune_yield;
 pub mod readers;
 pub mod rewrite;
 mod runs;
 mod shadowed;
 pub mod small;
-pub mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zoneward_consensus::model::{Checkpoint, CheckpointState, RawSector, State};
-use zoneward_consensus::redundancy::ChainCopies;
-use zoneward_consensus::retention_rules;
-use zoneward_consensus::side::held_chains;
+use zoneward_model::planning::offline_backup::held_chains;
+use zoneward_model::records::{Checkpoint, CheckpointState, RawSector, State};
+use zoneward_model::retention::redundancy::ChainCopies;
+use zoneward_model::retention::retention_policy;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_sectors::pack::Overlaps;
 use zoneward_targets::limits::RESERVE_LEN_MIN;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::Home;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
-use self::awaited::UnavailableTargets;
+use self::awaited_copies::UnavailableTargets;
 use self::choice::choose_sectors;
 use self::runs::{LayerRun, LayerRuns};
 use crate::copies::first_target::lacks_target;
@@ -97,7 +97,7 @@ pub struct PrunePreview {
     /// Data sectors that nothing needs, and their bytes.
     pub unneeded: BTreeSet<SectorId>,
     pub unneeded_bytes: u64,
-    /// Forgotten checkpoints whose grace is over.
+    /// Forgotten checkpoints whose grace period is over.
     pub over: usize,
     /// Sources whose catalogs and content only the owner can read: they stay as they are.
     pub closed: BTreeSet<SourceId>,
@@ -142,18 +142,18 @@ impl PrunePreview {
         self.of_leaving(|s| s.dead) > self.dead_max()
     }
 
-    /// True if the targets lack the room to do all of this in one prune.
-    pub fn lacks_room(&self) -> bool {
+    /// True if the targets lack the space to do all of this in one prune.
+    pub fn lacks_space(&self) -> bool {
         self.clone().limit(true, self.room)
     }
 
     /// The most dead bytes that one prune drops without the owner.
     fn dead_max(&self) -> u64 {
-        u64::try_from(u128::from(self.bytes()) * u128::from(retention_rules::MUCH_PERCENT) / 100).unwrap_or(u64::MAX)
+        u64::try_from(u128::from(self.bytes()) * u128::from(retention_policy::MUCH_PERCENT) / 100).unwrap_or(u64::MAX)
     }
 
     /// Cuts `leave` down to the sectors that one prune may empty, the deadest first. Their dead bytes must stay within
-    /// what needs no owner, unless `may_drop_much`. Their live bytes must fit into `room`. True if room was short.
+    /// what needs no owner, unless `may_drop_much`. Their live bytes must fit into `room`. True if space was short.
     fn limit(&mut self, may_drop_much: bool, room: Option<u64>) -> bool {
         let dead_max = if may_drop_much { u64::MAX } else { self.dead_max() };
         let room = room.unwrap_or(u64::MAX);
@@ -193,7 +193,7 @@ impl PrunePreview {
 
 /// Checkpoints that stay when the next one is stored.
 fn staying(state: &State) -> impl Iterator<Item = &Checkpoint> {
-    let over: BTreeSet<CheckpointId> = retention_rules::over(state).into_iter().collect();
+    let over: BTreeSet<CheckpointId> = retention_policy::over(state).into_iter().collect();
     state.history().filter(move |c| !over.contains(&c.id))
 }
 
@@ -211,8 +211,8 @@ struct RepackView {
     unwritable: BTreeSet<SourceId>,
     /// The chains on which absent devices may be building.
     held: Vec<(NodeId, Vec<LayerId>)>,
-    /// Merging frees nothing, so it may fill no target: half of the least free room.
-    merge_room: u64,
+    /// Merging frees nothing, so it may fill no target: half of the least free space.
+    merge_space: u64,
 }
 
 impl RepackView {
@@ -224,22 +224,22 @@ impl RepackView {
         let at_hand = zone.state().usable_targets().filter_map(|known| Some((known.id, zone.target(known.id)?)));
         let free = BTreeMap::from_iter(at_hand.map(|(id, target)| (id, target.capabilities().free_bytes)));
         let least_free = free.values().flatten().min();
-        let merge_room = match least_free {
+        let merge_space = match least_free {
             Some(free) => free / 2,
             None => u64::MAX,
         };
         let unwritable = zone.state().sources_ever().filter(|source| has_targets && lacks_target(zone, source));
         let unwritable = unwritable.map(|source| source.id).collect();
         let mut state = zone.state().clone();
-        state.drop_baseless_folds(&retention_rules::over(zone.state()));
+        state.drop_baseless_folds(&retention_policy::over(zone.state()));
         let unavailable = UnavailableTargets::of(zone);
         let home = zone.home.clone();
-        Self { home, state, opener: zone.opener(), absent, unavailable, free, unwritable, held, merge_room }
+        Self { home, state, opener: zone.opener(), absent, unavailable, free, unwritable, held, merge_space }
     }
 
     /// The path with which the names of a source's tar members begin.
     fn prefix(&self, source: SourceId) -> Vec<u8> {
-        self.state.source_ever(source).map(|s| zoneward_consensus::names::inside(&s.path)).unwrap_or_default()
+        self.state.source_ever(source).map(|s| zoneward_model::sources::names::inside(&s.path)).unwrap_or_default()
     }
 
     fn held_layers(&self) -> BTreeSet<LayerId> {
@@ -313,7 +313,7 @@ impl RepackView {
     }
 }
 
-/// Whether these layers lie in, or name content in, any of these sectors.
+/// Whether these layers are in, or name content in, any of these sectors.
 fn needs_any(state: &State, layers: &[LayerId], sectors: &BTreeSet<SectorId>) -> bool {
     if sectors.is_empty() {
         return false;
@@ -322,7 +322,7 @@ fn needs_any(state: &State, layers: &[LayerId], sectors: &BTreeSet<SectorId>) ->
     !needed.is_disjoint(sectors)
 }
 
-/// True if the last prune was given up while it made its copies. A target that does not tell its space may be full.
+/// True if the last prune was abandoned while it made its copies. A target that does not tell its space may be full.
 pub fn was_last_prune_refused(state: &State) -> bool {
     let ended = state.checkpoints.values().filter(|c| c.is_prune() && !c.is_running());
     let Some(last) = ended.max_by_key(|c| c.seq) else { return false };
@@ -345,7 +345,7 @@ fn choose(view: &RepackView, runs: &LayerRuns, max_waste: u8) -> Result<PrunePre
     let is_worth_it = gain > at_once.freed() && (max_waste == 0 || dead_data::is_worth(gain, later.bytes()));
     if can_wait && is_worth_it && at_once.over == 0 {
         // Backups must find space during the wait.
-        later.room = Some(later.room.unwrap_or(u64::MAX).min(view.merge_room));
+        later.room = Some(later.room.unwrap_or(u64::MAX).min(view.merge_space));
         return Ok(later);
     }
     if later.leave.len() > at_once.leave.len() {
@@ -361,7 +361,7 @@ pub fn outlook(zone: &Zone, max_waste: u8) -> Result<PrunePreview, ZoneError> {
     choose(&view, &LayerRuns::of(staying(&view.state)), max_waste)
 }
 
-/// The preview of a prune after the grace of these checkpoints, and so of all that were forgotten before them.
+/// The preview of a prune after the grace period of these checkpoints, and so of all that were forgotten before them.
 pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Result<PrunePreview, ZoneError> {
     let mut view = RepackView::of(zone);
     let gone = BTreeSet::from_iter(gone);
@@ -375,7 +375,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prune_takes_the_deadest_sectors_that_the_limit_and_the_room_allow() {
+    fn a_prune_takes_the_deadest_sectors_that_the_limit_and_the_space_allow() {
         let usage = |(n, bytes, dead)| SectorUsage { sector: SectorId([n; 16]), bytes, dead };
         let sectors: Vec<_> = [(1, 400, 390), (2, 200, 150), (3, 200, 100), (4, 200, 0)].map(usage).into();
         let limited = |much, room| {

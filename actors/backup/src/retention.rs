@@ -4,7 +4,7 @@
 //! anything.
 //!
 //! A wrong clock or a forged date must not push good backups out. So order comes from the zone's log, and an hour, day
-//! or week uses up one of its rule's slots only if credited time passed with it. A checkpoint whose date was corrected
+//! or week uses up one of its rule's slots only if trusted time passed with it. A checkpoint whose date was corrected
 //! by a guess does not replace the others of its day. In doubt, a checkpoint is kept.
 
 pub mod flood;
@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::continuous::FOLD;
-pub use zoneward_consensus::former_rules::{REPAIR, UNDELETED};
-use zoneward_consensus::limits::FORGET_MAX;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, Task, TaskState};
-use zoneward_consensus::retention_rules::{RetentionHold, RetentionRules, held_back, held_for_alarms, spared};
-use zoneward_consensus::rotation::held;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::FORGET_MAX;
+use zoneward_model::planning::rotation::held;
+use zoneward_model::records::{Checkpoint, CheckpointKind, State, Task, TaskState};
+pub use zoneward_model::retention::previous_policy::{REPAIR, UNDELETED};
+use zoneward_model::retention::retention_policy::{RetentionHold, RetentionPolicy, held_back, held_for_alarms, spared};
+use zoneward_model::sources::continuous::FOLD;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
@@ -47,7 +47,7 @@ struct PeriodRule {
     of: fn(&Zoned) -> PeriodId,
 }
 
-/// The reason of a checkpoint that stays only because the owner has not confirmed shorter rules.
+/// The reason of a checkpoint that stays only because the owner has not confirmed shorter policy.
 pub const FORMER: &str = "former rules";
 /// The reason of an imported backup under the zone's own policy.
 pub const IMPORTED: &str = "imported";
@@ -57,10 +57,10 @@ const PASSED_MAX: usize = 8;
 /// The reason of a checkpoint that stays only for a source that was removed.
 const REMOVED: &str = "removed source";
 const HOUR_MS: u64 = 3_600_000;
-/// A further period uses a slot only if 1/24 of its length has passed in credited time.
+/// A further period uses a slot only if 1/24 of its length has passed in trusted time.
 const CREDIT_PART: u64 = 24;
 
-fn period_rules(rules: &RetentionRules) -> [PeriodRule; 5] {
+fn period_rules(rules: &RetentionPolicy) -> [PeriodRule; 5] {
     let period = |name, doubtful, count, hours: u64, of| PeriodRule { name, doubtful, count, ms: hours * HOUR_MS, of };
     let hour = |z: &Zoned| (i32::from(z.year()) * 366 + i32::from(z.day_of_year()), i32::from(z.hour()));
     let day = |z: &Zoned| (i32::from(z.year()), i32::from(z.day_of_year()));
@@ -87,9 +87,9 @@ fn local(ms: u64, zone: &TimeZone) -> Zoned {
 /// Judges every checkpoint that is not forgotten yet, newest first.
 ///
 /// The rules count once over all checkpoints, and once for each source over those that read it. So the backups of other
-/// sources never push out those of a source that was removed, or whose device is away. Nor does a checkpoint that the zone
-/// made for its own upkeep push out any.
-pub fn judge(state: &State, rules: &RetentionRules, zone: &TimeZone) -> Vec<JudgedCheckpoint> {
+/// sources never push out those of a source that was removed, or whose device is away. Nor does a checkpoint that the
+/// zone made for its own upkeep push out any.
+pub fn judge(state: &State, rules: &RetentionPolicy, zone: &TimeZone) -> Vec<JudgedCheckpoint> {
     let all: Vec<&Checkpoint> = state.complete().into_iter().rev().filter(|c| c.forgotten.is_none()).collect();
     let mut out: Vec<JudgedCheckpoint> =
         all.iter().map(|c| JudgedCheckpoint { id: c.id, reasons: Vec::new() }).collect();
@@ -115,7 +115,7 @@ pub fn judge(state: &State, rules: &RetentionRules, zone: &TimeZone) -> Vec<Judg
 
 /// Like [`judge`], for the zone's own retention policy. That never deletes an imported backup: the user has just asked
 /// to keep it, and may delete the original next. Rules that are given to `forget` apply to imports too.
-pub fn judge_by_policy(state: &State, rules: &RetentionRules, zone: &TimeZone) -> Vec<JudgedCheckpoint> {
+pub fn judge_by_policy(state: &State, rules: &RetentionPolicy, zone: &TimeZone) -> Vec<JudgedCheckpoint> {
     let mut out = judge(state, rules, zone);
     for judged in &mut out {
         if state.checkpoints.get(&judged.id).is_some_and(|checkpoint| checkpoint.taken_ms.is_some()) {
@@ -139,13 +139,13 @@ fn is_kept(out: &[JudgedCheckpoint], at: usize) -> bool {
 }
 
 /// Keeps the checkpoints that stay however old they are: tagged ones, and those that something else relies on.
-fn keep_protected(state: &State, rules: &RetentionRules, all: &[&Checkpoint], out: &mut [JudgedCheckpoint]) {
+fn keep_protected(state: &State, rules: &RetentionPolicy, all: &[&Checkpoint], out: &mut [JudgedCheckpoint]) {
     let before_sudden_change = spared(state);
     let last_on_a_target = held(state);
     let mirrored: BTreeSet<CheckpointId> = state.mirrored().collect();
     let for_alarms = held_for_alarms(state);
     let for_moments = state.for_moments();
-    let for_parts = zoneward_consensus::parts::kept(state);
+    let for_parts = zoneward_model::sources::partial_backups::kept(state);
     for (at, checkpoint) in all.iter().enumerate() {
         let is_newest = at == 0;
         if !checkpoint.tags.is_disjoint(&rules.tags) {
@@ -235,7 +235,7 @@ fn keep_last_content(state: &State, all: &[&Checkpoint], out: &mut [JudgedCheckp
     }
 }
 
-/// A checkpoint's credited time, which nobody can set forward. None passes between imports, so for them the date counts
+/// A checkpoint's trusted time, which nobody can set forward. None passes between imports, so for them the date counts
 /// that a person gave.
 fn passed_ms(c: &Checkpoint) -> u64 {
     c.taken_ms.unwrap_or(c.credit_ms)
@@ -245,7 +245,7 @@ fn passed_ms(c: &Checkpoint) -> u64 {
 /// that `keep` is told.
 fn judge_series(
     series: &[(usize, &Checkpoint)],
-    rules: &RetentionRules,
+    rules: &RetentionPolicy,
     zone: &TimeZone,
     keep: &mut dyn FnMut(usize, &'static str),
 ) {
@@ -280,7 +280,7 @@ fn keep_one_per_period(
     keep: &mut dyn FnMut(usize, &'static str),
 ) {
     let mut used_slots = 0;
-    // The period of the checkpoint that was kept last, and the credited time of the last one that used a slot.
+    // The period of the checkpoint that was kept last, and the trusted time of the last one that used a slot.
     let mut last_kept: Option<(PeriodId, u64)> = None;
     // For each checkpoint kept in that period: the period that a wrong clock had given it, or `None` if its date was
     // never corrected.
@@ -318,11 +318,11 @@ fn keep_one_per_period(
 }
 
 /// The zone's own rules, with the tag that keeps an undeleted checkpoint.
-pub fn own_rules(state: &State) -> Option<RetentionRules> {
+pub fn own_rules(state: &State) -> Option<RetentionPolicy> {
     state.policy.retention.as_ref().map(as_applied)
 }
 
-fn as_applied(rules: &RetentionRules) -> RetentionRules {
+fn as_applied(rules: &RetentionPolicy) -> RetentionPolicy {
     let mut rules = rules.clone();
     rules.tags.insert(UNDELETED.to_owned());
     rules
@@ -330,7 +330,7 @@ fn as_applied(rules: &RetentionRules) -> RetentionRules {
 
 /// Checkpoints that a zone with these rules does not keep, newest first. Without rules, old folds are thinned to one a
 /// day, and nothing else goes.
-fn due_by(state: &State, rules: Option<&RetentionRules>) -> Vec<CheckpointId> {
+fn due_by(state: &State, rules: Option<&RetentionPolicy>) -> Vec<CheckpointId> {
     let is_only_a_fold = |c: &Checkpoint| c.tags.iter().eq([FOLD]);
     let may_go = |c: &Checkpoint| rules.is_some() || is_only_a_fold(c);
     if !state.checkpoints.values().any(may_go) {
@@ -338,7 +338,7 @@ fn due_by(state: &State, rules: Option<&RetentionRules>) -> Vec<CheckpointId> {
     }
     let applied = match rules {
         Some(rules) => as_applied(rules),
-        None => RetentionRules { daily: u32::MAX, ..RetentionRules::default() },
+        None => RetentionPolicy { daily: u32::MAX, ..RetentionPolicy::default() },
     };
     let mut due = Vec::new();
     for judged in judge_by_policy(state, &applied, &TimeZone::system()) {
@@ -375,7 +375,7 @@ pub fn kept_by_former(state: &State) -> Vec<CheckpointId> {
 }
 
 /// The forgotten checkpoints among `ids` that the rules would keep if they were undeleted, oldest first.
-pub fn would_keep(state: &State, rules: &RetentionRules, ids: &[CheckpointId]) -> Vec<CheckpointId> {
+pub fn would_keep(state: &State, rules: &RetentionPolicy, ids: &[CheckpointId]) -> Vec<CheckpointId> {
     let ids = BTreeSet::from_iter(ids.iter().copied());
     let mut undeleted = state.clone();
     for checkpoint in undeleted.checkpoints.values_mut().filter(|c| ids.contains(&c.id)) {

@@ -3,13 +3,13 @@
 //! A daemon's actors take one kind of work each, for as long as they run. Without a daemon, a command takes all kinds
 //! in turn until nothing is left ([`foreground`]). Both claim the work with [`under_lease`] and do it with [`run_one`].
 //!
-//! Any step may be cut and then repeated by another node, so each must be idempotent. A removal of copies first checks
-//! the target's head, so that an outdated home deletes none.
+//! Any step may be interrupted and then repeated by another node, so each must be idempotent. A removal of copies first
+//! checks the target's head, so that an outdated state directory deletes none.
 
 pub mod checkpoint;
+mod copy_yield;
 pub mod foreground;
-mod give_way;
-pub mod side_backup;
+pub mod offline_backup;
 pub mod synthetic;
 #[cfg(test)]
 mod tests;
@@ -19,16 +19,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tracing::debug;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::plan::{TargetCapacities, Work};
+use zoneward_base::message::Text;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::{TargetCapacities, Work};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::PackProgress;
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log::whole;
-use zoneward_zone::log::millis;
+use zoneward_zone::util::failure_log::whole;
+use zoneward_zone::util::log::millis;
 
 use crate::copies::copy_sector::{CopyProgress, UnfinishedCopyPolicy, copy_sector};
 use crate::copies::removal;
@@ -39,7 +40,7 @@ use crate::health::audit::{AuditBatch, audit};
 use crate::packing::plan_source::SurveyedSources;
 use crate::packing::{PackEvent, PackOutcome, pack_sources};
 use crate::repack::rewrite::{self, RewriteReport};
-use crate::repack::{awaited, plan, readers};
+use crate::repack::{awaited_copies, plan, readers};
 
 /// The timeout for reading the targets' heads in a daemon's backup. One that hangs must not hold up the others.
 const HEADS_WAIT: Duration = Duration::from_secs(10);
@@ -79,7 +80,7 @@ pub struct StepFigures {
     pub copied_bytes: u64,
     pub heads_published: u64,
     /// Messages about targets that were found rolled back.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Text>,
 }
 
 /// Claims work, runs `step` with the lease's epoch, and ends the lease. `None`: another node has the work, or it is
@@ -104,7 +105,7 @@ pub fn under_lease<T>(
         lease = epoch,
         work = kind,
         ms = millis(begun.elapsed()),
-        error = done.as_ref().err().map(whole),
+        error = done.as_ref().err().map(|e| whole(e).to_string()),
         "step ended"
     );
     // The lease also ends after a failure, so that the next holder gets the rest. The step's own error comes first.
@@ -126,15 +127,15 @@ fn dispatch(zone: &mut Zone, work: &[Work], cx: StepContext<'_>) -> Result<StepF
         Work::Pack { checkpoint, .. } => return pack(zone, checkpoint, work, cx),
         Work::Copy { sector, target } => {
             let name = zone.state().targets.get(&target).map_or("", |t| &t.name);
-            (cx.tell)(PackEvent::Doing(format!("sector {:.8} to {name}", sector.to_string())));
+            (cx.tell)(PackEvent::Doing(t!("sector {:.8} to {name}", sector.to_string())));
             let copied = copy_sector(zone, sector, target, cx.threads, cx.copy, cx.unfinished);
             if let Err(e) = &copied {
-                awaited::give_up_if_refused(zone, sector, target, e);
+                awaited_copies::give_up_if_refused(zone, sector, target, e);
             }
             done.copied_bytes = copied?;
         }
         Work::Stage { sector } => {
-            let no_links = || ZoneError::Sector(format!("only a daemon can fetch sector {sector} from another device"));
+            let no_links = || ZoneError::Sector(t!("only a daemon can fetch sector {sector} from another device"));
             cx.daemon.ok_or_else(no_links)?.stage(zone, sector)?;
         }
         Work::Audit { target, .. } => {
@@ -166,7 +167,7 @@ fn dispatch(zone: &mut Zone, work: &[Work], cx: StepContext<'_>) -> Result<StepF
 
 /// Deletes the copies that `work` names, except those that a reader with an older state may still need. Returns the
 /// warnings about targets that were rolled back.
-fn remove_copies(zone: &mut Zone, work: &[Work], cx: &StepContext<'_>) -> Result<Vec<String>, ZoneError> {
+fn remove_copies(zone: &mut Zone, work: &[Work], cx: &StepContext<'_>) -> Result<Vec<Text>, ZoneError> {
     let may_be_read = work.iter().any(|removal| readers::waits_for_them(zone.state(), removal));
     let ask_for_readers = || match cx.daemon {
         Some(daemon) => daemon.has_readers(),
@@ -206,8 +207,8 @@ fn pack(
         let rewritten = rewrite::or_give_up(zone, checkpoint, &sources, cx.threads, cx.pack)?;
         return Ok(StepFigures { rewritten, ..StepFigures::default() });
     }
-    if !zone.is_aside() && zone.state().pruning().is_none() {
-        // A prune may have been given up, or finished by another device.
+    if !zone.is_offline() && zone.state().pruning().is_none() {
+        // A prune may have been abandoned, or finished by another device.
         plan::discard(&zone.home);
     }
     // Without a daemon, this was done before the survey.

@@ -9,23 +9,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use zoneward_sectors::entry::{Entry, EntryKind, Meta};
+use zoneward_base::message::Text;
 use zoneward_sectors::extract::{
     AsideFolders, EnteredFolder, ExtractError, ExtractResult, ExtractRoot, Extractor, Overwrite, PlacedFile,
 };
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::is_zero;
 use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport, WithoutRights};
-use zoneward_sources::shared::image::inside::{ImageBrowser, ImageEntry};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta};
+use zoneward_sources::kinds::shared::image::inside::{ImageBrowser, ImageEntry};
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::{chain, dropped};
 
 use super::strays::in_use;
 use super::tree::join;
-use super::way_in::WayIn;
 use super::{below, date};
+use crate::safeguards::parent_access::ParentAccess;
 
 /// The deepest nesting of folders.
 const DEPTH_MAX: usize = 256;
@@ -41,7 +42,7 @@ pub fn restore(
 ) -> Result<RestoreReport, ZoneError> {
     let is_dir = top.meta.kind == EntryKind::Dir;
     let is_new = !to.exists();
-    let way = WayIn::to(to, b"", is_dir);
+    let way = ParentAccess::to(to, b"", is_dir);
     let root = ExtractRoot::open(to).map_err(RestoreError::from)?.with_overwrite(overwrite).with_needed(in_use(zone));
     let root = root.with_aside(Arc::new(AsideFolders::new(&date(now_ms()))), b"");
     let mut copy = ImageCopy {
@@ -126,7 +127,7 @@ impl ImageCopy<'_> {
                 }
             }
             Some(Err(ExtractError::Exists)) => self.report.stayed += 1,
-            Some(Err(e)) => self.report.leave_out(path, e.to_string()),
+            Some(Err(e)) => self.report.leave_out(path, Text::of(&e)),
             None => {}
         }
         Ok(())
@@ -140,7 +141,7 @@ impl ImageCopy<'_> {
             Ok(value) => return Ok(Some(value)),
             Err(e) if is_top => return Err(e),
             Err(e) if e.is_damage() => self.report.leave_unread(path, chain(&e), true),
-            Err(ZoneError::Workload { source, .. }) => self.report.leave_out(path, source.to_string()),
+            Err(ZoneError::Workload { source, .. }) => self.report.leave_out(path, Text::of(&source)),
             Err(e) => return Err(e),
         }
         Ok(None)
@@ -234,7 +235,7 @@ impl Write for Sink<'_> {
             }
         }
         if !is_zero(bytes) {
-            self.file.write_at(bytes, self.at).map_err(|e| io::Error::other(e.to_string()))?;
+            self.file.write_at(bytes, self.at).map_err(|e| io::Error::other(Text::of(&e)))?;
         }
         self.at += bytes.len() as u64;
         self.progress.bytes.fetch_add(bytes.len() as u64, Relaxed);
@@ -248,7 +249,7 @@ impl Write for Sink<'_> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::entry::Stamp;
+    use zoneward_sectors::tree::entry::Stamp;
 
     use super::*;
 

@@ -7,18 +7,18 @@
 //!
 //! A *name* is a path as this device shows it, with another device's label where one is needed.
 
-mod ahead;
+mod background_index;
 mod chain;
 mod content;
+mod expiry;
+mod file_history;
 mod folder;
 mod follow;
 mod index;
-mod kept;
-mod life;
 mod lost;
 mod moments;
+mod normalize;
 mod parts;
-mod plain;
 mod saves;
 mod search;
 mod subtree;
@@ -33,21 +33,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use parking_lot::Mutex;
-use zoneward_consensus::devices::{labelled, split};
-use zoneward_consensus::model::State;
-use zoneward_consensus::names;
-use zoneward_sectors::entry::{Entry, EntryKind, Meta, Stamp, Xattrs, is_at_or_below, path_cmp};
+use zoneward_model::records::State;
+use zoneward_model::sources::names;
+use zoneward_model::sources::path_clashes::{labelled, split};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::path_display::show_path;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, Stamp, Xattrs, is_at_or_below, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use self::chain::LayerChain;
 pub use self::content::{ContentQueue, content};
+pub use self::expiry::Expiry;
+pub use self::file_history::{FileHistory, FileHistoryDetail, FileHistoryStep, HistoryPosition, SavedVersion};
 pub use self::folder::FolderPage;
-pub use self::kept::KeptUntil;
-pub use self::life::{HistoryPosition, Life, LifeDetail, LifeStep, SavedVersion};
 use self::moments::HistoryMoments;
 pub use self::moments::followed;
 use self::parts::IndexedParts;
@@ -55,7 +55,7 @@ pub use self::saves::{LastSighting, NameFilter, Save};
 pub use self::search::{HistorySearch, SearchTerms};
 pub use self::subtree::Subtree;
 pub use self::threads::aside;
-pub use self::versions::{CheckpointRef, Past, PathVersion, PathVersions};
+pub use self::versions::{CheckpointRef, PathHistorySummary, PathVersion, PathVersions};
 use self::walk::BranchWalk;
 use crate::tree::{Branch, BranchEntry, PlacedSource, below, branches, tree_of};
 use crate::{HeldSource, held_by};
@@ -178,10 +178,10 @@ impl History {
                 for part in (0..self.parts.count(*layer)).rev() {
                     match self.parts.prepare((*layer, part)) {
                         Ok(true) => {}
-                        // The home takes no more indexes.
+                        // The state directory takes no more indexes.
                         Ok(false) => return,
                         failed => {
-                            zoneward_zone::log::dropped("index the newest backup", failed);
+                            zoneward_zone::util::log::dropped("index the newest backup", failed);
                             continue 'sources;
                         }
                     }

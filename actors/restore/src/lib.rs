@@ -11,90 +11,77 @@
 //! | module | content |
 //! | --- | --- |
 //! | `tree` | a checkpoint as one tree of paths, also where sources are nested |
-//! | `moment`, `when` | a point in time as a checkpoint; the state that a request asks for |
-//! | `fetched` | owners and modes for files that came from another computer |
+//! | `moment`, `planning::point_in_time` | a point in time as a checkpoint; the state that a request asks for |
+//! | `safeguards::remote_files` | owners and modes for files that came from another computer |
 //! | `history`, `mount` | the versions of files, and search; checkpoints as a file system |
 //! | `recover`, `salvage` | a lost zone from its targets; files from sectors whose catalogs are destroyed |
 //! | `unreferenced` | the sectors on the targets that no state, head or offline backup refers to |
-//! | `restored_links`, `claims`, `destination`, `disks` | where a restore may write |
-//! | `in_place`, `source_places`, `plan` | which sources a restore reads, and where each goes |
-//! | `filter`, `origin`, `owners` | which entries come back, and with which rights and owners |
-//! | `closed_parents`, `torn` | the protection of parent folders that are not restored; intact versions of torn files |
+//! | `safeguards::restored_links`, `safeguards::symlink_claims`, `safeguards::destination`, `safeguards::unmounted_disks` | where a restore may write |
+//! | `planning::in_place`, `planning::source_destinations`, `planning::plan` | which sources a restore reads, and where each goes |
+//! | `planning::filter`, `safeguards::origin`, `safeguards::owners` | which entries come back, and with which rights and owners |
+//! | `safeguards::private_parents`, `safeguards::torn` | the protection of parent folders that are not restored; intact versions of torn files |
 //! | `pipeline` | the safeguards that all entries pass before they are written |
-//! | `newest` | the files on disk that a checkpoint holds already |
-//! | `way_in`, `strays` | the folders above a destination; the files that `--delete` puts aside |
-//! | `remains` | the ruined files that an undo puts aside |
+//! | `safeguards::stored_on_disk` | the files on disk that a checkpoint holds already |
+//! | `safeguards::parent_access`, `strays` | the folders above a destination; the files that `--delete` puts aside |
+//! | `ransomware_leftovers` | the corrupted files that an undo puts aside |
 //! | `work` | restores the branches of a plan |
-//! | `size`, `foresee`, `dry_run_summary` | a restore's totals, and its dry run |
+//! | `planning::size`, `planning::dry_run`, `planning::dry_run_summary` | a restore's totals, and its dry run |
 //! | `stored_files`, `from_image` | restores for the kinds of sources, and out of a disk image |
-//! | `undo` | gives the files that ransomware has ruined their good versions |
+//! | `undo` | gives the files that ransomware has corrupted their good versions |
 //! | `rollback`, `mirror` | swaps sources for a checkpoint; keeps a folder equal to one |
 //! | `users` | export and import of a user |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-mod claims;
-mod closed_parents;
-pub mod destination;
-mod disks;
-pub mod dry_run_summary;
-pub mod fetched;
-mod filter;
-mod foresee;
+#[macro_use]
+extern crate zoneward_base;
+
 pub mod from_image;
 pub mod history;
-pub mod in_place;
 pub mod mirror;
 pub mod moment;
 pub mod mount;
-mod newest;
-mod origin;
-mod owners;
 mod pipeline;
-mod plan;
+pub mod planning;
+mod ransomware_leftovers;
 pub mod recover;
-mod remains;
-mod restored_links;
 pub mod rollback;
+pub mod safeguards;
 pub mod salvage;
-pub mod size;
-mod source_places;
 pub mod stored_files;
 mod strays;
-mod torn;
 pub mod tree;
 pub mod undo;
 pub mod unreferenced;
 pub mod users;
-mod way_in;
-pub mod when;
 mod work;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-use zoneward_backup::ruin::RuinedFile;
-use zoneward_consensus::model::State;
-use zoneward_consensus::names;
-use zoneward_consensus::parts::RemainingFiles;
-pub use zoneward_sectors::accounts::OwnerMapping;
+use zoneward_backup::ransomware::CorruptedFile;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
+use zoneward_model::sources::names;
+use zoneward_model::sources::partial_backups::RemainingFiles;
 use zoneward_sectors::extract::Overwrite;
+use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport};
-use zoneward_sectors::sector_reader::SectorReadError;
+pub use zoneward_sectors::tree::accounts::OwnerMapping;
 use zoneward_sources::link::follow;
 use zoneward_sources::live_path;
 use zoneward_sources::sanity::note_back;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
-use zoneward_zone::log::{chain, dropped};
-use zoneward_zone::paths::{absolute, is_within};
+use zoneward_zone::util::log::{chain, dropped};
+use zoneward_zone::util::paths::{absolute, is_within};
 
-pub use foresee::{DryRunSink, ForeseenFindings, foresee_checkpoint};
-use plan::RestorePlan;
+pub use crate::planning::dry_run::{DryRunReport, DryRunSink, predict_checkpoint};
+use crate::planning::plan::RestorePlan;
+use crate::safeguards::parent_access::ParentAccess;
 use tree::Subtrees;
-use way_in::WayIn;
 use work::RestoreRun;
 
 /// Decides by its name, and by whether it is a directory, if an entry is wanted.
@@ -243,14 +230,14 @@ pub fn restore_by_source(
     each: &mut dyn FnMut(&RestoreReport),
     reached: &mut dyn FnMut(&[SourceId], GroupStage),
 ) -> Result<(), ZoneError> {
-    restore_over_ruin(zone, request, &[], progress, each, reached)
+    restore_over_corruption(zone, request, &[], progress, each, reached)
 }
 
 /// Like [`restore_by_source`]. In an undo of one source, the remains of its `ruined` files are put aside outside of it.
-fn restore_over_ruin(
+fn restore_over_corruption(
     zone: &Zone,
     request: &RestoreRequest<'_>,
-    ruined: &[RuinedFile],
+    ruined: &[CorruptedFile],
     progress: &RestoreProgress,
     each: &mut dyn FnMut(&RestoreReport),
     reached: &mut dyn FnMut(&[SourceId], GroupStage),
@@ -263,7 +250,7 @@ fn restore_over_ruin(
     }
     for held in &plan.closed {
         let mut report = RestoreReport::default();
-        report.leave_out(&held.name, SectorReadError::OwnerOnly.to_string());
+        report.leave_out(&held.name, Text::of(&SectorReadError::OwnerOnly));
         each(&report);
     }
     for (held, why) in &plan.stay {
@@ -323,7 +310,7 @@ fn restore_over_ruin(
     }
     // A later way may begin in a folder of an earlier one, which has to be the user's by then.
     for way in &ways {
-        if let Some(folder) = WayIn::hand_over(way) {
+        if let Some(folder) = ParentAccess::hand_over(way) {
             tell(RestoreReport { roots_only: Some(folder.into_os_string().into_vec()), ..RestoreReport::default() });
         }
     }
@@ -377,7 +364,7 @@ fn behind_link(zone: &Zone, checkpoint: CheckpointId, held: &HeldSource) -> Opti
     Some(names::inside(led.path.as_os_str().as_bytes()))
 }
 
-/// Where a source lies on this node, from `/` on.
+/// Where a source is on this node, from `/` on.
 pub(crate) fn place_here(zone: &Zone, held: &HeldSource) -> Result<Vec<u8>, ZoneError> {
     let path = || PathBuf::from(OsString::from_vec(held.path.clone()));
     let place = live_path(zone.state(), zone.node(), &held.path).ok_or_else(|| ZoneError::Unmapped { path: path() })?;

@@ -8,11 +8,11 @@
 //! stored content, and after a crash each of its files is checked again.
 
 mod build;
+mod changed_paths;
 mod compare;
 mod last_good;
+mod layout;
 pub mod moving;
-mod place;
-mod trail;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -22,28 +22,30 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::limits::MIRROR_LIST_MAX;
-use zoneward_consensus::mirrors::{MirrorReport, MirrorVersion};
+use zoneward_base::message::{Text, messages};
+use zoneward_model::limits::MIRROR_LIST_MAX;
+use zoneward_model::sources::mirrors::{MirrorReport, MirrorVersion};
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::fsx::{self, LockedFile};
 use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_sectors::path_display::show_path;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
-use zoneward_sectors::shown::show_path;
-use zoneward_sectors::walk::ScanScope;
+use zoneward_sectors::scan::walk::ScanScope;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::HomeError;
 use zoneward_zone::home::mirrors::{
     MirrorContent, MirrorExchange, MirrorLock, MirrorLog, MirrorRecords, MirrorSubtree, OlderVersion, VersionStage,
 };
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
+pub use self::changed_paths::UpdateTrail;
 pub use self::compare::{Divergence, PathSample};
-use self::compare::{SourceCatalogs, TreeFate};
-use self::place::{MirrorPlace, NEXT};
-pub use self::place::{WORK_SUFFIX, work_path};
-pub use self::trail::UpdateTrail;
+use self::compare::{SourceCatalogs, TreeAction};
+use self::layout::{MirrorPlace, NEXT};
+pub use self::layout::{WORK_SUFFIX, work_path};
 
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorError {
     #[error(transparent)]
@@ -52,8 +54,8 @@ pub enum MirrorError {
     Io { what: &'static str, path: PathBuf, source: io::Error },
     /// The folder cannot be a mirror as it is.
     #[error("{0}")]
-    Unfit(String),
-    #[error("not all files could be fetched: {}", .0.failed.first().map_or_else(String::new, |(at, why)| format!("{}: {why}", show_path(at))))]
+    Unfit(Text),
+    #[error("not all files could be fetched: {}", .0.failed.first().map_or_else(Text::default, |(at, why)| t!("{}: {why}", show_path(at))))]
     Incomplete(Box<RestoreReport>),
     /// The update is then repeated without a focus.
     #[error("somebody has changed an older version of the mirror")]
@@ -61,7 +63,7 @@ pub enum MirrorError {
 }
 
 impl MirrorError {
-    fn is_no_room(&self) -> bool {
+    fn is_no_space(&self) -> bool {
         match self {
             Self::Io { source, .. } => {
                 matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -127,7 +129,7 @@ pub struct MirrorUpdate {
     /// The files that were in no checkpoint, by their new paths.
     pub put_aside: PathSample,
     /// Why older trees could not be checked or deleted. The next update tries again.
-    pub untidy: Option<String>,
+    pub untidy: Option<Text>,
     /// Only the paths that backups have changed were looked at.
     pub is_focused: bool,
 }
@@ -164,7 +166,7 @@ impl MirrorTrees {
 
     /// Fails if a mount keeps a folder from being replaced. Changes nothing.
     pub fn check_place(path: &Path) -> Result<(), MirrorError> {
-        place::split(path).map(drop)
+        layout::split(path).map(drop)
     }
 
     /// Makes a folder a mirror, which updates may write. Its content is roughly `holds`, but none of its files is
@@ -207,7 +209,7 @@ impl MirrorTrees {
     /// Fails unless the folder is a mirror, and its files are there.
     pub fn require_present(&self) -> Result<(), MirrorError> {
         if self.followed()?.current()?.walk(None)?.next().is_none() {
-            return Err(MirrorError::Unfit(format!("the mirror {} is empty", self.path().display())));
+            return Err(MirrorError::Unfit(t!("the mirror {} is empty", self.path().display())));
         }
         Ok(())
     }
@@ -217,14 +219,14 @@ impl MirrorTrees {
         let opener = zone.opener();
         let stored = SourceCatalogs { zone, opener: &opener, source: self.source, stop, focus: None };
         let tree = self.followed()?.current()?;
-        let differs = || MirrorError::Unfit(format!("the mirror {} differs from its backup", self.path().display()));
+        let differs = || MirrorError::Unfit(t!("the mirror {} differs from its backup", self.path().display()));
         let held = self.intent_log.current.ok_or_else(differs)?;
         if stored.is_whole(&tree, held)? { Ok(()) } else { Err(differs()) }
     }
 
     fn followed(&self) -> Result<MirrorPlace, MirrorError> {
         if !self.intent_log.follows {
-            return Err(MirrorError::Unfit("nobody on this device has made this folder a mirror".into()));
+            return Err(MirrorError::Unfit(t!("nobody on this device has made this folder a mirror")));
         }
         MirrorPlace::open(self.path())
     }
@@ -240,7 +242,7 @@ impl MirrorTrees {
         let work = work_path(self.path());
         let shown = |name: &str| show_path(work.join(name).as_os_str().as_bytes());
         let kept = self.intent_log.older.iter().filter(|older| older.stage == VersionStage::Kept).take(MIRROR_LIST_MAX);
-        let aside = if self.intent_log.path.is_empty() { Vec::new() } else { place::aside_names(&work) };
+        let aside = if self.intent_log.path.is_empty() { Vec::new() } else { layout::aside_names(&work) };
         MirrorReport {
             holds: self.intent_log.current.map(|content| content.version),
             kept: kept.map(|older| (older.content.version, shown(&older.name))).collect(),
@@ -283,7 +285,7 @@ impl MirrorTrees {
             let stored = SourceCatalogs { focus: Some(focus), ..stored };
             match self.advance((&stored, &place), request, trail, progress, &mut updated) {
                 Ok(()) => updated.is_focused = true,
-                Err(e) if matches!(e, MirrorError::Unexpected) || e.is_no_room() => trail.apart.clear(),
+                Err(e) if matches!(e, MirrorError::Unexpected) || e.is_no_space() => trail.apart.clear(),
                 Err(e) => return Err(e),
             }
         }
@@ -359,7 +361,7 @@ impl MirrorTrees {
         Ok(())
     }
 
-    /// Builds a version in the next tree. On a full disk the older versions make room, except those from before an
+    /// Builds a version in the next tree. On a full disk the older versions make space, except those from before an
     /// alarm.
     fn build_next(
         &mut self,
@@ -376,7 +378,7 @@ impl MirrorTrees {
             build::build(stored, place, held, kept.as_ref().map(|(_, tree)| tree), request, progress)
         };
         match build(self, aside) {
-            Err(e) if e.is_no_room() && stored.focus.is_none() && !self.intent_log.older.is_empty() => {
+            Err(e) if e.is_no_space() && stored.focus.is_none() && !self.intent_log.older.is_empty() => {
                 self.tidy((stored, place), VersionRetention { newest: 0, ..request.keep }, trail, aside)?;
                 build(self, aside)
             }
@@ -446,7 +448,7 @@ impl MirrorTrees {
         for subtree in &self.intent_log.begun {
             begun.add_below(&subtree.0);
         }
-        let fate = TreeFate::Spare { older, begun: &begun };
+        let fate = TreeAction::Spare { older, begun: &begun };
         compare::sort_out(stored, (&place.next()?, content), &place.current()?, fate, &mut aside_folder)?;
         aside_folder.sync()?;
         match stored.focus {
@@ -489,15 +491,15 @@ impl MirrorTrees {
             if let Some(tree) = tree {
                 let mut aside_folder = place.aside_folder(aside);
                 let fate = if stays {
-                    TreeFate::Kept
+                    TreeAction::Kept
                 } else if content.is_built && self.intent_log.follows && !place.has(NEXT) {
-                    TreeFate::BecomesSpare
+                    TreeAction::BecomesSpare
                 } else {
-                    TreeFate::Deleted
+                    TreeAction::Deleted
                 };
                 let inode = tree.inode()?;
                 // A tree that is deleted is compared whole.
-                if matches!(fate, TreeFate::Deleted) {
+                if matches!(fate, TreeAction::Deleted) {
                     trail.apart.remove(&inode);
                 }
                 let focus = if trail.apart.contains_key(&inode) { stored.focus } else { None };
@@ -505,7 +507,7 @@ impl MirrorTrees {
                 compare::sort_out(stored, (&tree, content), &current, fate, &mut aside_folder)?;
                 aside_folder.sync()?;
                 fsx::point("mirror-after-sorting");
-                let is_reused = matches!(fate, TreeFate::BecomesSpare) && place.make_next(name)?;
+                let is_reused = matches!(fate, TreeAction::BecomesSpare) && place.make_next(name)?;
                 if is_reused {
                     self.intent_log.spare = Some(content);
                     self.intent_log.begun.clear();
@@ -547,7 +549,7 @@ pub fn divergence(
 ) -> Result<Divergence, MirrorError> {
     let opener = zone.opener();
     let stored = SourceCatalogs { zone, opener: &opener, source, stop: &progress.stop, focus: None };
-    compare::divergence(&stored, &place::look(path)?, last, newest)
+    compare::divergence(&stored, &layout::look(path)?, last, newest)
 }
 
 #[cfg(test)]

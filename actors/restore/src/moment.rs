@@ -13,17 +13,17 @@ use std::time::{Duration, Instant};
 
 use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
 use zoneward_backup::journal::timeline::{MomentRun, Timeline};
-use zoneward_consensus::continuous::TimeSpan;
-use zoneward_consensus::model::{Checkpoint, Source, State, Task};
+use zoneward_model::records::{Checkpoint, Source, State, Task};
+use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::restore::NoReadableCopy;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sources::source_path;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::now_ms;
 
 /// The longest wait for the journal to confirm a time that has just passed.
 const CONFIRM_WAIT: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ pub struct TakenState {
     pub is_moment: bool,
     /// Nine in ten files of that backup are gone in the moment.
     pub is_emptied: bool,
-    /// The files of that backup that look ruined in the moment, if they are enough for an alarm.
+    /// The files of that backup that look corrupted in the moment, if they are enough for an alarm.
     #[serde(default)]
     pub ruined: u64,
     /// The source had moved to another device by then. The moment is of the folder that stayed behind.
@@ -279,7 +279,7 @@ fn view(
         used.extend(zone.state().newest());
     }
     let Some(newest) = used.into_iter().max_by_key(|c| c.seq) else {
-        return Err(ZoneError::Sector("there is no finished backup yet".into()));
+        return Err(ZoneError::Sector(t!("there is no finished backup yet")));
     };
     let mut private = private::PrivateState::new(zone, newest.id);
     let mut tasks = Vec::new();
@@ -309,7 +309,7 @@ fn view(
             let gone = replayed.lines.iter().filter(|line| matches!(line, CatalogLine::Gone(_))).count() as u64;
             is_emptied = gone > task.stats.files / 2 && is_mostly_gone(zone, &task, &replayed.lines)?;
             if let Some(source) = zone.state().source_ever(task.source) {
-                ruined = zoneward_backup::ruin::in_moments(zone, source, &task, &replayed.lines)?;
+                ruined = zoneward_backup::ransomware::in_moments(zone, source, &task, &replayed.lines)?;
             }
             private.add_layer(&mut task, changes, replayed.lines, stop)?;
         }
@@ -345,7 +345,7 @@ fn view(
 
 /// Marks the files whose last change the moment lacks as unread. Otherwise `--delete` would take them for strays.
 fn count_as_unread(task: &mut Task, late_count: u64, late: &[String]) {
-    task.warnings = late.iter().map(|path| [path, ": "].concat()).chain(task.warnings.iter().cloned()).collect();
+    task.warnings = late.iter().map(|path| t!("{path}: ")).chain(task.warnings.iter().cloned()).collect();
     task.stats.unread = task.stats.unread.saturating_add(late_count);
     let is_list_cut = late_count > late.len() as u64;
     let is_path_cut = late.iter().any(|path| path.ends_with('…'));
@@ -384,10 +384,10 @@ fn is_mostly_gone(zone: &Zone, task: &Task, lines: &[CatalogLine]) -> Result<boo
 #[cfg(test)]
 mod tests {
     use serde_json::{from_value, json};
-    use zoneward_consensus::continuous::{FoldedRun, MomentBase, RunEnd, SourceFold};
-    use zoneward_consensus::model::TaskState;
+    use zoneward_model::records::TaskState;
+    use zoneward_model::sources::continuous::{FoldedRun, MomentBase, RunEnd, SourceFold};
     use zoneward_sectors::ids::{LayerId, NodeId};
-    use zoneward_sectors::owner::RsaSize;
+    use zoneward_sectors::keys::owner::RsaSize;
     use zoneward_targets::Url;
     use zoneward_zone::init::{NewZone, TargetAccess, init};
 
@@ -459,7 +459,7 @@ mod tests {
             self.0.lock().clone()
         }
 
-        fn propose(&self, _: zoneward_consensus::command::Command) -> Result<Arc<State>, ZoneError> {
+        fn propose(&self, _: zoneward_model::commands::Command) -> Result<Arc<State>, ZoneError> {
             unreachable!("a reader changes nothing")
         }
     }

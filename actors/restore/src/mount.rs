@@ -13,19 +13,20 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use zoneward_sectors::beneath::split;
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, Stamp, Xattrs};
-use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::shown::show_path;
-use zoneward_zone::catalogs::seek::Seeker;
-use zoneward_zone::content::{ContentReader, IndexedFile};
-use zoneward_zone::frozen_zone::FrozenZone;
-use zoneward_zone::log::chain;
-use zoneward_zone::lru::Lru;
-
-use crate::tree::{Branch, join, tree_of};
 use inode::Inode;
 use numbered::{NumberedBranch, ROOT};
+use zoneward_base::message::{Text, messages};
+use zoneward_sectors::beneath::split;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::path_display::show_path;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Stamp, Xattrs};
+use zoneward_zone::catalogs::seek::Seeker;
+use zoneward_zone::content::{ContentReader, IndexedFile};
+use zoneward_zone::state::frozen_zone::FrozenZone;
+use zoneward_zone::util::log::chain;
+use zoneward_zone::util::lru::Lru;
+
+use crate::tree::{Branch, join, tree_of};
 
 /// Bytes of open catalog parts: about 35, so two backups that share no layer have one for each of theirs.
 const PARTS_LEN: usize = 96 << 20;
@@ -37,6 +38,7 @@ const TREE_BITS: u32 = 40;
 pub const ROOT_INO: u64 = 1;
 
 /// Why something cannot be shown.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum MountFault {
     #[error("there is no such thing")]
@@ -45,7 +47,7 @@ pub enum MountFault {
     NotDir,
     /// Stored bytes are damaged or out of reach. The text names the path.
     #[error("{0}")]
-    Unreadable(String),
+    Unreadable(Text),
 }
 
 /// The metadata of one entry.
@@ -112,7 +114,7 @@ struct Tree {
 }
 
 /// Gets warnings for the person who runs the mount. Programs that use it see only error numbers.
-pub type Tell = Box<dyn Fn(&str) + Send + Sync>;
+pub type Tell = Box<dyn Fn(&Text) + Send + Sync>;
 
 /// Checkpoints as a tree.
 pub struct MountView {
@@ -245,7 +247,7 @@ impl MountView {
         let name = self.path(number, top);
         let tell = self.tell.clone();
         let skipped = move |skipped| {
-            tell(&format!("{name}: {skipped} entries have a parent that is not a directory and are not shown"))
+            tell(&t!("{name}: {skipped} entries have a parent that is not a directory and are not shown"))
         };
         Ok(tree
             .numbered
@@ -277,7 +279,7 @@ impl MountView {
         Err(self.unreadable(
             tree,
             place,
-            &std::io::Error::other("the catalog does not hold the file of this hard link"),
+            &std::io::Error::other(t!("the catalog does not hold the file of this hard link")),
         ))
     }
 
@@ -301,7 +303,7 @@ impl MountView {
     }
 
     fn unreadable(&self, tree: usize, place: &[u8], e: &dyn std::error::Error) -> MountFault {
-        MountFault::Unreadable(format!("{}: {}", self.path(tree, place), chain(e)))
+        MountFault::Unreadable(t!("{}: {}", self.path(tree, place), chain(e)))
     }
 
     fn made_node(&self, i: usize) -> Result<MountAttributes, MountFault> {

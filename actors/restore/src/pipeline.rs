@@ -1,23 +1,24 @@
 //! The one way from catalog entries to files. Restores, undos, rollbacks, mirrors and imports all use it, and a dry run
 //! uses its first half.
 //!
-//! Stored entries cannot be written as they are. Each passes the [`Safeguards`] in the order of their fields, and then the
-//! extractor writes it. The type has no default, so a new safeguard does not compile until each caller has decided on it.
+//! Stored entries cannot be written as they are. Each passes the [`Safeguards`] in the order of their fields, and then
+//! the extractor writes it. The type has no default, so a new safeguard does not compile until each caller has decided
+//! on it.
 
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::{Entry, is_at_or_below};
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{
     RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights, restore,
 };
-use zoneward_zone::copy_reader::SectorOpener;
+use zoneward_sectors::tree::entry::{Entry, is_at_or_below};
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
-use crate::closed_parents::ClosedParents;
-use crate::fetched::AccessInheritance;
-use crate::owners::Owners;
-use crate::torn::TornFiles;
+use crate::safeguards::owners::Owners;
+use crate::safeguards::private_parents::ClosedParents;
+use crate::safeguards::remote_files::AccessInheritance;
+use crate::safeguards::torn::TornFiles;
 
-pub(crate) type Wish = Result<WantedEntry, CatalogError>;
+pub(crate) type ChunkRequest = Result<WantedEntry, CatalogError>;
 
 /// The parts of a stream of entries that lose their special rights, because another device or zone stored them.
 pub(crate) struct ForeignParts {
@@ -61,7 +62,7 @@ pub(crate) struct Destination<'a> {
 
 impl Safeguards<'_> {
     /// The entries as they are to be written.
-    pub fn pass(&mut self, wishes: impl Iterator<Item = Wish>) -> impl Iterator<Item = Wish> {
+    pub fn pass(&mut self, wishes: impl Iterator<Item = ChunkRequest>) -> impl Iterator<Item = ChunkRequest> {
         let Self { foreign, fetched, owners, closed_parents, torn } = self;
         let mut pass_one = move |mut wish: WantedEntry| {
             if !foreign.pass(&mut wish.entry) {
@@ -92,7 +93,7 @@ impl Safeguards<'_> {
     /// Writes the entries.
     pub fn restore(
         mut self,
-        wishes: impl Iterator<Item = Wish>,
+        wishes: impl Iterator<Item = ChunkRequest>,
         to: Destination<'_>,
         opener: &SectorOpener,
         progress: &RestoreProgress,

@@ -4,47 +4,49 @@
 //! 1. [`zones_on`] lists the zones on a target, each with the owner's sealed keys.
 //! 2. [`find`] picks the newest head of all reachable targets, and reads the state that it names. Only heads and
 //!    sectors that a node with the owner's certificate has signed are trusted.
-//! 3. [`take_over`] makes the home of one new node from that state. Until the owner confirms that the files are back,
+//! 3. [`take_over`] makes the state directory of one new node from that state. Until the owner confirms that the files are back,
 //!    nothing is backed up over them ([`pending`]).
 //!
-//! Each step can be interrupted and repeated: a home exists only once its state file is renamed into place.
+//! Each step can be interrupted and repeated: a state directory exists only once its state file is renamed into place.
 //! [`go_on_alone`] and [`ReunitedZone`] use the same search for a node that has lost its quorum, and for a zone that
 //! has forked.
 
-mod adopt;
-mod alone;
-mod behind;
-mod belief;
-mod found;
-mod kept;
+mod completeness;
+mod deleted_backups;
+mod find_copies;
+mod force_quorum;
+mod lagging_target;
 mod new_home;
 mod newest;
-pub mod not_back;
+pub mod pending_items;
 mod reunite;
 mod revert;
+mod search_result;
+mod state_trust;
 pub(crate) mod system;
 mod target_heads;
-mod whole;
 mod zones;
 
+use zoneward_base::message::{Text, messages};
+use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::ids::TargetId;
-use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_targets::TargetError;
 use zoneward_zone::errors::ZoneError;
 
-pub use alone::{AloneObstacle, HistoryChoice, WentOn, go_on_alone};
-pub use behind::SourceFallback;
-pub(crate) use belief::EXPORT_NAME;
-pub use found::{FoundState, SearchNote, StateDoubt};
-pub use kept::{KeptBackup, KeptBackups, kept_backups};
+pub use completeness::{IncompleteCheckpoint, IncompleteSource, gap};
+pub use deleted_backups::{DeletedBackup, DeletedBackups, kept_backups};
+pub use force_quorum::{ForceQuorumError, ForcedQuorum, HistoryChoice, go_on_alone};
+pub use lagging_target::SourceFallback;
 pub use new_home::{PendingRecovery, finish, note_restored, pending, take_over};
 pub use newest::find;
 pub use reunite::ReunitedZone;
 pub use revert::revert_prunes;
-pub use whole::{IncompleteCheckpoint, IncompleteSource, gap};
+pub use search_result::{FoundState, SearchNote, StaleStateReason};
+pub(crate) use state_trust::EXPORT_NAME;
 pub use zones::{ZoneOn, is_owners, replaced_keys, zones_on};
 
 /// Why a recovery failed.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     #[error(transparent)]
@@ -54,9 +56,9 @@ pub enum RecoverError {
     #[error("no sector on the target holds system data that these keys open")]
     NothingFound,
     #[error("none of the targets that can be reached has a whole copy of the newest system data (head {n}): {why}")]
-    Unreadable { n: u64, why: String },
+    Unreadable { n: u64, why: Text },
     #[error("the state in the system data is damaged: {0}")]
-    State(String),
+    State(Text),
     #[error("zoneward-target.json calls the target {found}, but the backups in it are those of the target {right}")]
     WrongMarker { found: TargetId, right: TargetId },
     #[error(

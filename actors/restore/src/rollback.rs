@@ -12,9 +12,9 @@ mod intent_log;
 mod locations;
 mod logs;
 mod plan;
+mod preserved;
 pub(super) mod remove;
-mod room;
-mod spared;
+mod space;
 mod stage;
 mod swap;
 
@@ -22,26 +22,28 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
-use zoneward_consensus::command::Command;
+use zoneward_base::message::{Text, messages};
+use zoneward_model::commands::Command;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, HomeError, real};
+use zoneward_zone::util::clock::now_ms;
 
 pub use crate::rollback::intent_log::{RollbackLog, RollbackPhase, Swap, SwapStep};
-pub use plan::{LeftWhy, PlannedSwap, RollbackPreview, SkippedSource, outlook};
-pub use room::{SpaceAndEntries, SpaceShortage};
+pub use plan::{PlannedSwap, RollbackPreview, SkipCause, SkippedSource, outlook};
+pub use space::{SpaceAndEntries, SpaceShortage};
 
 /// Why a rollback stopped.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RollbackError {
     #[error(transparent)]
     Zone(#[from] ZoneError),
     #[error("the journal of a rollback, {path}, cannot be used: {why}")]
-    IntentLog { path: PathBuf, why: String },
+    IntentLog { path: PathBuf, why: Text },
     #[error("what the backup holds could not be brought back whole")]
     Incomplete(Box<RestoreReport>),
     #[error("backup {0} is no longer there")]
@@ -78,7 +80,7 @@ pub struct RollbackReport {
     /// The report of this run's restore.
     pub restored: RestoreReport,
     /// Warnings for the user.
-    pub told: Vec<String>,
+    pub told: Vec<Text>,
     /// How many of the warnings are no failure, because the file system or the user's rights allow nothing else.
     pub natural: usize,
 }
@@ -90,13 +92,13 @@ impl RollbackReport {
     }
 }
 
-/// Held by the one process that works on the rollback of a home.
+/// Held by the one process that works on the rollback of a state directory.
 #[derive(Debug)]
 pub struct RollbackLock {
     _file: fsx::LockedFile,
 }
 
-/// Takes the home's rollback lock.
+/// Takes the state directory's rollback lock.
 pub fn lock(home: &Home) -> Result<RollbackLock, RollbackError> {
     Ok(RollbackLock { _file: home.lock_rollback()? })
 }
@@ -106,7 +108,7 @@ fn begin_maintenance(zone: &mut Zone, seq: u64) -> Result<(), ZoneError> {
     if zone.state().policy.maintenance.contains_key(&zone.node()) {
         return Ok(());
     }
-    zone.propose(Command::SetMaintenance { reason: Some(format!("a rollback to checkpoint {seq}")) })
+    zone.propose(Command::SetMaintenance { reason: Some(t!("a rollback to checkpoint {seq}")) })
 }
 
 /// Lets backups of this node begin again. This is idempotent.
@@ -170,7 +172,7 @@ pub fn go_on(
             }
         }
         for swap in &mut intent_log.swaps {
-            told.extend(spared::before_swap(zone, intent_log.checkpoint, swap)?);
+            told.extend(preserved::before_swap(zone, intent_log.checkpoint, swap)?);
         }
         fsx::point("rollback-staged");
     }
@@ -186,7 +188,7 @@ fn refuse_merged_places(intent_log: &RollbackLog) -> Result<(), RollbackError> {
     for swap in &intent_log.swaps {
         let path = swap.dir.path();
         if let Some(other) = places.insert(real(&path).join(&swap.folder), path.clone()) {
-            let why = format!("a link has made it one with {}: put back the folder that was there", other.display());
+            let why = t!("a link has made it one with {}: put back the folder that was there", other.display());
             return Err(RollbackError::Move { what: "reach", path, source: io::Error::other(why) });
         }
     }
@@ -205,7 +207,7 @@ pub fn undo(zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<Option<Roll
     for swap in &mut intent_log.swaps {
         // Only a finished swap has both trees complete.
         if intent_log.phase != RollbackPhase::Undoing && swap.step == SwapStep::Swapped {
-            told.extend(spared::before_undo(zone, intent_log.checkpoint, swap)?);
+            told.extend(preserved::before_undo(zone, intent_log.checkpoint, swap)?);
         }
     }
     let done = run_swap(zone, told, |effects| swap::back(intent_log, effects))?;
@@ -217,7 +219,7 @@ pub fn undo(zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<Option<Roll
 pub fn refuse_release(zone: &Zone, intent_log: &RollbackLog) -> Result<(), RollbackError> {
     let mut paths = Vec::new();
     for swap in &intent_log.swaps {
-        paths.extend(spared::among_replaced(zone, intent_log.checkpoint, swap)?);
+        paths.extend(preserved::among_replaced(zone, intent_log.checkpoint, swap)?);
     }
     if paths.is_empty() { Ok(()) } else { Err(RollbackError::NotBackedUp(paths)) }
 }
@@ -251,7 +253,7 @@ fn give_up(zone: &mut Zone, intent_log: &RollbackLog) -> Result<(), RollbackErro
 /// Runs the steps of a swap with the stored intent log, and adds their warnings to `told`.
 fn run_swap(
     zone: &Zone,
-    told: Vec<String>,
+    told: Vec<Text>,
     steps: impl FnOnce(&mut swap::SwapEffects<'_>) -> Result<(), RollbackError>,
 ) -> Result<RollbackReport, RollbackError> {
     let home = zone.home.clone();

@@ -20,19 +20,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{self, AtFlags, Mode, OFlags, Timespec, Timestamps};
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::entry::EntryKind;
+use zoneward_sectors::format::pax::{MemberKind, TarMember, TarReader};
+use zoneward_sectors::format::salvage::{SalvageOrigin, members};
+use zoneward_sectors::format::sector_reader::SectorRecords;
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, SourceId, TargetId, ZoneAlias};
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::pax::{MemberKind, TarMember, TarReader};
-use zoneward_sectors::salvage::{SalvageOrigin, members};
-use zoneward_sectors::sector_reader::SectorRecords;
+use zoneward_sectors::keys::owner::OwnerKeys;
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_targets::Target;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{BadDestination, ZoneError};
 use zoneward_zone::home::{io_at, real};
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use self::unknown::{OpenedCopy, SortedCopies};
 use crate::recover::system::OpenTarget;
@@ -61,7 +62,7 @@ pub struct SalvageReport {
     pub files: u64,
     pub bytes: u64,
     /// Some files that a gap has cut, or that could not be written, and why.
-    pub failed: Vec<(Vec<u8>, String)>,
+    pub failed: Vec<(Vec<u8>, Text)>,
     pub failed_count: u64,
     /// Some files that are older than the restored backup, because that lacked them.
     pub older: Vec<Vec<u8>>,
@@ -127,7 +128,7 @@ fn write_file(dir: &File, name: &[u8], member: &TarMember, reader: &mut TarReade
     for (start, end) in spans {
         for at in (start..end).step_by(piece.len()) {
             let len = (end - at).min(piece.len() as u64) as usize;
-            reader.read_content(&mut piece[..len]).map_err(|_| io::Error::other("a part of it is destroyed"))?;
+            reader.read_content(&mut piece[..len]).map_err(|_| io::Error::other(t!("a part of it is destroyed")))?;
             file.write_all_at(&piece[..len], at)?;
         }
     }
@@ -151,7 +152,7 @@ impl UnknownSectors {
     pub fn of(zone: &Zone) -> Self {
         let mut all = Self::default();
         for id in zone.targets().keys().copied() {
-            match zoneward_backup::copies::found_again::unknown_on(zone, id) {
+            match zoneward_backup::copies::readded_target::unknown_on(zone, id) {
                 Ok(copies) => all.copies.extend(copies.into_iter().map(|copy| (id, copy))),
                 Err(e) => all.unlisted.push((id, e)),
             }
@@ -240,9 +241,10 @@ fn count_and_sample<T>(samples: &mut Vec<T>, count: &mut u64, one: T) {
     }
 }
 
-/// Fails if a folder lies in the home of any zone. Restored files are not encrypted, and no backup holds a home.
+/// Fails if a folder is in the state directory of any zone. Restored files are not encrypted, and no backup holds a
+/// state directory.
 pub fn require_no_home(to: &Path) -> Result<(), ZoneError> {
-    match zoneward_sectors::homes::around(&real(to)) {
+    match zoneward_sectors::scan::state_dirs::around(&real(to)) {
         Some(_) => Err(ZoneError::Destination { to: to.to_owned(), why: BadDestination::InOtherHome }),
         None => Ok(()),
     }
@@ -390,7 +392,7 @@ impl<'a> Output<'a> {
             match self.put(&path, member, age, origin, reader) {
                 Err(e) if e.kind() != io::ErrorKind::StorageFull => {
                     let done = &mut self.done;
-                    count_and_sample(&mut done.failed, &mut done.failed_count, (path, e.to_string()));
+                    count_and_sample(&mut done.failed, &mut done.failed_count, (path, Text::of(&e)));
                     Ok(())
                 }
                 put => put,

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
-use zoneward_sources::revival::StoredFiles;
+use zoneward_sources::workload_restore::StoredFiles;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::home::io_at;
-use zoneward_zone::log::dropped;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::log::dropped;
+use zoneward_zone::util::paths::is_within;
 
 use super::history::{History, content};
 use super::{RestoreOptions, RestoreRequest, restore_checkpoint};

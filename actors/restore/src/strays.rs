@@ -9,11 +9,11 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::extract::{ExtractRoot, Extractor};
-use zoneward_sectors::glob::is_cachedir_tag;
-use zoneward_sectors::homes;
 use zoneward_sectors::restore::{StrayScope, UnlistableDir, strays};
+use zoneward_sectors::scan::glob::is_cachedir_tag;
+use zoneward_sectors::scan::state_dirs;
+use zoneward_sectors::tree::entry::is_at_or_below;
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
@@ -21,25 +21,25 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{kits, real};
 
 use super::{RestoreRequest, below};
-use crate::filter::RequestedPart;
+use crate::planning::filter::RequestedPart;
 use crate::tree::{Branch, join};
 
 /// Zoneward's own files and folders on this machine, by real paths.
 struct Own {
-    /// The zone's home, and its targets.
+    /// The zone's state directory, and its targets.
     folders: Vec<PathBuf>,
     kits: BTreeSet<PathBuf>,
     /// The names of the folders that hold the zone's backups, also those of a server.
     stores: BTreeSet<Vec<u8>>,
 }
 
-/// The real paths of the zone's home and of its local targets, and the symlinks that lead to them.
+/// The real paths of the zone's state directory and of its local targets, and the symlinks that lead to them.
 pub(super) fn in_use(zone: &Zone) -> Vec<PathBuf> {
     let mut all = vec![zone.home.dir().to_owned()];
     let mut away = Vec::new();
     for target in zone.state().targets.values() {
         let Ok(Url::File(folder)) = target.url.parse() else { continue };
-        // A target that is away may lie on a share that hangs, so its path is not resolved.
+        // A target that is away may be on a share that hangs, so its path is not resolved.
         let is_away = zone.not_at_hand().any(|u| u.target == target.id);
         if is_away { away.push(folder) } else { all.push(folder) }
     }
@@ -65,7 +65,7 @@ impl Own {
         })
     }
 
-    /// Whether a path is one of Zoneward's own, lies in one, or holds one.
+    /// Whether a path is one of Zoneward's own, is in one, or holds one.
     fn touches(&self, path: &Path, is_dir: bool) -> bool {
         let path = itself(path);
         let holds = |own: &PathBuf| is_dir && own.starts_with(&path);
@@ -76,11 +76,11 @@ impl Own {
             return true;
         }
         let is_in_store = path.iter().any(|name| self.stores.contains(name.as_bytes()));
-        is_in_store || homes::around(&path).is_some()
+        is_in_store || state_dirs::around(&path).is_some()
     }
 }
 
-/// Whether `place` lies in one of the `unknown` places, or is a folder that holds one.
+/// Whether `place` is in one of the `unknown` places, or is a folder that holds one.
 fn touches_unknown(unknown: &[Vec<u8>], place: &[u8], is_dir: bool) -> bool {
     unknown.iter().any(|top| is_at_or_below(place, top) || (is_dir && is_at_or_below(top, place)))
 }

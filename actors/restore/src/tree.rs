@@ -10,8 +10,8 @@
 pub(crate) mod dates;
 mod entries;
 mod logs;
-pub(crate) mod looked;
 mod relink;
+pub(crate) mod scanned_paths;
 mod seek;
 #[cfg(test)]
 mod tests;
@@ -20,22 +20,22 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use logs::LogMatcher;
+use scanned_paths::{ScanRecord, ScanTime};
 use zoneward_backup::copies::keyless::closed;
-use zoneward_consensus::model::State;
-use zoneward_consensus::names;
+use zoneward_model::records::State;
+use zoneward_model::sources::names;
 use zoneward_sectors::catalog::MergedEntries;
-use zoneward_sectors::entry::{is_at_or_below, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::path_display::show_path;
+use zoneward_sectors::tree::entry::{is_at_or_below, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::{Catalogs, CatalogsError};
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::absolute;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::paths::absolute;
 
 use crate::{HeldSource, held_by};
-use logs::LogMatcher;
-use looked::{ScanRecord, ScanTime};
 
 pub use entries::{BranchEntries, BranchEntry};
 pub use seek::SelectedEntries;
@@ -67,7 +67,7 @@ pub fn speaks_for(verdicts: &[PathVerdict], one_disk: impl Fn(usize, usize) -> b
     None
 }
 
-/// A source, and where it lies in the tree.
+/// A source, and where it is in the tree.
 #[derive(Clone, Debug)]
 pub struct PlacedSource {
     pub held: HeldSource,
@@ -178,7 +178,7 @@ pub fn tree_of(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<Branc
     branches(state, checkpoint, held_by(state, me, checkpoint).into_iter().map(PlacedSource::by_name).collect())
 }
 
-/// Whether one of two paths is the other one, or lies in it.
+/// Whether one of two paths is the other one, or is in it.
 fn overlap(a: &[u8], b: &[u8]) -> bool {
     is_at_or_below(a, b) || is_at_or_below(b, a)
 }
@@ -188,7 +188,7 @@ pub(crate) fn from_base(place: &[u8], base: &[u8]) -> Option<Vec<u8>> {
     if overlap(place, base) { Some(below(place, base).to_vec()) } else { None }
 }
 
-/// The parts of these branches that lie in the folder `base`, with that folder as the root of their places.
+/// The parts of these branches that are in the folder `base`, with that folder as the root of their places.
 pub(crate) fn rebased(branches: Vec<Branch>, base: &[u8]) -> Vec<Branch> {
     let part = |b: Branch| Some(Branch { top: from_base(&b.top, base)?, base: base.to_vec(), ..b });
     branches.into_iter().filter_map(part).collect()
@@ -269,7 +269,7 @@ impl Branch {
         self.speakers.iter().find(|speaker| speaker.at == self.top).map(|speaker| &speaker.held)
     }
 
-    /// Whether a place can lie in it.
+    /// Whether a place can be in it.
     pub fn holds(&self, at: &[u8]) -> bool {
         is_at_or_below(at, &self.top)
     }
@@ -314,13 +314,13 @@ impl Branch {
         self.names(&join(&self.top, path)).next().unwrap_or_default()
     }
 
-    /// Whether one of the two lies in the other.
+    /// Whether one of the two is in the other.
     pub fn meets(&self, other: &Self) -> bool {
         overlap(&self.top, &other.top)
     }
 
     /// Whether no source looked at a path, so that its absence from the checkpoint proves nothing. The path is relative
-    /// to the branch's top, and lies in a stored folder. `in_cache` tells whether that folder is marked as a cache.
+    /// to the branch's top, and is in a stored folder. `in_cache` tells whether that folder is marked as a cache.
     pub fn leaves_out(&self, path: &[u8], is_dir: bool, in_cache: &dyn Fn() -> bool) -> bool {
         let path = self.in_tree(path);
         for speaker in self.speakers.iter() {
@@ -340,14 +340,14 @@ impl Branch {
         true
     }
 
-    /// Whether a place of the whole tree lies in one of the sources, and that one's patterns let it in.
+    /// Whether a place of the whole tree is in one of the sources, and that one's patterns let it in.
     pub(crate) fn covers(&self, at: &[u8], is_dir: bool) -> bool {
         self.speakers
             .iter()
             .any(|speaker| is_at_or_below(at, &speaker.at) && speaker.admits(below(at, &speaker.at), is_dir))
     }
 
-    /// Where its sources lie in the whole tree.
+    /// Where its sources are in the whole tree.
     pub fn tops(&self) -> Vec<Vec<u8>> {
         self.speakers.iter().map(|speaker| speaker.at.clone()).collect()
     }

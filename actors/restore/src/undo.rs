@@ -1,5 +1,6 @@
-//! Ransomware ruins files over hours or days, while people go on working on others. A rollback to one backup would lose
-//! that work. An undo gives each ruined file its newest good version, and leaves all other files alone (decision 0390).
+//! Ransomware corrupts files over hours or days, while people go on working on others. A rollback to one backup would
+//! lose that work. An undo gives each corrupted file its newest good version, and leaves all other files alone
+//! (decision 0390).
 //!
 //! The attack goes on after the last backup, so a folder of this device is judged as it is now. The good versions
 //! become a private checkpoint, which the usual restore reads. The *remains* of a file, often under a new name, are put
@@ -15,29 +16,29 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use zoneward_backup::journal::changes::TimelineSectors;
-use zoneward_backup::ruin;
-pub use zoneward_backup::ruin::{FileHarm, Ruin, RuinedFile};
-use zoneward_consensus::alarms::{AlarmVerdict, LastGood};
-use zoneward_consensus::model::{Checkpoint, Source, State, TaskStats};
-use zoneward_consensus::retention_rules::PINNED_MS;
+use zoneward_backup::ransomware;
+pub use zoneward_backup::ransomware::{CorruptedFile, FileHarm, Ruin};
+use zoneward_model::records::{Checkpoint, Source, State, TaskStats};
+use zoneward_model::retention::alarms::{AlarmVerdict, LastGood};
+use zoneward_model::retention::retention_policy::PINNED_MS;
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::path_display::show_path;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_sources::{ReadingDevice, admit, live_path};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
-use zoneward_zone::log::chain;
-use zoneward_zone::paths::absolute;
+use zoneward_zone::util::log::chain;
+use zoneward_zone::util::paths::absolute;
 
 pub use self::changed::OtherChange;
 use crate::moment::private::PrivateState;
 use crate::moment::{self, ZoneAtTime};
-use crate::{RestoreOptions, RestoreRequest, restore_over_ruin};
+use crate::{RestoreOptions, RestoreRequest, restore_over_corruption};
 
-/// The ruined files of one source. Nothing is changed until [`Self::run`].
+/// The corrupted files of one source. Nothing is changed until [`Self::run`].
 pub struct Undo {
     pub source: Source,
     /// The source's name as this device shows it.
@@ -58,15 +59,15 @@ pub struct Undo {
 }
 
 fn no_backup() -> ZoneError {
-    ZoneError::Sector("there is no finished backup yet".into())
+    ZoneError::Sector(t!("there is no finished backup yet"))
 }
 
 /// The backup at which the search begins: the one of 30 days ago, or the last good one of an older alarm. It is never
 /// before changes that the owner has signed for.
 fn first_seq(state: &State, source: &Source) -> u64 {
-    let mut first = ruin::seq_before(state, PINNED_MS);
+    let mut first = ransomware::seq_before(state, PINNED_MS);
     let mut signed = 0;
-    for alarm in state.alarm_records().filter(|alarm| alarm.source == source.id && alarm.is_of_ruin()) {
+    for alarm in state.alarm_records().filter(|alarm| alarm.source == source.id && alarm.is_of_corruption()) {
         match alarm.answer {
             Some(answer) if answer.verdict == AlarmVerdict::Signed => signed = signed.max(answer.until_seq),
             _ => {
@@ -88,14 +89,14 @@ fn live_folder(state: &State, me: NodeId, source: &Source) -> Option<PathBuf> {
 }
 
 impl Undo {
-    /// Finds the ruined files of a source, and their good versions.
+    /// Finds the corrupted files of a source, and their good versions.
     pub fn examine(own: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
-        // An infected device is taken off the network, and its newest good versions may be in side backups.
-        let with_side = own.with_private(own.state().clone(), Default::default())?.with_side_backups()?;
-        let (zone, moments) = moment::open(if with_side.is_aside() { &with_side } else { own })?;
+        // An infected device is taken off the network, and its newest good versions may be in offline backups.
+        let with_side = own.with_private(own.state().clone(), Default::default())?.with_offline_backups()?;
+        let (zone, moments) = moment::open(if with_side.is_offline() { &with_side } else { own })?;
         let state = zone.shared_state();
         let name = state.name_on(zone.node(), source);
-        let backups = ruin::backups_since(&state, source, first_seq(&state, source));
+        let backups = ransomware::backups_since(&state, source, first_seq(&state, source));
         let (_, newest) = backups.last().ok_or_else(no_backup)?;
         let opener = zone.opener();
         let has_all_keys = backups.iter().all(|(_, task)| zone.catalogs(&opener).are_open(&task.layers));
@@ -107,19 +108,19 @@ impl Undo {
         let mut found = if is_live {
             let mut folder =
                 present::LiveFolder::scan(&zone, &admit(ReadingDevice::of(own), source)?, &newest.layers, stop)?;
-            let found = ruin::in_history(&zone, &backups, Some(&moments), &mut folder);
+            let found = ransomware::in_history(&zone, &backups, Some(&moments), &mut folder);
             folder.finish(found)?
         } else {
-            ruin::in_history(&zone, &backups, Some(&moments), &mut present::stored(&zone, &moments, newest)?)?
+            ransomware::in_history(&zone, &backups, Some(&moments), &mut present::stored(&zone, &moments, newest)?)?
         };
         let mut gone = Vec::new();
         let mut other_change = None;
         if let Some(alarm) = state.alarm_of(source.id)
-            && alarm.is_of_ruin()
+            && alarm.is_of_corruption()
         {
             earlier::add_stored(&zone, &alarm, &backups, &moments, place.as_deref(), &mut found)?;
             gone = earlier::gone(&zone, &alarm, &backups, place.as_deref(), &mut found)?;
-            match changed::beside_ruin(&zone, &alarm, &found) {
+            match changed::beside_corruption(&zone, &alarm, &found) {
                 Ok(change) => other_change = change,
                 Err(e) => found.doubts.push(chain(&e)),
             }
@@ -149,7 +150,7 @@ impl Undo {
     }
 
     /// A backup or a moment that has a file's good version.
-    pub fn origin(&self, file: &RuinedFile) -> LastGood {
+    pub fn origin(&self, file: &CorruptedFile) -> LastGood {
         let backup = self.backups[file.good_at.backup];
         match file.good_at.moment_ms {
             Some(at_ms) => LastGood { seq: backup.seq, at_ms, is_moment: true },
@@ -157,9 +158,9 @@ impl Undo {
         }
     }
 
-    /// Whether side backups were judged, which the zone does not know yet.
-    pub fn is_aside(&self) -> bool {
-        self.zone.is_aside()
+    /// Whether offline backups were judged, which the zone does not know yet.
+    pub fn is_offline(&self) -> bool {
+        self.zone.is_offline()
     }
 
     /// Whether files may stay damaged after an undo, apart from those that fail to be restored.
@@ -228,7 +229,7 @@ impl Undo {
             options: RestoreOptions { keep_replaced: true, ..RestoreOptions::default() },
             threads,
         };
-        restore_over_ruin(&view.zone, &request, in_place, progress, &mut |more| report.add(more), &mut |_, _| {})
+        restore_over_corruption(&view.zone, &request, in_place, progress, &mut |more| report.add(more), &mut |_, _| {})
     }
 }
 

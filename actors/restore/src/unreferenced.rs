@@ -1,26 +1,29 @@
 //! Finds the sectors on the targets that nothing refers to, so that the owner can free them.
 //!
 //! A file that the state does not know may still be needed. A head on any target may lead to it, also the head of
-//! another history. So may the record of an offline backup, or a node that is away may have written it. Only the owner's
-//! key opens such a file and tells which sector it holds. Whatever cannot be read is kept. This module deletes nothing.
+//! another history. So may the record of an offline backup, or a node that is away may have written it. Only the
+//! owner's key opens such a file and tells which sector it holds. Whatever cannot be read is kept. This module deletes
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use zoneward_backup::heads::freshness::POINTER_LEN_MAX;
 use zoneward_backup::heads::headchain::signed_head;
-use zoneward_consensus::export::import_state;
-use zoneward_consensus::limits::EXPORT_LEN_MAX;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::limits::EXPORT_LEN_MAX;
+use zoneward_model::records::State;
+use zoneward_model::records::export::import_state;
+use zoneward_sectors::format::encryption::Trailer;
+use zoneward_sectors::format::sector_reader::{ExpectedSector, SectorIn, SectorReadError, read_header};
 use zoneward_sectors::ids::{CopyId, NodeId, SectorId, TargetId};
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::pack::IndexJson;
-use zoneward_sectors::sector_reader::{ExpectedSector, SectorIn, SectorReadError, read_header};
-use zoneward_sectors::stream::Trailer;
 use zoneward_targets::ObjectName;
-use zoneward_zone::copy_reader::{CopyInput, to_io};
-use zoneward_zone::log::chain;
-use zoneward_zone::{Zone, at_once};
+use zoneward_zone::Zone;
+use zoneward_zone::storage::copy_reader::{CopyInput, to_io};
+use zoneward_zone::util::log::chain;
+use zoneward_zone::util::parallel;
 
 use crate::recover::system::{OpenTarget, RecoveryTargets, open_sector, read_state};
 
@@ -76,7 +79,7 @@ pub struct TargetScan {
     files: BTreeMap<TargetId, Vec<UnknownFile>>,
     references: References,
     /// The targets that could not be read completely, each with the cause.
-    pub failed: BTreeMap<TargetId, String>,
+    pub failed: BTreeMap<TargetId, Text>,
 }
 
 impl TargetScan {
@@ -86,7 +89,7 @@ impl TargetScan {
         for record in zone.state().targets.values() {
             let Some(target) = zone.target(record.id) else {
                 let cause = zone.unreachable().iter().find(|away| away.target == record.id);
-                scan.failed.insert(record.id, cause.map_or("it is not reachable".into(), |away| chain(&away.error)));
+                scan.failed.insert(record.id, cause.map_or(t!("it is not reachable"), |away| chain(&away.error)));
                 continue;
             };
             opened.insert(record.id, OpenTarget::new(record.name.clone(), record.alias, target.clone()));
@@ -105,7 +108,7 @@ impl TargetScan {
         scan
     }
 
-    fn read_files(&mut self, zone: &Zone, id: TargetId, open: &OpenTarget, owner: &OwnerKeys) -> Result<(), String> {
+    fn read_files(&mut self, zone: &Zone, id: TargetId, open: &OpenTarget, owner: &OwnerKeys) -> Result<(), Text> {
         let mut unknown = open.target.list(open.alias).map_err(|e| chain(&e))?.sectors;
         unknown.retain(|(copy, _)| !zone.state().copies.contains_key(copy));
         let target = &open.target;
@@ -116,7 +119,7 @@ impl TargetScan {
         };
         let mut files = Vec::new();
         for batch in unknown.chunks(OPENED_AT_ONCE) {
-            for (&(copy, len), inspected) in batch.iter().zip(at_once::each(batch, inspect_one)) {
+            for (&(copy, len), inspected) in batch.iter().zip(parallel::each(batch, inspect_one)) {
                 let trailer = match inspected {
                     Ok((trailer, None)) => Some(trailer),
                     Ok((trailer, Some(offline_backup))) => {
@@ -126,7 +129,7 @@ impl TargetScan {
                     }
                     Err(e) if !e.is_damage() => return Err(chain(&e)),
                     Err(e) if is_offline_record(zone, open, copy) => {
-                        return Err(format!("file {copy} describes an offline backup, and is damaged: {}", chain(&e)));
+                        return Err(t!("file {copy} describes an offline backup, and is damaged: {}", chain(&e)));
                     }
                     Err(_) => None,
                 };
@@ -137,17 +140,17 @@ impl TargetScan {
         Ok(())
     }
 
-    fn read_head(&mut self, id: TargetId, opened: &RecoveryTargets, owner: &OwnerKeys) -> Result<(), String> {
+    fn read_head(&mut self, id: TargetId, opened: &RecoveryTargets, owner: &OwnerKeys) -> Result<(), Text> {
         let open = &opened[&id];
         let has_no_unknown_files = self.files.get(&id).is_some_and(Vec::is_empty);
         let bytes = match open.target.get_object(open.alias, ObjectName::Pointer, POINTER_LEN_MAX) {
             Ok(bytes) => bytes,
             // Without a head, a recovery searches the target's files for system data.
             Err(e) if e.is_not_found() && has_no_unknown_files => return Ok(()),
-            Err(e) => return Err(format!("its head cannot be read: {}", chain(&e))),
+            Err(e) => return Err(t!("its head cannot be read: {}", chain(&e))),
         };
         let Some(head) = signed_head(&bytes, owner.public().sign_public()) else {
-            return Err("its head is damaged, or belongs to another zone".into());
+            return Err(t!("its head is damaged, or belongs to another zone"));
         };
         let state = read_state(opened, &head.payload, owner).map_err(|e| chain(&e))?;
         self.references.sectors.insert(head.payload.sector);

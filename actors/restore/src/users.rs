@@ -13,6 +13,7 @@ pub mod plan;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use zoneward_base::message::{Text, messages};
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::PackError;
 use zoneward_sectors::restore::RestoreReport;
@@ -22,6 +23,7 @@ use zoneward_zone::errors::ZoneError;
 use crate::recover::RecoverError;
 
 /// Why an export or an import failed.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum UserError {
     #[error(transparent)]
@@ -37,7 +39,7 @@ pub enum UserError {
     #[error("an export to {0} was cut, and it was of another backup or of other sources")]
     OtherExport(String),
     #[error("the export is whole but could not be published: {0}")]
-    Unpublished(String),
+    Unpublished(Text),
     #[error("this is not an export of a user: {0}")]
     NotAnExport(&'static str),
     #[error("the note on this import, {0}, cannot be used")]

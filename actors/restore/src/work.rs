@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::process::{getegid, geteuid};
-use zoneward_backup::ruin::RuinedFile;
-use zoneward_consensus::names;
-use zoneward_sectors::above::{self, ParentFolder};
+use zoneward_backup::ransomware::CorruptedFile;
+use zoneward_base::message::Text;
+use zoneward_model::sources::names;
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::extract::{AsideFolders, ExtractRoot, Extractor};
@@ -19,28 +19,30 @@ use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{
     RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights,
 };
+use zoneward_sectors::tree::ancestors::{self, ParentFolder};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::above_of;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
-use zoneward_zone::log::{chain, dropped};
-use zoneward_zone::paths::absolute;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::{chain, dropped};
+use zoneward_zone::util::paths::absolute;
 
-use crate::closed_parents::{Audience, ClosedParents, stored_parents};
-use crate::fetched::{AccessInheritance, InheritedAccess};
-use crate::filter::RequestedPart;
-use crate::newest::WithNewest;
-use crate::owners::{Owners, mapping_for};
 use crate::pipeline::{Destination, ForeignParts, Safeguards};
-use crate::plan::RestorePlan;
-use crate::remains::put_remains_aside;
+use crate::planning::filter::RequestedPart;
+use crate::planning::plan::RestorePlan;
+use crate::ransomware_leftovers::put_remains_aside;
+use crate::safeguards::origin;
+use crate::safeguards::owners::{Owners, mapping_for};
+use crate::safeguards::parent_access::ParentAccess;
+use crate::safeguards::private_parents::{Audience, ClosedParents, stored_parents};
+use crate::safeguards::remote_files::{AccessInheritance, InheritedAccess};
+use crate::safeguards::stored_on_disk::WithNewest;
+use crate::safeguards::torn::TornFiles;
 use crate::strays::{in_use, strays_of};
-use crate::torn::TornFiles;
 use crate::tree::{Branch, ancestors, below, join};
-use crate::way_in::WayIn;
-use crate::{HeldSource, OwnerMapping, RestoreRequest, date, origin};
+use crate::{HeldSource, OwnerMapping, RestoreRequest, date};
 
 /// A restore under way.
 pub(crate) struct RestoreRun<'a> {
@@ -49,19 +51,20 @@ pub(crate) struct RestoreRun<'a> {
     opener: &'a SectorOpener,
     plan: &'a RestorePlan,
     aside: Arc<AsideFolders>,
-    /// The zone's home and local targets, which the restore must not move.
+    /// The zone's state directory and local targets, which the restore must not move.
     needed: Vec<PathBuf>,
     targets: Vec<PathBuf>,
     /// The destination, or `/` for a restore in place. No stored path can lead out of it.
     pub dir: &'a Path,
     was_empty: bool,
-    /// `dir` exists and stands for a stored folder. It keeps its own mode and owner: it may be `/tmp`, or a home.
+    /// `dir` exists and stands for a stored folder. It keeps its own mode and owner: it may be `/tmp`, or a state
+    /// directory.
     keeps_dir: bool,
     /// The owner and permissions that each fetched source inherits. They are read before any folder is made.
     access: Vec<(SourceId, InheritedAccess)>,
     mapping: OwnerMapping,
     /// Empty unless this is an undo in place.
-    pub ruined: &'a [RuinedFile],
+    pub ruined: &'a [CorruptedFile],
 }
 
 impl<'a> RestoreRun<'a> {
@@ -85,7 +88,7 @@ impl<'a> RestoreRun<'a> {
             }
         }
         let needed = in_use(zone);
-        let targets = crate::destination::local_targets(zone);
+        let targets = crate::safeguards::destination::local_targets(zone);
         let is_restored = |held: &HeldSource, name: &[u8]| {
             let is_planned = plan.branches.iter().flat_map(Branch::sources).any(|other| other.source == held.source);
             is_planned && (request.wanted)(name, false)
@@ -178,8 +181,8 @@ impl<'a> RestoreRun<'a> {
         Ok(Safeguards { foreign, fetched, owners: Some(owners), closed_parents: None, torn })
     }
 
-    /// `None` if the stored modes apply as they are. A workload needs its exact modes, and fetched files get those of the
-    /// destination. A restore in place has the stored parents, unless it makes missing ones with `plain` modes.
+    /// `None` if the stored modes apply as they are. A workload needs its exact modes, and fetched files get those of
+    /// the destination. A restore in place has the stored parents, unless it makes missing ones with `plain` modes.
     fn closed_parents(
         &self,
         branch: &Branch,
@@ -219,7 +222,7 @@ impl<'a> RestoreRun<'a> {
         branch: &'a Branch,
         progress: &RestoreProgress,
         report: &mut RestoreReport,
-        ways: &mut Vec<WayIn>,
+        ways: &mut Vec<ParentAccess>,
     ) -> Result<Option<ExtractRoot>, ZoneError> {
         let zone = self.zone;
         let request = self.request;
@@ -240,7 +243,7 @@ impl<'a> RestoreRun<'a> {
         let has_fetched = !self.fetched_in(branch).is_empty();
         if !has_fetched
             && let Some(to) = &request.to
-            && let Some(way) = WayIn::to(to, top, is_stored)
+            && let Some(way) = ParentAccess::to(to, top, is_stored)
         {
             ways.push(way);
         }
@@ -271,7 +274,7 @@ impl<'a> RestoreRun<'a> {
         if let Some(e) = unread {
             report.warn(
                 top,
-                format!("the folders above it are made with mode 755, because theirs cannot be read: {}", chain(&e)),
+                t!("the folders above it are made with mode 755, because theirs cannot be read: {}", chain(&e)),
             );
         }
         Ok(Some(place))
@@ -290,7 +293,7 @@ impl<'a> RestoreRun<'a> {
             return Ok(Vec::new());
         }
         let all = above_of(self.zone.state(), self.opener, &held.layers)?;
-        Ok(above::placed(&names::inside(&held.name), &branch.top, &all))
+        Ok(ancestors::placed(&names::inside(&held.name), &branch.top, &all))
     }
 
     /// Puts aside the files in the requested part of a branch that the checkpoint does not hold. The `intact` versions
@@ -308,14 +311,14 @@ impl<'a> RestoreRun<'a> {
                 return;
             }
             if let Err(e) = extractor.put_aside(at) {
-                report.leave_out(at, e.to_string());
+                report.leave_out(at, Text::of(&e));
             }
         };
         let unknown = &self.plan.unknown[..];
         let shut = strays_of(self.zone, catalogs, self.request, (branch, unknown), self.dir, place, put_aside);
         report.tell_aside(place);
         for (at, why) in shut? {
-            report.leave_out(&at, why.to_string());
+            report.leave_out(&at, Text::of(&why));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
-//! Parts of a folder may be stored by other sources: a stricter source inside it, or a database server that was found in
-//! it. Whoever backs up the folder expects those parts too, so these *companions* are backed up with it.
+//! Parts of a folder may be stored by other sources: a stricter source inside it, or a database server that was found
+//! in it. Whoever backs up the folder expects those parts too, so these *companions* are backed up with it.
 
-use zoneward_consensus::model::{Source, State};
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::SourceId;
 

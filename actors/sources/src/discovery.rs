@@ -1,5 +1,5 @@
-//! Finds the database servers, Compose projects and machines that run on this device, and that no source covers. It calls
-//! none of them: it reads `/proc`, and asks Docker.
+//! Finds the database servers, Compose projects and machines that run on this device, and that no source covers. It
+//! calls none of them: it reads `/proc`, and asks Docker.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,21 +10,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::names::SourceName;
-use zoneward_consensus::reading::SnapshotKind;
-use zoneward_consensus::workloads::Workload;
-use zoneward_sectors::accounts::SystemAccounts;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::consistency::SnapshotKind;
+use zoneward_model::sources::names::SourceName;
+use zoneward_model::sources::workloads::Workload;
 use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::tree::accounts::SystemAccounts;
 use zoneward_zone::mounts::probe::is_read;
 
-use crate::database::{address_of, private_copy};
-use crate::docker::client::{self, Container, PROJECT};
-use crate::docker::project::name_of;
 use crate::excludes::left_out;
 use crate::excludes::restricted::path_in;
-use crate::shared::server_address::ServerAddress;
-use crate::shared::tool::WaitLimits;
+use crate::kinds::database::{address_of, private_copy};
+use crate::kinds::docker::client::{self, Container, PROJECT};
+use crate::kinds::docker::project::name_of;
+use crate::kinds::shared::server_address::ServerAddress;
+use crate::kinds::shared::tool::WaitLimits;
 
 /// The name of each server's process, and its scheme.
 const PROGRAMS: [(&str, &str); 7] = [

@@ -3,16 +3,18 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::names::SourceName;
-use zoneward_consensus::workloads::Workload;
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::names::SourceName;
+use zoneward_model::sources::workloads::Workload;
 use zoneward_zone::errors::ZoneError;
 
-use crate::admission::{self, AdmissionChecks, Admitted};
+use crate::consent::admission::{self, AdmissionChecks, Admitted};
 use crate::kind::SourceKind;
+use crate::kinds::shared::tool::WaitLimits;
+use crate::kinds::{bucket, database, disk, docker, folder, import, remote, stream, vm};
 use crate::ready::ReadySource;
-use crate::shared::tool::WaitLimits;
-use crate::{Pass, ReadingDevice, bucket, database, disk, docker, folder, import, remote, stream, vm};
+use crate::{Pass, ReadingDevice};
 
 /// Stopped containers are started first: a command after a source, or a database, may need them.
 pub(crate) const KINDS: [&dyn SourceKind; 9] = [
@@ -52,7 +54,7 @@ fn kind_of(name: &[u8]) -> &'static dyn SourceKind {
 
 /// Tries the programs and the server that a workload needs, and returns warnings. The zone need not have the source
 /// yet.
-pub fn probe(here: ReadingDevice<'_>, source: &Source, stop: &Arc<AtomicBool>) -> Result<Vec<String>, ZoneError> {
+pub fn probe(here: ReadingDevice<'_>, source: &Source, stop: &Arc<AtomicBool>) -> Result<Vec<Text>, ZoneError> {
     let source = &admit_to_probe(here, source)?;
     kind_of(&source.path).probe(here.home, source, &WaitLimits::of(source, stop)).map_err(|e| e.of(&source.path))
 }

@@ -6,9 +6,9 @@ pub mod restricted;
 
 use std::sync::Arc;
 
-use zoneward_consensus::model::{Source, State, Task};
-use zoneward_sectors::glob::Excludes;
-use zoneward_sectors::walk::ExcludeFilter;
+use zoneward_model::records::{Source, State, Task};
+use zoneward_sectors::scan::glob::Excludes;
+use zoneward_sectors::scan::walk::ExcludeFilter;
 use zoneward_zone::errors::ZoneError;
 
 use self::own::is_own;

@@ -1,22 +1,23 @@
-//! The files of a running database server do not fit together when they are read one by one. So a server whose data is in
-//! a folder source becomes a source of its own, with the folder's write-only setting, targets and copies.
+//! The files of a running database server do not fit together when they are read one by one. So a server whose data is
+//! in a folder source becomes a source of its own, with the folder's write-only setting, targets and copies.
 //!
-//! This device's consent to read the folder counts for the server, because both give the same data. The address comes from
-//! this device's own processes, never from the zone's state.
+//! This device's consent to read the folder counts for the server, because both give the same data. The address comes
+//! from this device's own processes, never from the zone's state.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::Source;
-use zoneward_consensus::reading::ReadOptions;
-use zoneward_consensus::workloads::DrillsChange;
+use zoneward_model::commands::Command;
+use zoneward_model::records::Source;
+use zoneward_model::sources::consistency::ReadOptions;
+use zoneward_model::sources::workloads::DrillsChange;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::errors::ZoneError;
 
 use crate::companions::database_id;
+use crate::consent::allowed;
 use crate::discovery::{self, Running};
-use crate::{ReadingDevice, admit, allowed, probe};
+use crate::{ReadingDevice, admit, probe};
 
 /// Seconds that a server gets to answer. The backup of the folder may be waiting.
 const PROBE_S: u32 = 30;

@@ -1,14 +1,14 @@
-//! The bodies of the fuzz targets in `actors/sources/fuzz`. A parser must not panic, hang, or take memory without bound. Each
-//! body also checks what the parser's caller relies on.
+//! The bodies of the fuzz targets in `actors/sources/fuzz`. A parser must not panic, hang, or take memory without
+//! bound. Each body also checks what the parser's caller relies on.
 
 use std::fs::File;
 use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 
-pub use super::database::fuzz::{binlog, mariadb_sql, mongo_archive, postgres_sql, wal};
-pub use super::disk::fuzz::{fat, partition_table};
-pub use crate::shared::image::fuzz::nbd;
+pub use crate::kinds::database::fuzz::{binlog, mariadb_sql, mongo_archive, postgres_sql, wal};
+pub use crate::kinds::disk::fuzz::{fat, partition_table};
+pub use crate::kinds::shared::image::fuzz::nbd;
 
 #[cfg(test)]
 mod tests;

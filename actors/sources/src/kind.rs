@@ -2,20 +2,21 @@
 
 use std::path::Path;
 
-use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Source};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
-use crate::admission::{AdmissionChecks, Admitted};
+use crate::consent::admission::{AdmissionChecks, Admitted};
 use crate::facts::{SourceFacts, SourceNature};
+use crate::kinds::shared::tool::WaitLimits;
 use crate::ready::ReadySource;
-use crate::shared::tool::WaitLimits;
 use crate::survey::Survey;
 use crate::{Pass, ReadingDevice};
 
 pub(crate) trait SourceKind: AdmissionChecks + Sync {
     /// See [`crate::probe`].
-    fn probe(&self, _: &Path, _: &Source, _: &WaitLimits) -> Result<Vec<String>, WorkloadError> {
+    fn probe(&self, _: &Path, _: &Source, _: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
         Ok(Vec::new())
     }
 
@@ -72,6 +73,6 @@ impl<'a> Cleaning<'a> {
 pub(crate) enum LeavingSources<'a> {
     /// A source was changed or removed. This is how it was, and the state is the new one.
     Source(ReadingDevice<'a>, &'a Source),
-    /// The home is wiped. These were its workloads.
+    /// The state directory is wiped. These were its workloads.
     Device(&'a Path, &'a [Admitted]),
 }

@@ -6,12 +6,12 @@
 
 use std::path::Path;
 
-use zoneward_consensus::model::Source;
+use zoneward_model::records::Source;
 use zoneward_zone::errors::ZoneError;
 
 use crate::dispatch::{KINDS, admit_to_probe, kind_in};
 use crate::kind::{Cleaning, CleaningDepth, LeavingSources};
-use crate::shared::scratch::Scratch;
+use crate::kinds::shared::scratch::Scratch;
 use crate::{Admitted, ReadingDevice};
 
 /// Undoes what killed backups have left in live services. Returns what could not be undone.
@@ -40,7 +40,7 @@ pub fn own_workloads(here: ReadingDevice<'_>) -> Vec<Admitted> {
     workloads.filter_map(|source| admit_to_probe(here, source).ok()).collect()
 }
 
-/// Removes all that live services keep for this device, whose home is wiped.
+/// Removes all that live services keep for this device, whose state directory is wiped.
 pub fn release_all(home: &Path, workloads: &[Admitted]) -> Vec<ZoneError> {
     let mut failed = Vec::new();
     for kind in KINDS {

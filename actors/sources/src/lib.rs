@@ -8,79 +8,70 @@
 //! 4. The packer reads `SourceShape::task`, and `SourceShape::finish` cleans up and gives the verdict.
 //! 5. [`sanity::judge`] compares what was packed with the last backup.
 //!
-//! The same seam has the rest of a kind's life: [`clean_up`] and [`release`], and its [`revival`]. A new kind is a
-//! module beside `folder`, a variant of `Workload`, an arm and an entry in `dispatch`, and arms in `revival`. Consent
-//! and the sanity checks lie in the steps, and a kind only supplies the facts.
+//! The same seam has the rest of a kind's life: [`clean_up`] and [`release`], and its [`workload_restore`]. A new kind
+//! is a module beside `folder`, a variant of `Workload`, an arm and an entry in `dispatch`, and arms in `revival`.
+//! Consent and the sanity checks are in the steps, and a kind only supplies the facts.
 //!
 //! A module uses only those above it in this table. A test reads the table and checks that. One kind uses another only
 //! for the reason that its row gives.
 //!
 //! | module | content |
 //! | --- | --- |
-//! | `pass`, `lookup` | the context of work on a source; its name, path and devices |
+//! | `context`, `lookup` | the context of work on a source; its name, path and devices |
 //! | `link`, `excludes` | following links safely; the paths that a source leaves out |
 //! | `companions` | the sources that are backed up together with a folder |
-//! | `allowed`, `admission` | this device's consent; the proof that a source has it |
+//! | `consent::allowed`, `consent::admission` | this device's consent; the proof that a source has it |
 //! | `facts`, `survey`, `ready` | the results of a kind: its identity and sizes, its changes, its members |
-//! | `shared` | other programs, temporary folders, disk images, copies of SQLite databases |
-//! | `qemu` | talks to a running machine, and undoes what a backup has left in it |
+//! | `kinds::shared` | other programs, temporary folders, disk images, copies of SQLite databases |
+//! | `kinds::qemu` | talks to a running machine, and undoes what a backup has left in it |
 //! | `preparation` | the commands before and after a backup, snapshots, and the records that outlast a kill |
-//! | `shapes` | the shapes that several kinds share: dumps and images |
-//! | `kind`, `revival_request` | the interface of a kind; a request to load, start or drill a backup |
-//! | `folder`, `stream`, `disk`, `vm`, `bucket` | kinds that use no other kind |
-//! | `import` | a kind. It uses `folder`, because an old backup is a folder |
-//! | `docker` | a kind. It uses `folder`, because it scans volumes as folders |
-//! | `database` | a kind. It uses `docker`, because a server may run in a container |
-//! | `remote` | a kind. It uses `bucket`, because both seal their credentials and match patterns alike |
+//! | `kinds::shapes` | the shapes that several kinds share: dumps and images |
+//! | `kind`, `restore_request` | the interface of a kind; a request to load, start or drill a backup |
+//! | `kinds::folder`, `kinds::stream`, `kinds::disk`, `kinds::vm`, `kinds::bucket` | kinds that use no other kind |
+//! | `kinds::import` | a kind. It uses `folder`, because an old backup is a folder |
+//! | `kinds::docker` | a kind. It uses `folder`, because it scans volumes as folders |
+//! | `kinds::database` | a kind. It uses `docker`, because a server may run in a container |
+//! | `kinds::remote` | a kind. It uses `bucket`, because both seal their credentials and match patterns alike |
 //! | `dispatch` | finds the kind of a source; admits, probes and prepares it |
-//! | `leftovers`, `sanity`, `revival` | for all kinds: cleaning up; the sanity checks; loading, starting and drilling |
-//! | `look` | partial scans of a continuous folder, with admission and sanity checks |
+//! | `leftovers`, `sanity`, `workload_restore` | for all kinds: cleaning up; the sanity checks; loading, starting and drilling |
+//! | `partial_survey` | partial scans of a continuous folder, with admission and sanity checks |
 //! | `discovery` | finds servers, projects and machines that no source covers |
 //! | `found_databases` | makes a source for a database server that runs inside a folder source |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-pub mod admission;
-pub mod allowed;
-pub mod bucket;
+#[macro_use]
+extern crate zoneward_base;
+
 pub mod companions;
-pub mod database;
+pub mod consent;
+mod context;
 pub mod discovery;
-pub mod disk;
 mod dispatch;
-pub mod docker;
 pub mod excludes;
 pub mod facts;
-pub mod folder;
 pub mod found_databases;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-pub mod import;
 mod kind;
+pub mod kinds;
 mod leftovers;
 pub mod link;
-pub mod look;
 mod lookup;
-mod pass;
+pub mod partial_survey;
 pub mod preparation;
-mod qemu;
 pub mod ready;
-pub mod remote;
-pub mod revival;
-mod revival_request;
+mod restore_request;
 pub mod sanity;
-mod shapes;
-pub mod shared;
-pub mod stream;
 pub mod survey;
-pub mod vm;
+pub mod workload_restore;
 
-pub use self::admission::{Admitted, require_allowed};
+pub use self::context::{Pass, PassPurpose, ReadingDevice};
 pub use self::dispatch::{admit, check, prepare, probe};
 pub use self::kind::{Cleaning, CleaningDepth};
 pub use self::leftovers::{clean_up, own_workloads, release, release_all};
 pub use self::lookup::{devices_of, files_of, live_path, source_path};
-pub use self::pass::{Pass, PassPurpose, ReadingDevice};
 pub use self::sanity::check_scan;
+pub use crate::consent::admission::{Admitted, require_allowed};
 
 #[cfg(test)]
 mod tests {
@@ -88,13 +79,13 @@ mod tests {
     use std::os::unix::ffi::OsStringExt;
     use std::path::PathBuf;
 
-    use zoneward_consensus::model::{Source, State};
-    use zoneward_consensus::names::NameMapping;
+    use zoneward_model::records::{Source, State};
+    use zoneward_model::sources::names::NameMapping;
     use zoneward_sectors::ids::{NodeId, SourceId};
     use zoneward_zone::errors::ZoneError;
 
     use super::*;
-    use zoneward_zone::home::consent::{Consent, begin_with};
+    use zoneward_zone::home::allowlist::{Consent, begin_with};
 
     const ME: NodeId = NodeId([1; 16]);
 

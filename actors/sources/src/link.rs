@@ -13,10 +13,10 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::{Mode, OFlags, open};
-use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
+use zoneward_model::records::{Checkpoint, Source, State, TaskState};
 use zoneward_sectors::extract::{AsideFolders, ExtractRoot, FolderPresence};
 use zoneward_sectors::ids::NodeId;
-use zoneward_targets::given_file::is_read_only;
+use zoneward_targets::input_file::is_read_only;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::Shares;
 use zoneward_zone::mounts::{mount_of, mounts};
@@ -71,7 +71,7 @@ pub(crate) fn follow_on(shares: &mut Shares, path: &Path) -> Result<ResolvedPath
             return Err(cannot(rustix::io::Errno::LOOP.into()));
         }
         if !is_trusted(&at, &name, &to) {
-            return Err(cannot(io::Error::other(format!(
+            return Err(cannot(io::Error::other(t!(
                 "others may change the link {}, which leads to {} now: name that itself",
                 place.display(),
                 to.display()
@@ -126,8 +126,8 @@ fn is_safe_from_others(around: &Metadata, link: &Path) -> bool {
     known && around.mode() & OTHERS_WRITE == 0
 }
 
-/// The source as it is compared with its last backup. If a link on the way to it was made since, a person has led it to where
-/// it lies now: on whichever disk that is.
+/// The source as it is compared with its last backup. If a link on the way to it was made since, a person has led it to
+/// where it lies now: on whichever disk that is.
 pub fn as_led(state: &State, node: NodeId, source: &Source) -> Source {
     let place = place_of(state, node, source).and_then(|place| follow(&place));
     let read = |c: &Checkpoint| {

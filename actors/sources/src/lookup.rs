@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-use zoneward_consensus::model::{Source, State};
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::errors::ZoneError;
 

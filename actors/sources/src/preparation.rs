@@ -4,8 +4,8 @@
 //! started, or would have been, as soon as the live tree is no longer needed. Files are read at
 //! [`PreparedFolder::root`] and stored under the source's own path.
 
+mod orphaned_hook;
 pub(crate) mod snapshot;
-mod survivor;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -15,18 +15,20 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::Source;
-use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::consistency::{ReadOptions, SnapshotKind};
 use zoneward_sectors::child::{ChildRole, RunError, run};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::pack::CloneUse;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use self::snapshot::{SnapshotError, TakenSnapshot};
+use crate::consent::allowed;
+use crate::kinds::shared::sqlite;
 use crate::ready::SourceVerdict;
-use crate::shared::sqlite;
-use crate::{Pass, PassPurpose, allowed, source_path};
+use crate::{Pass, PassPurpose, source_path};
 
 /// The outcome that is passed to the command after a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,14 +50,15 @@ impl HookOutcome {
     }
 }
 
-/// A folder after its `before` command and its snapshot. Dropping it counts as a failure: `after` runs, and the snapshot goes.
+/// A folder after its `before` command and its snapshot. Dropping it counts as a failure: `after` runs, and the
+/// snapshot goes.
 #[derive(Debug)]
 pub struct PreparedFolder {
     /// The folder to read.
     pub root: PathBuf,
     pub clones: CloneUse,
     /// Notes for the summary.
-    pub notes: Vec<String>,
+    pub notes: Vec<Text>,
     /// How many of the notes are of commands that failed, and of snapshots that are still there.
     pub failed: u64,
     after: Option<After>,
@@ -74,13 +77,13 @@ impl PreparedFolder {
             && let Err(e) = after.run(outcome)
         {
             self.failed += 1;
-            self.notes.push(format!("the command after it failed: {}", chain(&e)));
+            self.notes.push(t!("the command after it failed: {}", chain(&e)));
         }
         if let Some(taken) = self.taken.take()
             && let Err(e) = taken.remove()
         {
             self.failed += 1;
-            self.notes.push(format!("its snapshot is still there, and the next start tries again: {}", chain(&e)));
+            self.notes.push(t!("its snapshot is still there, and the next start tries again: {}", chain(&e)));
         }
     }
 }
@@ -140,7 +143,7 @@ impl SourceHook {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", &self.text]);
         if let Some(note) = note {
-            command = survivor::shell(note, &self.text);
+            command = orphaned_hook::shell(note, &self.text);
         }
         command.env("ZONEWARD_HOOK", &self.what).env("ZONEWARD_SOURCE", &self.live);
         command.env("ZONEWARD_SOURCE_ID", self.source.to_string()).env("ZONEWARD_NODE", &self.node);
@@ -155,7 +158,7 @@ impl SourceHook {
     fn run(&self, note: Option<&Path>, stop: &AtomicBool) -> Result<Vec<u8>, RunError> {
         let ended = run(ChildRole::Personal, &mut self.command(note), self.limit(), Some(stop));
         if let Some(note) = note {
-            survivor::await_end(note, Duration::ZERO);
+            orphaned_hook::await_end(note, Duration::ZERO);
         }
         ended
     }
@@ -169,7 +172,7 @@ impl SourceHook {
 
     /// Runs the command after a backup that was killed, if this device still allows it.
     fn run_late(&self, home: &Path, record: &Path) -> Result<(), RunError> {
-        survivor::await_end(&note_beside(record), self.limit());
+        orphaned_hook::await_end(&note_beside(record), self.limit());
         let reading = ReadOptions { after: Some(self.text.clone()), ..ReadOptions::default() };
         match allowed::first_not_allowed(home, self.source, &reading) {
             Ok(None) => self.run_after(HookOutcome::Failed),
@@ -211,7 +214,7 @@ pub(crate) fn end_workload(
     }
 }
 
-/// Makes a source ready to be read: `live` is where it lies on this node.
+/// Makes a source ready to be read: `live` is where it is on this node.
 pub fn make_ready(
     host: HookHost<'_>,
     source: &Source,
@@ -229,8 +232,7 @@ pub fn make_ready(
     ready.failed = ready.notes.len() as u64;
     if let Some(command) = reading.after.as_deref().map(|text| shell("after", text)) {
         let record = snapshot::record_after(host.home, command.clone());
-        let unsafe_from_kill =
-            |e: &SnapshotError| format!("the command after it would not run after a kill: {}", chain(e));
+        let unsafe_from_kill = |e: &SnapshotError| t!("the command after it would not run after a kill: {}", chain(e));
         ready.notes.extend(record.as_ref().err().map(unsafe_from_kill));
         ready.after = Some(After { command, record: record.ok() });
     }
@@ -248,7 +250,7 @@ pub fn make_ready(
         ready.root = printed_path(said).ok_or_else(|| ZoneError::Hook {
             path: live.clone(),
             what: "that makes a snapshot of",
-            why: "the last line that it prints is not an absolute path".into(),
+            why: t!("the last line that it prints is not an absolute path"),
         })?;
         return Ok(ready);
     }
@@ -259,7 +261,7 @@ pub fn make_ready(
     match done {
         Ok(()) => Ok(ready),
         Err(e) if reading.snapshot == SnapshotKind::Auto => {
-            ready.notes.push(format!("no snapshot could be made, so the live tree was read: {}", chain(&e)));
+            ready.notes.push(t!("no snapshot could be made, so the live tree was read: {}", chain(&e)));
             Ok(ready)
         }
         Err(e) => Err(ZoneError::Snapshot { path: live.clone(), why: chain(&e) }),
@@ -280,8 +282,8 @@ fn take(
         },
         SnapshotKind::Off | SnapshotKind::Command => return Ok(()),
         SnapshotKind::Reflink => {
-            zoneward_sectors::clone::probe(live).map_err(|e| {
-                SnapshotError::Unfit(format!("its file system makes no clones of files, or may not be written: {e}"))
+            zoneward_sectors::system::reflink::probe(live).map_err(|e| {
+                SnapshotError::Unfit(t!("its file system makes no clones of files, or may not be written: {e}"))
             })?;
             ready.clones = CloneUse::Always;
             return Ok(());
@@ -295,7 +297,7 @@ fn take(
         && let Err(e) = after.run(HookOutcome::Snapshot)
     {
         ready.failed += 1;
-        ready.notes.push(format!("the command after it failed: {}", chain(&e)));
+        ready.notes.push(t!("the command after it failed: {}", chain(&e)));
     }
     Ok(())
 }

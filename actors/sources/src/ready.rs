@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
-use zoneward_sectors::diff::{DiffCounts, EntryChange};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::PackTask;
+use zoneward_sectors::scan::diff::{DiffCounts, EntryChange};
 use zoneward_zone::errors::ZoneError;
 
 use crate::facts::SourceFacts;
@@ -30,31 +31,33 @@ pub type ReadySource = Box<dyn SourceShape>;
 pub struct SourceVerdict {
     /// Why the packed members do not count. The source keeps its last backup.
     pub refusal: Option<ZoneError>,
-    pub notes: Vec<String>,
+    pub notes: Vec<Text>,
     /// The number of notes that report a failed command or a snapshot that is left.
     pub failures: u64,
     /// The note that names the files that were excluded as Zoneward's own.
-    pub own_files: Option<String>,
+    pub own_files: Option<Text>,
     /// Members that may not be consistent: their path in the source, and the reason.
-    pub doubtful: BTreeMap<Vec<u8>, String>,
+    pub doubtful: BTreeMap<Vec<u8>, Text>,
     /// The source's computer stopped answering. The rest counts as unread.
     pub is_cut: bool,
     /// The times that the stored log of a continuous database covers.
-    pub log: Option<zoneward_consensus::continuous::TimeSpan>,
+    pub log: Option<zoneward_model::sources::continuous::TimeSpan>,
 }
 
 /// The members of a prepared source: a folder, the output of programs, disk images, or a listing of remote files.
 pub trait SourceShape: Any + Send {
     /// Adds a note to the verdict.
-    fn note(&mut self, note: &str);
+    fn note(&mut self, note: &Text);
 
-    /// Gives the entries of the newest backup before the survey, if this one does not build on it. Only remote sources get them.
+    /// Gives the entries of the newest backup before the survey, if this one does not build on it. Only remote sources
+    /// get them.
     fn recall_newest(&mut self, _entries: MergedEntries) {}
 
     /// Compares the members with the base.
     fn survey(&mut self, base: SurveyBase, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError>;
 
-    /// The source's identity and sizes, as far as they are known by now. It is asked after the survey, and after `finish`.
+    /// The source's identity and sizes, as far as they are known by now. It is asked after the survey, and after
+    /// `finish`.
     fn facts(&self) -> Option<SourceFacts>;
 
     /// Compares them again, if the survey's changes cannot be used. The findings are set after the last change.

@@ -4,29 +4,29 @@
 //!
 //! So each source is compared with its last backup: by [`check_scan`] before anything is written, and, unless it is a
 //! folder, by [`judge`] after packing. A large loss refuses the source until a person confirms it with `--allow-empty`.
-//! A sudden change is only reported. The checks are the same for every kind, and a kind only supplies [`SourceFacts`].
+//! A mass change is only reported. The checks are the same for every kind, and a kind only supplies [`SourceFacts`].
 
-mod arrival;
+mod takeover;
 mod turnover;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, Task};
+use zoneward_model::records::{Checkpoint, CheckpointKind, Source, Task};
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::dropped;
 
-use self::arrival::{UNRESTORED, is_most_gone, is_new_here, refuse_missing_files};
-pub use self::arrival::{backup_in_doubt, may_be_older_copy, note_back, noted_back};
+use self::takeover::{UNRESTORED, is_most_gone, is_new_here, refuse_missing_files};
+pub use self::takeover::{backup_in_doubt, may_be_older_copy, note_back, noted_back};
 use self::turnover::{Turnover, rewritten_percent};
 use crate::Pass;
 use crate::dispatch::kind_in;
 use crate::facts::{SourceFacts, SourceNature, digest};
 use crate::survey::Survey;
 
-/// After one sudden change, a further one of the same sort within this time counts as a habit, and raises no alarm.
+/// After one mass change, a further one of the same sort within this time counts as a habit, and raises no alarm.
 /// A monthly job fits in.
-const HABIT_MS: u64 = 35 * 24 * 3_600_000;
+const UPTIME_CLASS_MS: u64 = 35 * 24 * 3_600_000;
 /// Bytes below which one edit may change most chunks, and bytes below which shrinking means nothing.
 const REWRITTEN_LEN_MIN: u64 = 128 << 10;
 const SHRUNK_LEN_MIN: u64 = 4 << 10;
@@ -83,9 +83,9 @@ impl Record {
         if percent < 90 {
             return None;
         }
-        let is_habit = self.shrunk_ms.abs_diff(at_ms) <= HABIT_MS;
+        let is_uptime_class = self.shrunk_ms.abs_diff(at_ms) <= UPTIME_CLASS_MS;
         self.shrunk_ms = at_ms;
-        if is_habit { None } else { Some(Sudden::Shrunk(percent)) }
+        if is_uptime_class { None } else { Some(Sudden::Shrunk(percent)) }
     }
 
     fn note_rewriting(&mut self, nature: SourceNature, bytes: Option<Turnover>, at_ms: u64) -> Option<Sudden> {
@@ -99,11 +99,11 @@ impl Record {
             self.was_calm = true;
             return None;
         }
-        let is_habit = self.rewritten_ms.abs_diff(at_ms) <= HABIT_MS;
+        let is_uptime_class = self.rewritten_ms.abs_diff(at_ms) <= UPTIME_CLASS_MS;
         self.rewritten_ms = at_ms;
         // Many dumps differ all over each time, so one must have been calm before.
         let is_usually_calm = self.was_calm || nature == SourceNature::Images;
-        if percent > 50 && is_usually_calm && !is_habit { Some(Sudden::Rewritten(percent)) } else { None }
+        if percent > 50 && is_usually_calm && !is_uptime_class { Some(Sudden::Rewritten(percent)) } else { None }
     }
 }
 
@@ -216,7 +216,7 @@ pub struct Judgement {
     pub sudden_percent: Option<u64>,
 }
 
-/// Refuses a source that is no folder by what was packed of it, or tells of a sudden change.
+/// Refuses a source that is no folder by what was packed of it, or tells of a mass change.
 pub fn judge(zone: &Zone, reading: PackedSource<'_>) -> Result<Judgement, ZoneError> {
     let PackedSource { checkpoint, source, facts, .. } = reading;
     let nature = kind_in(zone.state(), source).nature(source);
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_change_that_is_no_habit_is_sudden() {
+    fn only_a_change_that_is_no_uptime_class_is_sudden() {
         assert_eq!(alarms(SourceNature::Dump, &[(99, 100), (10, 100), (10, 100)]), [None, Some(90), None]);
         assert_eq!(alarms(SourceNature::Dump, &[(0, 100), (99, 100), (0, 100)]), [None; 3]);
         assert_eq!(alarms(SourceNature::Dump, &[(99, 900), (60, 100), (40, 100)]), [None; 3]);
@@ -376,8 +376,8 @@ mod tests {
             alarms(SourceNature::UnorderedDump, &[(99, 100), (0, 100), (0, 5), (0, 5)]),
             [None, None, Some(95), None]
         );
-        let habit_ends = [vec![(0, 100)], vec![(100, 100); 35], vec![(0, 100)]].concat();
-        assert_eq!(alarms(SourceNature::Dump, &habit_ends).pop(), Some(Some(100)));
+        let uptime_class_ends = [vec![(0, 100)], vec![(100, 100); 35], vec![(0, 100)]].concat();
+        assert_eq!(alarms(SourceNature::Dump, &uptime_class_ends).pop(), Some(Some(100)));
     }
 
     /// A source with one table.

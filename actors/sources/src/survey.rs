@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use zoneward_consensus::model::SourceMounts;
+use zoneward_model::records::SourceMounts;
 use zoneward_sectors::catalog::MergedEntries;
-use zoneward_sectors::diff::{DiffCounts, EntryChange, GoneFiles, UnreadablePath, UnseenPath};
+use zoneward_sectors::scan::diff::{DiffCounts, EntryChange, GoneFiles, UnreadablePath, UnseenPath};
 
 use crate::facts::SourceFacts;
 

@@ -1,5 +1,5 @@
-//! Some settings live only in a device's home, and would be lost with it. Each device keeps a record of them, and the
-//! nodes exchange these records whenever the digests in their reports differ.
+//! Some settings live only in a device's state directory, and would be lost with it. Each device keeps a record of
+//! them, and the nodes exchange these records whenever the digests in their reports differ.
 //!
 //! This file also notices settings that no target has yet. The publisher saves them after a short wait, so that several
 //! changes share one upload.
@@ -10,16 +10,17 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use zoneward_backup::heads::settings::{self, UnsavedSettings};
-use zoneward_consensus::secrets::keepers;
-use zoneward_restore::recover::not_back;
+use zoneward_base::message::Text;
+use zoneward_model::membership::secrets::keepers;
+use zoneward_restore::recover::pending_items;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sources::ReadingDevice;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
-use zoneward_zone::copy_reader::Targets;
 use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::copy_reader::Targets;
+use zoneward_zone::util::log::chain;
 
 use crate::handler::{alive, question};
 use crate::node::RunningNode;
@@ -77,7 +78,7 @@ impl RpcHandler for RecordsHandler {
                 ));
             }
             let merged = tokio::task::spawn_blocking(move || take_in(&node, theirs)).await;
-            let merged = merged.map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))?;
+            let merged = merged.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
             merged.map(|all| all.to_json()).map_err(|e| CallRefusal::new(CallRetry::Later, chain(&e)))
         })
     }
@@ -125,7 +126,7 @@ pub(crate) fn look(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
     node.records.0.lock().looked = Some(Instant::now());
     let Some(parts) = &node.parts else { return Ok(()) };
     let zone = parts.handle(node.clone(), None, Targets::new())?;
-    let noted = settings::note_own(&zone).and_then(|()| not_back::note_returns(ReadingDevice::of(&zone)));
+    let noted = settings::note_own(&zone).and_then(|()| pending_items::note_returns(ReadingDevice::of(&zone)));
     let unsaved = settings::unsaved(&zone);
     let mut known = node.records.0.lock();
     let is_news = unsaved.is_some() && unsaved != known.saved;

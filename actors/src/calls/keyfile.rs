@@ -8,16 +8,17 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use zoneward_consensus::model::{Standing, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{MemberState, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, files, io_at};
-use zoneward_zone::sealed_key::{has_new_words, newer, retire};
+use zoneward_zone::keys::sealed_key::{has_new_words, newer, retire};
 
 use crate::handler::alive;
 use crate::node::RunningNode;
@@ -31,7 +32,7 @@ fn read(home: &Home) -> Result<Vec<u8>, ZoneError> {
 
 /// The nodes that have the owner's key file. The owner may change it on one that is on standby.
 fn holders(state: &State) -> Vec<NodeId> {
-    let holds = |standing| matches!(standing, Standing::Member | Standing::Draining | Standing::Standby);
+    let holds = |standing| matches!(standing, MemberState::Member | MemberState::Draining | MemberState::Standby);
     state.nodes.values().filter(|n| holds(n.standing) && n.wipe.is_none()).map(|n| n.id).collect()
 }
 
@@ -51,7 +52,7 @@ impl RpcHandler for KeyFileHandler {
             let home = node.parts.as_ref().map(|p| p.home.clone());
             let home = home.ok_or_else(|| CallRefusal::new(CallRetry::Never, "a witness has no keys"))?;
             let file = tokio::task::spawn_blocking(move || read(&home)).await;
-            let file = file.map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))?;
+            let file = file.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
             file.map_err(|_| CallRefusal::new(CallRetry::Later, "the owner's key file cannot be read there"))
         })
     }
@@ -101,8 +102,8 @@ mod tests {
     #[test]
     fn only_a_key_file_known_to_be_older_is_replaced() {
         let d = |n| Digest([n; 32]);
-        let mut state = zoneward_consensus::model::State::default();
-        let create = zoneward_consensus::command::Command::CreateZone {
+        let mut state = zoneward_model::records::State::default();
+        let create = zoneward_model::commands::Command::CreateZone {
             zone: zoneward_sectors::ids::ZoneId([1; 16]),
             name: "home".into(),
             owner_fingerprint: d(0),
@@ -113,7 +114,7 @@ mod tests {
             zstd_level: 3,
             secret_epoch: 1,
         };
-        zoneward_consensus::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
+        zoneward_model::commands::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
         let mut zone = state.zone.unwrap();
         assert_eq!(newer(&zone, d(1)), None);
         zone.owner_files = vec![d(1), d(2), d(3)];

@@ -15,15 +15,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tracing::debug;
-use zoneward_consensus::model::{Standing, State, TargetRecord};
-use zoneward_consensus::plan::Work;
+use zoneward_base::message::Text;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{MemberState, State, TargetRecord};
 use zoneward_sectors::ids::{NodeId, TargetId};
-use zoneward_targets::lent::{CALL_TIME, LenderError, LenderLine};
+use zoneward_targets::adapters::lent::{CALL_TIME, LenderConnection, LenderError};
 use zoneward_targets::{Capabilities, Flow};
 use zoneward_transport::{CallError, CallStatus, kind};
-use zoneward_zone::borrowed_targets::{LenderSearch, device_name};
-use zoneward_zone::copy_reader::Targets;
-use zoneward_zone::failure_log;
+use zoneward_zone::storage::borrowed_targets::{LenderSearch, device_name};
+use zoneward_zone::storage::copy_reader::Targets;
+use zoneward_zone::util::failure_log;
 
 use self::lend::LendingPurpose;
 use crate::node::{NodeReport, RunningNode};
@@ -35,7 +36,7 @@ const LOOK_TIME: Duration = Duration::from_secs(2);
 const MISSES_MAX: u32 = 3;
 /// The same for a person who waits, if the node answers other calls.
 const SLOW_MISSES_MAX: u32 = 10;
-/// Calls under way at once. The link keeps room for commands and reports.
+/// Calls under way at once. The link keeps space for commands and reports.
 const CALLS_MAX: usize = 6;
 /// How often a waiting call looks whether this node stops.
 const STOP_LOOK: Duration = Duration::from_millis(100);
@@ -75,7 +76,7 @@ impl Default for Routes {
 
 struct Link(Arc<RunningNode>, TargetId);
 
-impl LenderLine for Link {
+impl LenderConnection for Link {
     fn call(&self, call: &[Bytes]) -> Result<Vec<u8>, LenderError> {
         self.0.carry(self.1, call)
     }
@@ -83,7 +84,7 @@ impl LenderLine for Link {
 
 /// The nodes that lend and borrow targets. A person can still restore on a node on standby.
 fn sharers(state: &State) -> BTreeSet<NodeId> {
-    let shares = |s| matches!(s, Standing::Member | Standing::Draining | Standing::Standby);
+    let shares = |s| matches!(s, MemberState::Member | MemberState::Draining | MemberState::Standby);
     state.nodes.values().filter(|n| shares(n.standing)).map(|n| n.id).collect()
 }
 
@@ -96,13 +97,13 @@ fn is_late(e: &CallError) -> bool {
 }
 
 /// Why a device that had a target does not lend it.
-fn hint(device: &str, e: Option<&CallError>) -> String {
+fn hint(device: &str, e: Option<&CallError>) -> Text {
     match e {
         Some(e) if refused_as(e, CallStatus::UnknownKind) => {
-            format!("{device} has it, but is still starting")
+            t!("{device} has it, but is still starting")
         }
-        Some(e @ CallError::Refused { source, .. }) if !is_late(e) => format!("{device} refuses it: {}", source.text),
-        _ => format!("{device} had it last and does not answer: switch {device} on"),
+        Some(e @ CallError::Refused { source, .. }) if !is_late(e) => t!("{device} refuses it: {}", source.text),
+        _ => t!("{device} had it last and does not answer: switch {device} on"),
     }
 }
 
@@ -298,7 +299,9 @@ impl RunningNode {
             LenderSearch::Found { node, .. } if before != Some(*node) => {
                 failure_log::target_through(t.id, &t.name, &device_name(state, *node));
             }
-            LenderSearch::Closed { hint: Some(hint) } if is_disk => failure_log::lender_away(t.id, &t.name, hint),
+            LenderSearch::Closed { hint: Some(hint) } if is_disk => {
+                failure_log::lender_away(t.id, &t.name, hint.english())
+            }
             _ => {}
         }
         let mut ways = self.routes.ways.lock();
@@ -331,7 +334,7 @@ impl RunningNode {
                 self.lend(self.id(), target, &call.concat()).map_err(|e| LenderError::Lost(e.text))
             }
             LenderSearch::Closed { hint } => {
-                Err(LenderError::Lost(hint.unwrap_or_else(|| "no device has it now: connect it to one of them".into())))
+                Err(LenderError::Lost(hint.unwrap_or_else(|| t!("no device has it now: connect it to one of them"))))
             }
         }
     }
@@ -357,7 +360,7 @@ impl RunningNode {
             tokio::select! {
                 answer = call => answer.map_err(failed),
                 () = flow.interrupted() => Err(LenderError::Late),
-                () = stopped => Err(LenderError::Lost("this device is stopping".into())),
+                () = stopped => Err(LenderError::Lost(t!("this device is stopping"))),
             }
         })
     }

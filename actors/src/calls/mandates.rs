@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::mandate::Mandate;
-use zoneward_consensus::secrets::keepers;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::membership::mandate::Mandate;
+use zoneward_model::membership::secrets::keepers;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
@@ -37,8 +38,10 @@ impl RpcHandler for MandateHandler {
                 ));
             }
             let given = tokio::task::spawn_blocking(move || give(&node, &voters)).await;
-            let given = given.map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))?;
-            given.map(|()| Vec::new()).map_err(|e| CallRefusal::new(CallRetry::Later, zoneward_zone::log::chain(&e)))
+            let given = given.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
+            given
+                .map(|()| Vec::new())
+                .map_err(|e| CallRefusal::new(CallRetry::Later, zoneward_zone::util::log::chain(&e)))
         })
     }
 }
@@ -58,7 +61,7 @@ pub fn collect(node: &Arc<RunningNode>, asked: &[NodeId], voters: &BTreeSet<Node
     let body = serde_json::to_vec(voters).map_err(|_| ZoneError::State { what: "the voters" })?;
     let others: Vec<NodeId> = asked.iter().copied().filter(|id| *id != node.id()).collect();
     for (_, answer) in node.cluster.ask_all(&others, kind::MANDATE, &body, ASK) {
-        zoneward_zone::log::dropped("ask for a mandate", answer);
+        zoneward_zone::util::log::dropped("ask for a mandate", answer);
     }
     // Whoever asked counts the mandates in this node's state.
     node.cluster.linearizable()?;

@@ -10,13 +10,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 use zoneward_consensus::raft::RaftRole;
-use zoneward_consensus::secrets::{holders, keepers};
+use zoneward_model::membership::secrets::{holders, keepers};
 use zoneward_sectors::ids::{Digest, NodeId};
-use zoneward_sectors::zonekeys::{ZoneSecret, ZoneSecrets};
+use zoneward_sectors::keys::zone_keys::{ZoneSecret, ZoneSecrets};
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::secrets::{held, renew};
+use zoneward_zone::keys::secrets::{held, renew};
 
 use crate::handler::{alive, question};
 use crate::node::RunningNode;

@@ -11,14 +11,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::{Command, CommandEntry};
+use zoneward_base::message::Text;
 use zoneward_consensus::raft::{EntryResult, Peer, ProposeError};
-use zoneward_consensus::time::ClockAnswer;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::{Command, CommandEntry};
+use zoneward_model::records::time::ClockAnswer;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, RpcServices, kind};
-use zoneward_zone::clock::here;
+use zoneward_zone::util::clock::here;
 
 use super::peers::set_addresses;
 use super::{ClusterParts, CommandError, LEADER_WAIT_MS, LOOK_MS, nap, pause};
@@ -44,7 +45,7 @@ enum ForwardReply {
     Busy,
     Unknown,
     /// Nothing was done, and trying again does not help.
-    Failed(String),
+    Failed(Text),
 }
 
 impl ForwardReply {
@@ -55,14 +56,14 @@ impl ForwardReply {
             Err(ProposeError::Busy) => Self::Busy,
             // A leader that stops may have logged the command, and the next one commits it.
             Err(ProposeError::Unknown | ProposeError::Stopped(_)) => Self::Unknown,
-            Err(e @ (ProposeError::Decode(_) | ProposeError::Members(_))) => Self::Failed(e.to_string()),
+            Err(e @ (ProposeError::Decode(_) | ProposeError::Members(_))) => Self::Failed(Text::of(&e)),
         }
     }
 
     fn read(bytes: &[u8]) -> Self {
         match serde_json::from_slice(bytes) {
             // The first two releases tell of their stop only by these words.
-            Ok(Self::Failed(text)) if text.starts_with("the node has stopped") => Self::Unknown,
+            Ok(Self::Failed(text)) if text.english().starts_with("the node has stopped") => Self::Unknown,
             Ok(reply) => reply,
             // An answer that this release cannot read says nothing of what was done.
             Err(_) => Self::Unknown,
@@ -91,14 +92,14 @@ impl RpcHandler for Propose {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let parts = alive(&self.0)?;
-            let never = |text: String| CallRefusal::new(CallRetry::Never, text);
+            let never = |text: Text| CallRefusal::new(CallRetry::Never, text);
             let entry: CommandEntry =
-                serde_json::from_slice(&body).map_err(|e| never(format!("the command cannot be read: {e}")))?;
+                serde_json::from_slice(&body).map_err(|e| never(t!("the command cannot be read: {e}")))?;
             if entry.node != from {
-                return Err(never(format!("a command of device {} came from device {from}", entry.node)));
+                return Err(never(t!("a command of device {} came from device {from}", entry.node)));
             }
             let answer = ForwardReply::of(propose_here(&parts, entry).await);
-            serde_json::to_vec(&answer).map_err(|e| never(e.to_string()))
+            parts.consensus.view().for_all_nodes(|| serde_json::to_vec(&answer)).map_err(|e| never(Text::of(&e)))
         })
     }
 }
@@ -147,7 +148,7 @@ async fn hear_clocks(parts: &ClusterParts) {
 /// Brings an entry to the leader. It is retried only if it was certainly not logged.
 pub(super) async fn propose(parts: &ClusterParts, entry: CommandEntry) -> Result<EntryResult, CommandError> {
     let until = Instant::now() + parts.wait;
-    let bytes = serde_json::to_vec(&entry).map_err(|e| CommandError::Stopped(e.to_string()))?;
+    let bytes = serde_json::to_vec(&entry).map_err(|e| CommandError::Stopped(Text::of(&e)))?;
     loop {
         let leader = match propose_here(parts, entry.clone()).await {
             Ok(reply) => return Ok(reply),
@@ -210,7 +211,7 @@ impl RpcHandler for Announce {
                 // The key stays: a link proved it, and only joining brings a new one.
                 let peer = Peer { address, ..peer };
                 let set = parts.consensus.set_peer(from, peer).await;
-                set.map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))?;
+                set.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
             }
             Ok(Vec::new())
         })
@@ -238,7 +239,10 @@ pub(super) async fn announce(parts: Weak<ClusterParts>) {
                 Some(id) if id == p.me => {
                     let peer = Peer { address: p.position.address(), public_key: p.key.clone() };
                     // After a failure, the next round tries again.
-                    zoneward_zone::log::dropped("tell where this device is", p.consensus.set_peer(p.me, peer).await);
+                    zoneward_zone::util::log::dropped(
+                        "tell where this device is",
+                        p.consensus.set_peer(p.me, peer).await,
+                    );
                 }
                 // A copy must not draw the leader's entries away from its original.
                 _ if mine.public_key != p.key || !p.check_start().await => {}
@@ -271,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_stops_refuses_nothing() {
-        assert!(matches!(ForwardReply::of(Err(ProposeError::Stopped(String::new()))), ForwardReply::Unknown));
+        assert!(matches!(ForwardReply::of(Err(ProposeError::Stopped(Text::default()))), ForwardReply::Unknown));
         let released = br#"{"failed": "the node has stopped: raft stopped: start it again"}"#;
         assert!(matches!(ForwardReply::read(released), ForwardReply::Unknown));
         assert!(matches!(ForwardReply::read(br#"{"failed": "too long"}"#), ForwardReply::Failed(_)));

@@ -1,5 +1,5 @@
 //! A node that has just joined has no state yet, and must still find its zone. The inviting member sends it the other
-//! members and the owner's signing key, and the node keeps them in a file of its home.
+//! members and the owner's signing key, and the node keeps them in a file of its state directory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,7 +27,7 @@ pub struct Introduction {
 }
 
 impl Introduction {
-    /// Of a home that joined; `None` for one whose zone was made in it.
+    /// Of a state directory that joined; `None` for one whose zone was made in it.
     pub fn read(dir: &Path) -> Result<Option<Self>, ZoneError> {
         let file = Self::file(dir);
         file.load().map_err(|e| match e {

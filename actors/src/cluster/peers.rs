@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::limits::{CHUNK_WAIT_MS, FRAME_LEN_MAX};
-use zoneward_consensus::model::State;
 use zoneward_consensus::raft::{Peer, PeerAnswer, PeerNetwork, SendError};
+use zoneward_model::limits::{CHUNK_WAIT_MS, FRAME_LEN_MAX};
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::{DEADLINE_MS_MAX, RPC_BODY_MAX};
 use zoneward_transport::{CallError, Endpoint, HintOrigin, LinkMember, LinkMembers, MemberView, MembersError, kind};
@@ -88,7 +88,7 @@ pub(super) fn introduce(endpoint: &Endpoint, nodes: &BTreeMap<NodeId, Peer>) {
 pub(super) fn hint(endpoint: &Endpoint, origin: HintOrigin, id: NodeId, peer: &Peer) {
     if !peer.address.is_empty() {
         // It fails only for a node that was removed meanwhile.
-        zoneward_zone::log::dropped(
+        zoneward_zone::util::log::dropped(
             "note where a device is",
             endpoint.set_hints(id, origin, std::slice::from_ref(&peer.address)),
         );

@@ -1,5 +1,5 @@
-//! Lets a home call the other nodes without taking part in raft: for a command that runs without a daemon, or while the
-//! state is refetched. It opens a temporary endpoint that serves nothing.
+//! Lets a state directory call the other nodes without taking part in raft: for a command that runs without a daemon,
+//! or while the state is refetched. It opens a temporary endpoint that serves nothing.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -65,7 +65,7 @@ pub fn endpoint(
     Ok(endpoint)
 }
 
-/// Adds the addresses that another node has `named`, and those with which the home joined.
+/// Adds the addresses that another node has `named`, and those with which the state directory joined.
 pub fn add_hints(endpoint: &Endpoint, home: &Path, named: &BTreeMap<NodeId, Peer>) {
     for (id, peer) in named {
         peers::hint(endpoint, HintOrigin::Note, *id, peer);

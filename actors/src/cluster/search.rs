@@ -12,11 +12,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tracing::{info, warn};
-use zoneward_consensus::raft::{NotePace, Peer};
+use zoneward_base::message::Text;
+use zoneward_consensus::raft::{AddressPollPace, Peer};
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::ADDRESSES_MAX;
 use zoneward_transport::{HintOrigin, Interfaces, Nearby, NearbyError};
-use zoneward_zone::log;
+use zoneward_zone::util::log;
 
 use super::{Cluster, ClusterParts};
 
@@ -134,7 +135,7 @@ impl Cluster {
     }
 
     /// The pause between two visits to the note on a target. `None` if nobody is missed.
-    pub(crate) fn note_pause(&self, pace: &mut NotePace) -> Option<Duration> {
+    pub(crate) fn note_pause(&self, pace: &mut AddressPollPace) -> Option<Duration> {
         pace.pause(&self.parts.consensus, |id| self.endpoint().linked_at(id).is_some())
     }
 
@@ -212,7 +213,7 @@ impl Search {
         let announced = interfaces.map(|i| i.serving(p.position.listen.ip())).unwrap_or_default();
         if let Err(e) = self.look_nearby(p, announced, ask) {
             self.nearby = None;
-            if log::again("mDNS", e.to_string()).is_some() {
+            if log::again("mDNS", Text::of(&e)).is_some() {
                 warn!(error = %e, "mDNS does not work: free UDP port 5353, or turn it off with --no-discovery");
             }
         }
@@ -279,10 +280,10 @@ impl Search {
 fn say_missing(p: &ClusterParts, id: NodeId) {
     let hints = p.endpoint.hints(id);
     let places: Vec<_> = hints.names.into_iter().chain(hints.addresses.iter().map(SocketAddr::to_string)).collect();
-    let at = if places.is_empty() { "no address yet".to_owned() } else { places.join(", ") };
+    let at = if places.is_empty() { t!("no address yet") } else { Text::join(places.iter(), ", ") };
     if log::again(("missing", id), &at).is_some() {
         let node = p.consensus.view().nodes.get(&id).map_or_else(|| id.to_string(), |n| n.name.clone());
-        let error = hints.failure.map(|e| e.to_string());
-        warn!(node, at, error, "looking for a node: does zoneward up run there?");
+        let error = hints.failure.map(|e| Text::of(&e));
+        warn!(node, %at, error = error.as_ref().map(Text::english), "looking for a node: does zoneward up run there?");
     }
 }

@@ -4,13 +4,13 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use zoneward_consensus::command::Command;
 use zoneward_consensus::raft::RaftRole;
-use zoneward_consensus::time::SLACK_MS;
+use zoneward_model::commands::Command;
+use zoneward_model::records::time::SLACK_MS;
 use zoneward_sectors::crypto::{Secret32, SigningKey};
 use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use super::*;
 

@@ -1,9 +1,9 @@
 //! `zone upgrade` for a zone of several nodes whose stores are below the previous feature level.
 //!
-//! Such nodes stay out of raft, so their logs stand still. The command holds one election by raft's rules: the node with
-//! the newest log collects promises from a majority of the voters. Its log then has every acknowledged command, and no
-//! other node can win. It converts its store. Each waiting node fetches a snapshot from any node that is ahead of it.
-//! Either way the node then starts again on its new store (`docs/dev/upgrades.md`).
+//! Such nodes stay out of raft, so their logs stand still. The command holds one election by raft's rules: the node
+//! with the newest log collects promises from a majority of the voters. Its log then has every acknowledged command,
+//! and no other node can win. It converts its store. Each waiting node fetches a snapshot from any node that is ahead
+//! of it. Either way the node then starts again on its new store (`docs/dev/upgrades.md`).
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -15,17 +15,18 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-use zoneward_consensus::model::Standing;
-use zoneward_consensus::raft::{Knock, KnockAnswer, LogId, Refetch, UpgradeObstacle, UpgradeStatus};
-use zoneward_consensus::roster::Anchor;
+use zoneward_base::message::Text;
+use zoneward_consensus::raft::{BootstrapResponse, Knock, LogId, Refetch, UpgradeObstacle, UpgradeStatus};
 use zoneward_consensus::store::{LogPosition, Store};
+use zoneward_model::membership::roster::Anchor;
+use zoneward_model::records::MemberState;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, HomeFile, files, io_at};
-use zoneward_zone::log::{self, chain};
+use zoneward_zone::util::log::{self, chain};
 
-use super::door::knock;
+use super::bootstrap_rpc::knock;
 use super::{Cluster, ClusterParts, raft_settings};
 
 /// How long a node has to answer a question that needs no work.
@@ -72,25 +73,26 @@ fn failed(e: impl Into<ZoneError>) -> UpgradeObstacle {
 
 impl ClusterParts {
     /// Answers a member's question about the upgrade. `None` for any other question.
-    pub(super) async fn answer_upgrade(&self, from: NodeId, question: &Knock) -> Option<KnockAnswer> {
+    pub(super) async fn answer_upgrade(&self, from: NodeId, question: &Knock) -> Option<BootstrapResponse> {
         let status = match question {
             Knock::Upgrade { without_absent } => {
-                return Some(KnockAnswer::Upgrade(self.upgrade_zone(*without_absent).await));
+                return Some(BootstrapResponse::Upgrade(self.upgrade_zone(*without_absent).await));
             }
             Knock::UpgradeStatus => self.upgrade_status(None),
             Knock::Promise { last } => self.upgrade_status(Some((from, *last))),
             _ => return None,
         };
         Some(match status {
-            Ok(status) => KnockAnswer::UpgradeStatus(status),
+            Ok(status) => BootstrapResponse::UpgradeStatus(status),
             Err(e) => {
-                warn!(error = chain(&e), "this node cannot take part in the upgrade");
-                KnockAnswer::Later
+                warn!(error = %chain(&e), "this node cannot take part in the upgrade");
+                BootstrapResponse::Later
             }
         })
     }
 
-    /// This node's status. A `candidate` first gets its promise, if its log is at least as new and no other node has it.
+    /// This node's status. A `candidate` first gets its promise, if its log is at least as new and no other node has
+    /// it.
     fn upgrade_status(&self, candidate: Option<(NodeId, Option<LogId>)>) -> Result<UpgradeStatus, ZoneError> {
         let Some(position) = self.consensus.waits_at() else {
             return Ok(UpgradeStatus::Upgraded { applied: self.consensus.last_applied() });
@@ -122,7 +124,7 @@ impl ClusterParts {
         }
         let mut statuses = BTreeMap::new();
         for (id, answer) in asked.join_all().await {
-            if let Ok(Ok(KnockAnswer::UpgradeStatus(status))) = answer {
+            if let Ok(Ok(BootstrapResponse::UpgradeStatus(status))) = answer {
                 statuses.insert(id, status);
             }
         }
@@ -132,7 +134,7 @@ impl ClusterParts {
     /// The names of the members that are not marked faulty and are not counted.
     fn missing(&self, is_counted: impl Fn(&NodeId) -> bool) -> Vec<String> {
         let view = self.consensus.view();
-        let is_faulty = |id: &NodeId| view.nodes.get(id).is_some_and(|node| node.standing == Standing::Faulty);
+        let is_faulty = |id: &NodeId| view.nodes.get(id).is_some_and(|node| node.standing == MemberState::Faulty);
         let missing = self.consensus.known().into_keys().filter(|id| !is_counted(id) && !is_faulty(id));
         let mut names = Vec::from_iter(missing.map(|id| view.label(id)));
         names.sort();
@@ -143,7 +145,7 @@ impl ClusterParts {
         let Some(own) = self.consensus.waits_at() else { return Ok(()) };
         // This also ends a request that two nodes pass to each other.
         let Ok(_one) = timeout(ANSWER_WAIT, self.upgrade.changing_store.lock()).await else {
-            return Err(UpgradeObstacle::Failed("another upgrade is under way".into()));
+            return Err(UpgradeObstacle::Failed(t!("another upgrade is under way")));
         };
         let mut statuses = self.ask_for_statuses(&Knock::UpgradeStatus).await;
         statuses.insert(self.me, self.upgrade_status(None).map_err(failed)?);
@@ -151,7 +153,7 @@ impl ClusterParts {
         if candidate != self.me {
             // Its log has the newest members, so it decides who is missing.
             return match knock(&self.endpoint, candidate, &Knock::Upgrade { without_absent }).await {
-                Ok(KnockAnswer::Upgrade(outcome)) => outcome,
+                Ok(BootstrapResponse::Upgrade(outcome)) => outcome,
                 _ => Err(UpgradeObstacle::Needed(vec![self.consensus.view().label(candidate)])),
             };
         }
@@ -166,7 +168,7 @@ impl ClusterParts {
         let path = files::STATE.path(&self.home);
         fsx::point("upgrade:elected");
         let converted = tokio::task::spawn_blocking(move || Store::open(&path)?.migrate(term)).await;
-        converted.map_err(|e| UpgradeObstacle::Failed(e.to_string()))?.map_err(failed)?;
+        converted.map_err(|e| UpgradeObstacle::Failed(Text::of(&e)))?.map_err(failed)?;
         fsx::point("upgrade:converted");
         self.upgrade.has_new_store.store(true, Ordering::SeqCst);
         Ok(())
@@ -202,7 +204,7 @@ impl ClusterParts {
             }
         }
         let Some((_, from)) = ahead.into_iter().max() else { return Ok(false) };
-        let Ok(KnockAnswer::Offer(meta)) = knock(&self.endpoint, from, &Knock::Snapshot).await else {
+        let Ok(BootstrapResponse::Offer(meta)) = knock(&self.endpoint, from, &Knock::Snapshot).await else {
             return Ok(false);
         };
         let _one = self.upgrade.changing_store.lock().await;
@@ -215,14 +217,14 @@ impl ClusterParts {
         let settings = raft_settings(home.snapshots(), self.home.clone());
         let new = home.unfinished_state();
         fsx::remove_file(&new).map_err(io_at("remove", &new))?;
-        let refetch = Refetch { me: self.me, anchor: &anchor, old: &old, settings: &settings };
+        let resync = Refetch { me: self.me, anchor: &anchor, old: &old, settings: &settings };
         let endpoint = self.endpoint.clone();
         let read = move |piece: Knock| {
             let endpoint = endpoint.clone();
             async move { knock(&endpoint, from, &piece).await.ok() }
         };
-        let filled = refetch.catch_up(Store::create(&new)?, &meta, own, read).await;
-        filled.map_err(|e| ZoneError::Sector(format!("{}: {}", old.label(from), chain(&e))))?;
+        let filled = resync.catch_up(Store::create(&new)?, &meta, own, read).await;
+        filled.map_err(|e| ZoneError::Sector(t!("{}: {}", old.label(from), chain(&e))))?;
         fsx::point("upgrade:fetched");
         fsx::rename(&new, &home.state()).map_err(io_at("finish", &home.state()))?;
         self.upgrade.has_new_store.store(true, Ordering::SeqCst);
@@ -260,7 +262,7 @@ pub(super) async fn follow(parts: Weak<ClusterParts>) {
             Ok(true) => return,
             Ok(false) => pause = SEARCH_EVERY,
             Err(e) => {
-                warn!(error = chain(&e), "the upgraded state could not be fetched");
+                warn!(error = %chain(&e), "the upgraded state could not be fetched");
                 pause = RETRY_PAUSE_MAX.min(pause * 2);
             }
         }

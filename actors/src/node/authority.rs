@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::already_done::took_effect;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::gate::WorkRequest;
-use zoneward_consensus::habit::Habit;
-use zoneward_consensus::model::{Head, State};
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::idempotency::took_effect;
+use zoneward_model::membership::uptime::UptimeClass;
+use zoneward_model::planning::gate::WorkRequest;
+use zoneward_model::records::{Head, State};
 use zoneward_sectors::ids::{CopyId, Digest, NodeId, SourceId};
-use zoneward_sectors::zonekeys::ZoneSecret;
+use zoneward_sectors::keys::zone_keys::ZoneSecret;
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::following::FollowStatus;
+use zoneward_zone::follow_status::FollowStatus;
 
 use crate::calls::secrets;
 use crate::node::RunningNode;
@@ -80,7 +80,7 @@ impl Authority for RunningNode {
     }
 
     fn sleeps(&self) -> bool {
-        self.awake.habit(false) == Habit::Sleeps
+        self.awake.habit(false) == UptimeClass::Sleeps
     }
 
     fn cosigned(&self, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {

@@ -2,7 +2,7 @@
 //! can also make two machines run as one node (decision 0138).
 //!
 //! This file collects the signs of both that this node has seen, and its report carries them to the others. While any
-//! node that is heard reports a fork, no copy is deleted and no side backup is adopted.
+//! node that is heard reports a fork, no copy is deleted and no offline backup is adopted.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -13,16 +13,16 @@ use tracing::error;
 use zoneward_backup::heads::freshness::verify_head;
 use zoneward_restore::recover::ReunitedZone;
 use zoneward_sectors::ids::{NodeId, TargetId};
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::side_state::has_kept;
+use zoneward_zone::state::offline_state::has_kept;
+use zoneward_zone::util::clock::now_ms;
 
-use crate::cluster::known::KnownZone;
-use crate::node::{RunningNode, refetch};
+use crate::cluster::known_zone::KnownZone;
+use crate::node::{RunningNode, resync};
 
-/// A home that was an old copy twice within this time may be one of two machines that take turns, ms.
+/// A state directory that was an old copy twice within this time may be one of two machines that take turns, ms.
 const TURNS_MS: u64 = 30 * 24 * 3_600_000;
 /// The node reports that for this long, ms.
 const TOLD_MS: u64 = 7 * 24 * 3_600_000;
@@ -31,7 +31,7 @@ const TOLD_MS: u64 = 7 * 24 * 3_600_000;
 pub(super) struct Forks {
     /// The targets that show a head which this state does not know.
     targets: Mutex<BTreeSet<TargetId>>,
-    /// The last two times at which this home turned out to be an old copy, ms.
+    /// The last two times at which this state directory turned out to be an old copy, ms.
     put_back: OnceLock<Vec<u64>>,
 }
 
@@ -47,7 +47,7 @@ pub struct ForkSigns {
     pub doubled: Vec<NodeId>,
     /// True if this node was an old copy of itself twice, lately.
     pub takes_turns: bool,
-    /// True if its home has backups that it has not handed over.
+    /// True if its state directory has backups that it has not handed over.
     pub has_kept: bool,
 }
 
@@ -67,7 +67,7 @@ impl RunningNode {
         if self.cluster.is_forked() {
             forked.insert(self.id());
         }
-        let put_back = self.forks.put_back.get_or_init(|| refetch::put_back(self.cluster.home()));
+        let put_back = self.forks.put_back.get_or_init(|| resync::put_back(self.cluster.home()));
         let takes_turns = match put_back[..] {
             [earlier, later] => earlier.abs_diff(later) < TURNS_MS && now_ms().abs_diff(later) < TOLD_MS,
             _ => false,
@@ -106,9 +106,9 @@ impl RunningNode {
     }
 }
 
-/// Carries out a reunion. The home has to be opened again afterwards. No daemon may serve it.
+/// Carries out a reunion. The state directory has to be opened again afterwards. No daemon may serve it.
 pub fn reunite(plan: &ReunitedZone, zone: Zone, owner: &OwnerKeys) -> Result<(), ZoneError> {
     let addresses = KnownZone::read(zone.home.dir()).map(|known| known.others).unwrap_or_default();
     plan.apply(&zone, owner, &addresses)?;
-    Ok(refetch::end(zone.home.dir())?)
+    Ok(resync::end(zone.home.dir())?)
 }

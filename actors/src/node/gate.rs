@@ -1,6 +1,6 @@
 //! Work that the zone begins by itself must wait during a pause, on battery, or on a metered network. All such work
-//! passes this one gate. [`zoneward_consensus::gate`] has the rules. This file gives them the facts, and stops running
-//! work when the facts change.
+//! passes this one gate. [`zoneward_model::planning::gate`] has the rules. This file gives them the facts, and stops
+//! running work when the facts change.
 //!
 //! Asking whether the network is metered starts a process, so that is done often only while work runs or waits.
 //! People's requests are kept in memory: after a restart, their work counts as the zone's own, unless a command still
@@ -13,15 +13,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::gate::{AwaitedWork, HoldReason, WorkCost, WorkGate, WorkRequest};
-use zoneward_consensus::model::State;
-use zoneward_consensus::pause::ZonePause;
-use zoneward_consensus::plan::Work;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::gate::{AwaitedWork, HoldReason, WorkCost, WorkGate, WorkRequest};
+use zoneward_model::planning::pause::ZonePause;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{CheckpointId, TargetId};
 use zoneward_transport::kind;
-use zoneward_zone::clock::steady_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::steady_ms;
 
 use crate::node::RunningNode;
 use crate::node::machine_load::{LoadWatch, MachineLoad};

@@ -1,9 +1,9 @@
 //! Joining a zone: the side of the inviting member, and that of the new node.
 //!
 //! Every node needs a certificate from the owner's signing key, and that key never enters a daemon. So the inviting
-//! command stays running. It polls the [`JoinDesk`] for the new node's request, and hands in the signed certificate.
-//! The new node checks all that it receives against the invite's fingerprint. Its store is renamed into place last, so
-//! a join that is cut leaves no home of a node.
+//! command stays running. It polls the [`JoinRegistry`] for the new node's request, and hands in the signed
+//! certificate. The new node checks all that it receives against the invite's fingerprint. Its store is renamed into
+//! place last, so a join that is interrupted leaves no state directory of a node.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -16,23 +16,24 @@ use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::already_done::took_effect;
-use zoneward_consensus::command::Command;
+use zoneward_base::message::{Text, messages};
 use zoneward_consensus::store::Store;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::idempotency::took_effect;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::fsx;
-use zoneward_sectors::headcode::three_words;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::keyfile::OwnerKeyFile;
-use zoneward_sectors::zonekeys::ZoneSecrets;
+use zoneward_sectors::keys::head_code::three_words;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::zone_keys::ZoneSecrets;
 use zoneward_transport::identity::{NewNode, NodeIdentity};
 use zoneward_transport::limits::JOIN_CONFIRM_MS_MAX;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, InviteCode, JoinError, JoinHost, Joiner, TokenHash};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::home::{Home, consent, files, io_at};
+use zoneward_zone::home::{Home, allowlist, files, io_at};
 
 use crate::calls::change_members;
 pub use crate::cluster::introduction::Introduction;
@@ -57,7 +58,7 @@ struct Payload {
 
 #[derive(Serialize, Deserialize)]
 struct Keys {
-    /// Base64 of the zone's secret, as it lies in a home.
+    /// Base64 of the zone's secret, as it is in a state directory.
     zone_secret: String,
     /// Base64 of the owner's sealed keys.
     owner_key: String,
@@ -90,13 +91,13 @@ pub enum InviteProgress {
         node: NodeId,
     },
     Failed {
-        why: String,
+        why: Text,
     },
 }
 
 /// The open invites of this node, where the inviting command and the joiner meet.
 #[derive(Debug, Default)]
-pub struct JoinDesk(Mutex<BTreeMap<TokenHash, Slot>>);
+pub struct JoinRegistry(Mutex<BTreeMap<TokenHash, Slot>>);
 
 #[derive(Debug)]
 struct Slot {
@@ -118,7 +119,7 @@ impl Slot {
     }
 }
 
-impl JoinDesk {
+impl JoinRegistry {
     fn with<T>(&self, token: &TokenHash, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
         let mut slots = self.0.lock();
         slots.get_mut(token).map(change)
@@ -163,7 +164,7 @@ pub fn open_invite(node: &Arc<RunningNode>, invite: &InviteCode, name: Option<St
     let slot = Slot { waiting: InviteProgress::Joiner, signed: watch::Sender::new(None), looked: Instant::now() };
     node.desk.0.lock().insert(token, slot);
     let host = Arc::new(Host(Arc::downgrade(node)));
-    node.cluster.endpoint().open_invite(invite, host).map_err(|e| ZoneError::Sector(e.to_string()))
+    node.cluster.endpoint().open_invite(invite, host).map_err(|e| ZoneError::Sector(Text::of(e)))
 }
 
 /// Takes an invite back.
@@ -186,11 +187,11 @@ impl Host {
 
     async fn admit(&self, token: TokenHash, joiner: Joiner) -> Result<(), CallRefusal> {
         let node = self.node()?;
-        let operator = |text: String| CallRefusal::new(CallRetry::Operator, text);
+        let operator = |text: Text| CallRefusal::new(CallRetry::Operator, text);
         let public_key = STANDARD.encode(joiner.key);
         let view = node.cluster.view();
         if joiner.level < view.feature_level() {
-            return Err(operator("this zone needs a newer zoneward: update this device, and join again".into()));
+            return Err(operator(t!("this zone needs a newer zoneward: update this device, and join again")));
         }
         let known = view.nodes.get(&joiner.node).filter(|n| n.public_key == public_key);
         let certificate = match known {
@@ -201,7 +202,7 @@ impl Host {
         let owner = view.zone.as_ref().and_then(|z| STANDARD.decode(&z.owner_sign_public).ok());
         let owner: [u8; 32] = owner
             .and_then(|o| o.try_into().ok())
-            .ok_or_else(|| operator("the owner's signing key is not known here".into()))?;
+            .ok_or_else(|| operator(t!("the owner's signing key is not known here")))?;
         let parsed = STANDARD.decode(&certificate).ok().and_then(|b| NodeCertificate::parse(&b).ok());
         let is_for_joiner = match parsed {
             Some(parsed) => {
@@ -210,7 +211,7 @@ impl Host {
             None => false,
         };
         if !is_for_joiner {
-            return Err(operator("the certificate that was signed is not for this device".into()));
+            return Err(operator(t!("the certificate that was signed is not for this device")));
         }
         node.desk.set(&token, InviteProgress::Admission { node: joiner.node });
         let work = node.clone();
@@ -227,8 +228,8 @@ impl Host {
             }
             change_members(&work, &MemberChange::Add { node: id, public_key: key })
         });
-        let done = done.await.map_err(|e| operator(e.to_string()))?;
-        done.map_err(|e| operator(zoneward_zone::log::chain(&e)))?;
+        let done = done.await.map_err(|e| operator(Text::of(&e)))?;
+        done.map_err(|e| operator(zoneward_zone::util::log::chain(&e)))?;
         node.cluster.joined_from(joiner.from.ip());
         node.desk.set(&token, InviteProgress::Joined { node: joiner.node });
         Ok(())
@@ -314,16 +315,16 @@ impl JoinHost for Host {
     fn payload(&self, joiner: Joiner) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = self.node()?;
-            let failed = |what: &str| CallRefusal::new(CallRetry::Later, format!("{what}: see this member's log"));
-            let state = node.cluster.applied_node(joiner.node).await.map_err(|e| failed(&e.to_string()))?;
-            let zone = state.zone.as_ref().ok_or_else(|| failed("the zone is unknown"))?;
-            let record = state.nodes.get(&joiner.node).ok_or_else(|| failed("the device is unknown"))?;
+            let failed = |what: &Text| CallRefusal::new(CallRetry::Later, t!("{what}: see this member's log"));
+            let state = node.cluster.applied_node(joiner.node).await.map_err(|e| failed(&Text::of(&e)))?;
+            let zone = state.zone.as_ref().ok_or_else(|| failed(&t!("the zone is unknown")))?;
+            let record = state.nodes.get(&joiner.node).ok_or_else(|| failed(&t!("the device is unknown")))?;
             let keys = match joiner.role {
                 zoneward_transport::InviteRole::Witness => None,
                 zoneward_transport::InviteRole::Full => {
-                    let parts = node.parts.as_ref().ok_or_else(|| failed("a witness has no keys to hand over"))?;
+                    let parts = node.parts.as_ref().ok_or_else(|| failed(&t!("a witness has no keys to hand over")))?;
                     let owner_key = files::OWNER_KEY.read(parts.home.dir());
-                    let owner_key = owner_key.map_err(|_| failed("the owner's key cannot be read"))?;
+                    let owner_key = owner_key.map_err(|_| failed(&t!("the owner's key cannot be read")))?;
                     let zone_secret = STANDARD.encode(parts.keys.secrets().to_json());
                     Some(Keys { zone_secret, owner_key: STANDARD.encode(owner_key) })
                 }
@@ -341,18 +342,19 @@ impl JoinHost for Host {
                 keys,
                 on_roster: zone.roster.is_some(),
             };
-            serde_json::to_vec(&payload).map_err(|_| failed("the introduction cannot be written"))
+            serde_json::to_vec(&payload).map_err(|_| failed(&t!("the introduction cannot be written")))
         })
     }
 }
 
 /// Why a node did not join.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum JoinFailed {
     #[error(transparent)]
     Join(#[from] JoinError),
     #[error("the data from the inviting member cannot be used: {0}")]
-    Payload(String),
+    Payload(Text),
     #[error(transparent)]
     Zone(#[from] ZoneError),
     #[error("the threads that join could not be started")]
@@ -372,11 +374,12 @@ pub struct Joined {
     pub introduction: Introduction,
 }
 
-/// Joins a zone: this home becomes that of a new node. A join that is cut leaves nothing that counts, but needs a new
-/// invite, because the old one lets nobody else in. `show` gets the words that the inviting person compares.
+/// Joins a zone: this state directory becomes that of a new node. A join that is interrupted leaves nothing that
+/// counts, but needs a new invite, because the old one lets nobody else in. `show` gets the words that the inviting
+/// person compares.
 pub fn join(dir: &Path, invite: &InviteCode, allowed: &[PathBuf], show: impl Fn(String)) -> Result<Joined, JoinFailed> {
     let home = Home::create(dir)?;
-    let bad = |what: &str| JoinFailed::Payload(what.to_owned());
+    let bad = |what: &Text| JoinFailed::Payload(what.to_owned());
     let id = NodeId::random();
     let file = home.unfinished_state();
     let note = files::ON_ROSTER.path(dir);
@@ -385,30 +388,30 @@ pub fn join(dir: &Path, invite: &InviteCode, allowed: &[PathBuf], show: impl Fn(
     for left in [&file, &note, &home.zone_secret(), &home.owner_key(), &identity, &records] {
         fsx::remove_file(left).map_err(io_at("remove", left))?;
     }
-    super::refetch::forget_others(dir)?;
+    super::resync::forget_others(dir)?;
     let node = Arc::new(NewNode::random(id));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(JoinFailed::Threads)?;
     let joined =
         runtime.block_on(zoneward_transport::join(invite, id, node.clone(), |hash| show(three_words(&hash))))?;
     let mut payload: Payload =
-        serde_json::from_slice(&joined.payload).map_err(|e| JoinFailed::Payload(e.to_string()))?;
-    let decode = |text: &str, what: &str| STANDARD.decode(text).map_err(|_| bad(what));
+        serde_json::from_slice(&joined.payload).map_err(|e| JoinFailed::Payload(Text::of(&e)))?;
+    let decode = |text: &str, what: &Text| STANDARD.decode(text).map_err(|_| bad(what));
     let owner = payload.introduction.owner()?;
     if zoneward_transport::zone_fingerprint(&owner) != invite.fingerprint || payload.introduction.zone != invite.zone {
-        return Err(bad("it belongs to another zone"));
+        return Err(bad(&t!("it belongs to another zone")));
     }
-    let certificate = NodeCertificate::parse(&decode(&payload.certificate, "the certificate")?);
-    let certificate = certificate.map_err(|e| JoinFailed::Payload(e.to_string()))?;
+    let certificate = NodeCertificate::parse(&decode(&payload.certificate, &t!("the certificate"))?);
+    let certificate = certificate.map_err(|e| JoinFailed::Payload(Text::of(&e)))?;
     if payload.keys.is_none() && invite.role == zoneward_transport::InviteRole::Full {
-        return Err(bad("it has no keys"));
+        return Err(bad(&t!("it has no keys")));
     }
     if let Some(keys) = &payload.keys {
-        let secret = ZoneSecrets::from_json(&decode(&keys.zone_secret, "the zone's secret")?);
+        let secret = ZoneSecrets::from_json(&decode(&keys.zone_secret, &t!("the zone's secret"))?);
         let secret = secret.map_err(ZoneError::from)?;
-        let sealed = decode(&keys.owner_key, "the owner's keys")?;
-        let keyfile = OwnerKeyFile::from_bytes(&sealed).map_err(|e| JoinFailed::Payload(e.to_string()))?;
+        let sealed = decode(&keys.owner_key, &t!("the owner's keys"))?;
+        let keyfile = OwnerKeyFile::from_bytes(&sealed).map_err(|e| JoinFailed::Payload(Text::of(&e)))?;
         if *keyfile.public().sign_public() != owner {
-            return Err(bad("the owner's keys are another's"));
+            return Err(bad(&t!("the owner's keys are another's")));
         }
         files::ZONE_SECRET.write(home.dir(), &secret.to_json())?;
         files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes())?;
@@ -424,9 +427,9 @@ pub fn join(dir: &Path, invite: &InviteCode, allowed: &[PathBuf], show: impl Fn(
     if payload.on_roster {
         files::ON_ROSTER.write(dir, &[])?;
     }
-    consent::begin_with(home.dir(), allowed)?;
+    allowlist::begin_with(home.dir(), allowed)?;
     drop(Store::create(&file).map_err(ZoneError::from)?);
-    // From here on it is the home of a node.
+    // From here on it is the state directory of a node.
     fsx::rename(&file, &home.state())
         .and_then(|()| fsx::sync_dir(home.dir()))
         .map_err(io_at("finish", &home.state()))?;
@@ -437,7 +440,7 @@ fn resolves_to(address: &str, wanted: SocketAddr) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| all.any(|found| found == wanted))
 }
 
-/// The identity in a home, which the owner certified.
+/// The identity in a state directory, which the owner certified.
 pub fn identity(home: &Home, owner: &[u8; 32]) -> Result<NodeIdentity, ZoneError> {
-    zoneward_zone::at_rest::identity(home, owner)
+    zoneward_zone::keys::at_rest::identity(home, owner)
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zoneward_backup::copies::bucket_locks::ProtectionStatus;
 use zoneward_sectors::ids::TargetId;
-use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::storage::copy_reader::Targets;
 
 use crate::node::RunningNode;
 

@@ -10,10 +10,10 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::gate::Restraints;
-use zoneward_consensus::policy::Conditions;
+use zoneward_model::planning::gate::DeviceRestrictions;
+use zoneward_model::records::policy::Conditions;
 use zoneward_sectors::child;
-use zoneward_sources::shared::tool::which;
+use zoneward_sources::kinds::shared::tool::which;
 
 /// The pause between two measurements.
 const EVERY: Duration = Duration::from_secs(10);
@@ -38,8 +38,8 @@ pub struct MachineLoad {
 }
 
 impl MachineLoad {
-    pub fn restraints(&self, conditions: &Conditions) -> Restraints {
-        Restraints {
+    pub fn restraints(&self, conditions: &Conditions) -> DeviceRestrictions {
+        DeviceRestrictions {
             is_paused: self.is_paused,
             is_metered: !conditions.on_metered && self.metered == Some(true),
             is_on_battery: !conditions.on_battery && self.on_battery == Some(true),

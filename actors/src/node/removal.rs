@@ -2,16 +2,18 @@
 //! would wait for a leader for ever.
 //!
 //! A node that hears no leader calls the others. It ends only if none answers, and at least half refuse its key twice
-//! in a row. The names of those nodes are kept in the home, so that commands can explain the refusal without a daemon.
+//! in a row. The names of those nodes are kept in the state directory, so that commands can explain the refusal without
+//! a daemon.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::error;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
 use zoneward_consensus::store::Store;
+use zoneward_model::RefusalCode;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, kind};
 use zoneward_zone::errors::{CommandError, ZoneError};
@@ -25,14 +27,15 @@ use crate::node::join::identity;
 const QUIET: Duration = Duration::from_secs(4);
 const ASK: Duration = Duration::from_secs(1);
 
-/// The nodes that refused this home's key when its daemon last looked. A note that cannot be read names none.
+/// The nodes that refused this state directory's key when its daemon last looked. A note that cannot be read names
+/// none.
 pub fn refused_by(home: &Path) -> Vec<String> {
     HomeFile::of(&files::REFUSED_BY, home).load_if_readable().unwrap_or_default()
 }
 
 /// The refusal of a change on a node whose key these nodes do not accept.
 pub fn refusal(refusers: &[String]) -> CommandError {
-    let text = format!("this device was removed: its key is not accepted by {}", refusers.join(", "));
+    let text = t!("this device was removed: its key is not accepted by {}", Text::join(refusers.iter(), ", "));
     CommandError::Refused { code: RefusalCode::Member, text }
 }
 
@@ -44,7 +47,7 @@ pub struct Peers {
     pub refusing: Vec<String>,
 }
 
-/// Calls the other nodes of a home that no daemon serves. If none is there, the daemon's last look counts.
+/// Calls the other nodes of a state directory that no daemon serves. If none is there, the daemon's last look counts.
 pub fn ask_peers(dir: &Path) -> Result<Peers, ZoneError> {
     let (state, answers) = call_peers(dir, kind::REPORT, &[])?;
     let answering: Vec<String> = answers.iter().filter(|(_, a)| a.is_ok()).map(|(id, _)| state.label(*id)).collect();
@@ -55,7 +58,8 @@ pub fn ask_peers(dir: &Path) -> Result<Peers, ZoneError> {
     Ok(Peers { answering, refusing })
 }
 
-/// Makes one call to each other node, from a home without a daemon. Returns the home's state and the answers.
+/// Makes one call to each other node, from a state directory without a daemon. Returns the state directory's state and
+/// the answers.
 pub fn call_peers(dir: &Path, kind: u16, body: &[u8]) -> Result<(State, Vec<probe::ProbeAnswer>), ZoneError> {
     let home = Home::open(dir)?;
     let store = Store::open(&home.state())?;

@@ -17,27 +17,28 @@ use zoneward_backup::copies::bucket_locks::ProtectionStatus;
 use zoneward_backup::health::smart::FailingDisk;
 use zoneward_backup::repack::dead_data::DeadData;
 use zoneward_backup::repack::readers;
-use zoneward_consensus::command::LEVEL;
-use zoneward_consensus::decide::Habits;
-use zoneward_consensus::habit::Habit;
-use zoneward_consensus::levels::PlaceFindings;
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
 use zoneward_consensus::raft::RaftRole;
-use zoneward_consensus::terms::ReportedTerms;
-use zoneward_consensus::time::ClockAnswer;
+use zoneward_model::commands::LEVEL;
+use zoneward_model::health::quotas::ReportedTerms;
+use zoneward_model::health::safety_rating::LocationFindings;
+use zoneward_model::membership::uptime::UptimeClass;
+use zoneward_model::planning::leader::UptimeClasses;
+use zoneward_model::records::time::ClockAnswer;
+use zoneward_model::records::{Source, State};
 use zoneward_restore::mirror::moving::Readiness;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId};
 use zoneward_transport::kind;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::following::FollowStatus;
-use zoneward_zone::side_state;
+use zoneward_zone::follow_status::FollowStatus;
+use zoneward_zone::state::offline_state;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::node::RunningNode;
 use crate::node::forks::ForkSigns;
 use crate::node::gate::HeldWork;
 use crate::node::machine_load::MachineLoad;
-use crate::node::no_room::NoRoom;
-use crate::node::reach::TargetRetries;
+use crate::node::no_space::NoRoom;
+use crate::node::reachability::TargetRetries;
 use crate::node::running_steps::StepReport;
 use crate::roles::health_checker::backlog::SourceBacklog;
 use crate::services::garage::EngineReport;
@@ -81,7 +82,7 @@ pub struct NodeReport {
     pub applied: u64,
     pub steps: Vec<StepReport>,
     /// Targets that it cannot use by itself, and why.
-    pub away: BTreeMap<TargetId, String>,
+    pub away: BTreeMap<TargetId, Text>,
     /// Since when each is away, and its next try.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tries: BTreeMap<TargetId, TargetRetries>,
@@ -96,14 +97,14 @@ pub struct NodeReport {
     pub held: Option<HeldWork>,
     /// Whether it stays on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub habit: Option<Habit>,
+    pub habit: Option<UptimeClass>,
     /// Changes that wait for a backup, in the sources that it looked at.
     #[serde(default)]
     pub backlog: Vec<SourceBacklog>,
     /// Its last measurement of the data that a prune would free.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_data: Option<DeadData>,
-    /// The last backup for which it found no room.
+    /// The last backup for which it found no space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_room: Option<NoRoom>,
     /// It reads stored data, so the zone's own prune waits, and so does the deletion of freed files.
@@ -114,14 +115,14 @@ pub struct NodeReport {
     pub has_unadopted_backups: bool,
     /// Where it found targets and sources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub places: Option<PlaceFindings>,
-    /// The room, price and paid time that targets reported to it.
+    pub places: Option<LocationFindings>,
+    /// The space, price and paid time that targets reported to it.
     #[serde(default)]
     pub told: BTreeMap<TargetId, ReportedTerms>,
     /// How targets protect deleted data, as far as it has checked them.
     #[serde(default)]
     pub guards: BTreeMap<TargetId, ProtectionStatus>,
-    /// Free bytes on the disk of its home.
+    /// Free bytes on the disk of its state directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
     /// The longest sector that it would stage now.
@@ -200,12 +201,12 @@ impl RunningNode {
             dead_data: self.memory.pruning(|p| p.measured),
             no_room: self.memory.pruning(|p| p.no_room),
             reads: self.reads_stored(),
-            has_unadopted_backups: self.parts.as_ref().is_some_and(|parts| side_state::has_kept(&parts.home)),
+            has_unadopted_backups: self.parts.as_ref().is_some_and(|parts| offline_state::has_kept(&parts.home)),
             places: self.places.of(self.id()),
             told: self.target_terms(),
             guards: self.protections(),
             free_bytes: self.free_bytes(),
-            spool_room_bytes: Some(self.offered_spool_room()),
+            spool_room_bytes: Some(self.offered_spool_space()),
             signs: self.signs(),
             failing_disks: self.disks.failing(),
             following: self.followed_here(),
@@ -247,19 +248,19 @@ impl RunningNode {
     }
 
     /// No backup is to wait for a node that holds its staging back.
-    fn offered_spool_room(&self) -> u64 {
-        if self.is_restrained() { 0 } else { self.spool_room() }
+    fn offered_spool_space(&self) -> u64 {
+        if self.is_restrained() { 0 } else { self.spool_space() }
     }
 
-    /// The room for staging that each node reported last. Asks nobody.
+    /// The space for staging that each node reported last. Asks nobody.
     pub(crate) fn spool_rooms(&self) -> BTreeMap<NodeId, u64> {
         let mut all: BTreeMap<NodeId, u64> =
             self.others.heard.lock().iter().filter_map(|(id, r)| Some((*id, r.spool_room_bytes?))).collect();
-        all.insert(self.id(), self.offered_spool_room());
+        all.insert(self.id(), self.offered_spool_space());
         all
     }
 
-    /// The backups for which nodes last found no room. Asks nobody.
+    /// The backups for which nodes last found no space. Asks nobody.
     pub(crate) fn no_room(&self) -> Vec<NoRoom> {
         let own = self.memory.pruning(|p| p.no_room);
         self.others.heard.lock().values().filter_map(|r| r.no_room).chain(own).collect()
@@ -296,11 +297,11 @@ impl RunningNode {
     }
 
     /// The habit that each node reported last. Asks nobody.
-    pub(crate) fn habits(&self) -> Habits {
+    pub(crate) fn uptime_classes(&self) -> UptimeClasses {
         let mut said: BTreeMap<_, _> = self.others.heard.lock().iter().map(|(id, r)| (*id, r.habit)).collect();
         // Before the first round of reports, a leader must not take its zone for a new one.
         said.entry(self.id()).or_insert_with(|| Some(self.awake.habit(false)));
-        Habits { said, day: self.awake.day() }
+        UptimeClasses { said, day: self.awake.day() }
     }
 
     /// How often the others are asked: at least once in each hour of a short day.
@@ -326,7 +327,7 @@ impl RunningNode {
             let answers = self.cluster.ask_all(&others, kind::REPORT, &[], Duration::from_millis(REPORT_MS));
             for (id, answer) in answers {
                 let report = answer.ok().and_then(|bytes| serde_json::from_slice::<NodeReport>(&bytes).ok());
-                // The revisions of another history say nothing, and a side backup builds on an older one.
+                // The revisions of another history say nothing, and an offline backup builds on an older one.
                 let report = report.filter(|r| !r.signs.forked.contains(&id) && !r.signs.has_kept);
                 match report {
                     // It is asked again in the next round.

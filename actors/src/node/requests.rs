@@ -10,10 +10,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use tracing::Span;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
 use zoneward_consensus::store::StoreError;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::errors::{CommandError, ZoneError};
 
@@ -72,13 +73,13 @@ impl RunningNode {
         // The send fails only if nobody waits any more.
         let work = move || drop(tell.send(span.in_scope(|| change(&node))));
         let thread = std::thread::Builder::new().name("request".into()).spawn(work);
-        thread.map_err(|e| CommandError::Stopped(format!("no thread can be started for the command: {e}")))?;
+        thread.map_err(|e| CommandError::Stopped(t!("no thread can be started for the command: {e}")))?;
         outcome(&told, RESTART, || self.call_voters(true))
     }
 
     fn call_voters(&self, sent: bool) -> Result<(), ZoneError> {
         if self.cluster.view().awaits_upgrade() {
-            let text = StoreError::AwaitsUpgrade.to_string();
+            let text = Text::of(StoreError::AwaitsUpgrade);
             return Err(CommandError::Refused { code: RefusalCode::Upgrade, text }.into());
         }
         if fork_lasts(self.cluster.electorate().0.len(), OUTVOTED, || self.cluster.is_forked()) {
@@ -96,7 +97,7 @@ impl RunningNode {
         };
         let mut names: Vec<String> = silent.iter().map(name_of).collect();
         names.sort();
-        let text = format!("the zone has no majority of its votes: no answer from {}", names.join(", "));
+        let text = t!("the zone has no majority of its votes: no answer from {}", Text::join(names.iter(), ", "));
         Err(CommandError::NoMajority { text, sent }.into())
     }
 }
@@ -147,7 +148,7 @@ mod tests {
     use super::*;
 
     fn lost() -> Result<(), ZoneError> {
-        Err(CommandError::NoMajority { text: String::new(), sent: true }.into())
+        Err(CommandError::NoMajority { text: Text::default(), sent: true }.into())
     }
 
     #[test]

@@ -11,7 +11,8 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::plan::Work;
+use zoneward_base::message::Text;
+use zoneward_model::planning::plan::Work;
 
 /// One running step as others see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,7 +23,7 @@ pub struct StepReport {
     pub kind: String,
     pub work: Vec<Work>,
     /// The current activity, for display.
-    pub label: String,
+    pub label: Text,
     pub done_bytes: u64,
     /// Zero: not known yet.
     pub total_bytes: u64,
@@ -57,7 +58,7 @@ pub struct RunningStep {
     pub epoch: u64,
     pub kind: &'static str,
     pub work: Vec<Work>,
-    pub label: Mutex<String>,
+    pub label: Mutex<Text>,
     pub done: AtomicU64,
     pub total: AtomicU64,
     /// The bytes of `done` that an earlier step has sent. They say nothing of the speed.
@@ -103,7 +104,7 @@ impl RunningStep {
         })
     }
 
-    pub fn say(&self, label: String) {
+    pub fn say(&self, label: Text) {
         *self.label.lock() = label;
     }
 

@@ -1,17 +1,18 @@
-//! The *spool* is the folder of the home where a node stages sectors, until other nodes have made all copies. It must
-//! not fill the system's disk.
+//! The *spool* is the folder of the state directory where a node stages sectors, until other nodes have made all
+//! copies. It must not fill the system's disk.
 //!
-//! It takes at most half of the room that the disk has beyond its reserve. When other programs need that reserve,
-//! staged copies are given up, unless one may be the last readable copy. A staged file is deleted only after the state
+//! It takes at most half of the space that the disk has beyond its reserve. When other programs need that reserve,
+//! staged copies are abandoned, unless one may be the last readable copy. A staged file is deleted only after the state
 //! has forgotten it.
 
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::{Work, staged_in_vain, staged_len};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::{Work, staged_in_vain, staged_len};
+use zoneward_model::records::State;
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId};
-use zoneward_sectors::{fsx, room};
+use zoneward_sectors::system::free_space;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, io_at};
 
@@ -27,10 +28,10 @@ fn copy_of(name: &Path) -> Option<CopyId> {
 }
 
 impl RunningNode {
-    /// The longest sector that this node would stage now. Unfinished files count as room: they are continued.
-    pub(crate) fn spool_room(&self) -> u64 {
+    /// The longest sector that this node would stage now. Unfinished files count as space: they are continued.
+    pub(crate) fn spool_space(&self) -> u64 {
         let Some(parts) = &self.parts else { return 0 };
-        let spare = room::spare(parts.home.dir());
+        let spare = free_space::spare(parts.home.dir());
         if spare == 0 {
             return 0;
         }
@@ -47,11 +48,11 @@ impl RunningNode {
         (spare.saturating_add(spooled) / 2).saturating_sub(finished)
     }
 
-    pub(crate) fn has_room_to_stage(&self, state: &State, sector: SectorId) -> bool {
-        staged_len(state, sector) <= self.spool_room()
+    pub(crate) fn has_space_to_stage(&self, state: &State, sector: SectorId) -> bool {
+        staged_len(state, sector) <= self.spool_space()
     }
 
-    /// Gives up the staged copies that nobody waits for, that are missing, or whose room is needed. Then deletes all
+    /// Gives up the staged copies that nobody waits for, that are missing, or whose space is needed. Then deletes all
     /// files that are of no use.
     pub(crate) fn tidy_spool(&self) -> Result<(), ZoneError> {
         let Some(parts) = &self.parts else { return Ok(()) };
@@ -62,7 +63,7 @@ impl RunningNode {
             let Some(copy) = sector.staged.get(&self.id()) else { continue };
             // If the sector's maker has died, this may be its last readable copy.
             let has_other = view.holders(sector.id).into_iter().any(|id| id != self.id() && self.is_heard(id));
-            let gives_way = has_other && room::spare(home.dir()) == 0;
+            let gives_way = has_other && free_space::spare(home.dir()) == 0;
             let is_missing = || !home.staged(*copy).exists();
             if gives_way || in_vain.contains(&sector.id) || is_missing() {
                 // The file stays until the zone has forgotten it. The next round tries again.
@@ -93,7 +94,7 @@ impl RunningNode {
         if let Some(lease) = state.lease_of(&work) {
             return lease.node == self.id();
         }
-        let can_resume = path == unfinished(home, copy.id) && self.has_room_to_stage(state, copy.sector);
+        let can_resume = path == unfinished(home, copy.id) && self.has_space_to_stage(state, copy.sector);
         can_resume && self.memory.plan(state, self.takes(state)).contains(&work)
     }
 }

@@ -1,5 +1,5 @@
 //! A device that leaves its zone must not keep the zone's keys and data. A *wipe* overwrites and deletes them in its
-//! home, and must be able to finish after a crash.
+//! state directory, and must be able to finish after a crash.
 //!
 //! A marker is written first and deleted last. A half-wiped home can only be wiped, and each run starts from the
 //! beginning. Secrets are deleted before other data. The node's own key is deleted late, so that the node can still
@@ -17,30 +17,30 @@ use std::time::{Duration, Instant};
 
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
-use zoneward_sources::shared::scratch::Scratch;
+use zoneward_sources::kinds::shared::scratch::Scratch;
 use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice};
 use zoneward_zone::Zone;
 use zoneward_zone::home::files::{self, WipeStep, wiped};
 use zoneward_zone::home::{Home, HomeError, io_at};
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
 use super::LET_GO;
 
-/// The deepest nesting of folders in a home.
+/// The deepest nesting of folders in a state directory.
 const DEPTH_MAX: usize = 8;
 const PIECE: usize = 64 << 10;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Writes the marker. From here on, the folder is never a node's home again.
+/// Writes the marker. From here on, the folder is never a node's state directory again.
 pub fn begin(home: &Home) -> Result<(), HomeError> {
     files::WIPE_MARK.write(home.dir(), b"this home is being wiped: zoneward up finishes it\n")?;
     fsx::point("wipe-begun");
     Ok(())
 }
 
-/// Deletes all that the daemon of this home can do without.
+/// Deletes all that the daemon of this state directory can do without.
 pub fn secrets(dir: &Path) -> Result<(), HomeError> {
-    // The zone no longer opens in a wipe that was cut.
+    // The zone no longer opens in a wipe that was interrupted.
     let zone = Zone::read_only_without_targets(dir).ok();
     let workloads =
         zone.as_ref().map(|zone| zoneward_sources::own_workloads(ReadingDevice::of(zone))).unwrap_or_default();
@@ -72,7 +72,7 @@ pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
     Ok(left.into_iter().map(|name| dir.join(name)).collect())
 }
 
-/// Some threads of a daemon hold its home for a moment after it has stopped.
+/// Some threads of a daemon hold its state directory for a moment after it has stopped.
 fn lock_when_free(dir: &Path) -> Result<Home, HomeError> {
     let begun = Instant::now();
     loop {
@@ -89,7 +89,7 @@ fn erase_all(dir: &Path, names: &[&str]) -> Result<(), HomeError> {
     let mut failed = None;
     for name in names {
         let path = dir.join(name);
-        // A write that was cut may have left a temporary file.
+        // A write that was interrupted may have left a temporary file.
         for path in [fsx::left_beside(&path), path] {
             if let Err(e) = erase(&path, device, DEPTH_MAX) {
                 failed.get_or_insert(io_at("wipe", &path)(e));
@@ -110,11 +110,11 @@ fn erase(path: &Path, device: u64, depth: usize) -> io::Result<()> {
     };
     let kind = meta.file_type();
     if meta.dev() != device {
-        return Err(io::Error::other("it lies on another file system"));
+        return Err(io::Error::other(t!("it lies on another file system")));
     }
     if kind.is_dir() {
         if depth == 0 {
-            return Err(io::Error::other("it lies too deep"));
+            return Err(io::Error::other(t!("it lies too deep")));
         }
         let mut failed = None;
         for inside in fsx::list(path)? {
@@ -182,7 +182,7 @@ mod tests {
         fs::write(outside.path().join("source"), "stays").unwrap();
         fs::write(outside.path().join("twice"), "stays").unwrap();
         let all = [WipeStep::First, WipeStep::Then, WipeStep::Last].map(wiped).concat();
-        // Each prefix of the way is a place where it may be cut.
+        // Each prefix of the way is a place where it may be interrupted.
         for cut in 0..=all.len() {
             let dir = home();
             symlink(outside.path(), dir.path().join("catalogs/link")).unwrap();

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use tracing::info;
+use zoneward_backup::health::automatic_drill::{self, DrillAttempt};
 use zoneward_backup::health::drill::{DrillChooser, drill, newest_of, record};
-use zoneward_backup::health::unasked_drill::{self, DrillAttempt};
 use zoneward_backup::repack::readers::ReaderLock;
-use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_model::records::{Checkpoint, Source, State};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use super::scheduler::calendar;
 use super::{ActorRole, without_lease};
@@ -42,7 +42,7 @@ fn scheduled<'s>(state: &'s State, node: &RunningNode) -> Option<(&'s Source, &'
 }
 
 fn unasked<'s>(state: &'s State, node: &RunningNode) -> Option<(&'s Source, &'s Checkpoint)> {
-    let due = unasked_drill::due(state, node.id()).next()?;
+    let due = automatic_drill::due(state, node.id()).next()?;
     let has_target = state.targets.keys().any(|id| node.reaches(*id)) || node.borrows(state, node.id());
     if node.is_restrained() || !has_target || backs_up(state, node) {
         return None;
@@ -85,7 +85,7 @@ fn drill_unasked(node: &Arc<RunningNode>, checkpoint: &Checkpoint, source: &Sour
     let makes_way = !node.memory.is_drill_cut.load(Ordering::Relaxed);
     let halt = || {
         let state = node.view();
-        let is_wanted = state.sources.get(&source.id).is_some_and(|now| unasked_drill::is_of(&state, now, node.id()));
+        let is_wanted = state.sources.get(&source.id).is_some_and(|now| automatic_drill::is_of(&state, now, node.id()));
         let is_in_the_way = makes_way && backs_up(&state, node);
         if node.stopping() || node.is_restrained() || !is_wanted || is_in_the_way {
             Some(WorkloadError::Stopped)
@@ -93,7 +93,7 @@ fn drill_unasked(node: &Arc<RunningNode>, checkpoint: &Checkpoint, source: &Sour
             None
         }
     };
-    let attempt = node.gated(|_| unasked_drill::attempt(&zone, checkpoint, source, halt))?;
+    let attempt = node.gated(|_| automatic_drill::attempt(&zone, checkpoint, source, halt))?;
     node.memory.is_drill_cut.store(matches!(attempt, DrillAttempt::Stopped), Ordering::Relaxed);
     let command = attempt.record(checkpoint, source).ok_or(ZoneError::Interrupted)?;
     let passed = matches!(attempt, DrillAttempt::Made(Ok(_)));

@@ -14,19 +14,20 @@ use std::time::Duration;
 use tracing::debug;
 use zoneward_backup::copies::bucket_locks::ProtectionRound;
 use zoneward_backup::copies::listing;
-use zoneward_backup::health::mending;
-use zoneward_consensus::choose::WorkKind;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
+use zoneward_backup::health::parity_repair;
+use zoneward_model::commands::Command;
+use zoneward_model::limits;
+use zoneward_model::planning::choose::WorkKind;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{CopyId, SourceId, TargetId};
 use zoneward_targets::{ParityWork, Target};
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::copy_reader::Targets;
+use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log::{self, whole};
-use zoneward_zone::{Authority, log};
+use zoneward_zone::storage::copy_reader::Targets;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::failure_log::{self, whole};
+use zoneward_zone::util::log;
 
 use super::scheduler::try_propose;
 use super::{ActorRole, ChosenWork};
@@ -60,13 +61,13 @@ fn run(node: &Arc<RunningNode>, work: Vec<Work>) -> Result<bool, ZoneError> {
 /// True if [`check`] has something to do.
 fn check_is_due(state: &State, node: &Arc<RunningNode>) -> bool {
     has_suspects(node)
-        || !mended_at_hand(state, node).is_empty()
+        || !repaired_at_hand(state, node).is_empty()
         || !copies_are_due(state, node).is_empty()
         || waiting_source(state, node).is_some()
 }
 
-fn mended_at_hand(state: &State, node: &RunningNode) -> Vec<TargetId> {
-    mending::due(state).into_iter().filter(|id| node.reaches(*id) && !node.is_restrained()).collect()
+fn repaired_at_hand(state: &State, node: &RunningNode) -> Vec<TargetId> {
+    parity_repair::due(state).into_iter().filter(|id| node.reaches(*id) && !node.is_restrained()).collect()
 }
 
 /// True if readers on this node have met damaged copies, and the gate lets it examine them.
@@ -101,9 +102,9 @@ fn check(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
         node.gated(|stop| zoneward_backup::health::suspects::examine(&mut zone, &suspects, stop))??;
     }
     let state = node.view();
-    let mended = mended_at_hand(&state, node);
-    if !mended.is_empty() {
-        mending::tend(&node.zone_at_hand(None)?, ParityWork::Rewrite, |id| mended.contains(&id));
+    let repaired = repaired_at_hand(&state, node);
+    if !repaired.is_empty() {
+        parity_repair::tend(&node.zone_at_hand(None)?, ParityWork::Rewrite, |id| repaired.contains(&id));
     }
     if let Some(source) = waiting_source(&state, node) {
         measure_backlog(node, source)?;
@@ -117,7 +118,7 @@ fn measure_backlog(node: &Arc<RunningNode>, source: SourceId) -> Result<(), Zone
         Ok(found) => found,
         // The backup of an unreadable source reports that. The measurement is retried after the usual pause.
         Err(e) => {
-            debug!(%source, error = whole(&e), "a source whose backup is old cannot be looked at");
+            debug!(%source, error = %whole(&e), "a source whose backup is old cannot be looked at");
             Some(unknown)
         }
     };
@@ -135,8 +136,8 @@ fn check_targets(node: &Arc<RunningNode>, state: &State) -> Result<(), ZoneError
         node.check_in(id, CHECK_SOON);
         let Some(record) = state.targets.get(&id) else { continue };
         let (hidden, pause) = check_protection(node, state, id, &*target);
-        if target.through().is_none() {
-            log::dropped("delete parity that has no sector", target.parity(record.alias, ParityWork::Sweep));
+        if target.connection().through().is_none() {
+            log::dropped("delete parity that has no sector", target.upkeep().parity(record.alias, ParityWork::Sweep));
         }
         let listed = match listing::of(state, &*target, record.alias) {
             Ok(listed) => listed,
@@ -156,7 +157,7 @@ fn check_targets(node: &Arc<RunningNode>, state: &State) -> Result<(), ZoneError
         }
         let home = node.parts.as_ref().map(|parts| &*parts.home);
         let current_hash = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
-        if let Some(command) = zoneward_zone::sealed_key::look(state, id, target.as_ref(), home, current_hash) {
+        if let Some(command) = zoneward_zone::keys::sealed_key::look(state, id, target.as_ref(), home, current_hash) {
             try_propose(node, command)?;
         }
     }

@@ -2,19 +2,19 @@
 //! into sectors.
 //!
 //! Afterwards one background thread indexes the new catalogs for the history of files, so that no backup waits for
-//! that. The packer takes no work during a side backup, which reads the same sources.
+//! that. The packer takes no work during an offline backup, which reads the same sources.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use zoneward_backup::work::until_it_fits;
-use zoneward_consensus::choose::WorkKind;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
+use zoneward_model::planning::choose::WorkKind;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::State;
 use zoneward_restore::history::{History, QueryProgress, aside};
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
 use super::{ActorRole, ChosenWork, pruner};
 use crate::claim;
@@ -27,7 +27,7 @@ fn choose(state: &State, node: &Arc<RunningNode>, busy: &[TargetId]) -> ChosenWo
 }
 
 pub(super) fn may_pack(state: &State, node: &Arc<RunningNode>, work: &Work) -> bool {
-    !node.leaves_to_lender(state, work) && !node.makes_side_backup()
+    !node.leaves_to_lender(state, work) && !node.makes_offline_backup()
 }
 
 pub(super) fn run(node: &Arc<RunningNode>, work: Vec<Work>) -> Result<bool, ZoneError> {

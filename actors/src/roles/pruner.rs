@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use zoneward_consensus::choose::WorkKind;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
+use zoneward_model::planning::choose::WorkKind;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::TargetId;
 
 use super::health_checker::pruning;

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use zoneward_backup::heads::settings;
 use zoneward_backup::repack::readers;
 use zoneward_backup::work::under_lease;
-use zoneward_consensus::choose::WorkKind;
-use zoneward_consensus::gate::WorkCost;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
+use zoneward_model::planning::choose::WorkKind;
+use zoneward_model::planning::gate::WorkCost;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log;
+use zoneward_zone::util::failure_log;
 
 use super::{ActorRole, ChosenWork, is_full_member, without_lease};
 use crate::claim;

@@ -3,7 +3,7 @@
 //! The health checker finds such copies, and [`zoneward_backup::copies::copy_sector`] copies the bytes. If no copy is
 //! left, the scheduler has the files backed up again.
 
-use zoneward_consensus::choose::WorkKind;
+use zoneward_model::planning::choose::WorkKind;
 
 use super::ActorRole;
 use crate::claim;

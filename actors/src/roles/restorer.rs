@@ -2,8 +2,8 @@
 //! request and a restart of the daemon.
 //!
 //! The restores of a node run one after another, into a folder or back in their place. A restore does not change the
-//! zone, so it needs no lease and no command. The queue is kept in the home. A restore that a restart interrupts runs
-//! again, and keeps the files that are already right. Asking twice with the same id starts only one.
+//! zone, so it needs no lease and no command. The queue is kept in the state directory. A restore that a restart
+//! interrupts runs again, and keeps the files that are already right. Asking twice with the same id starts only one.
 //!
 //! Limits: [`WAITING_MAX`] may wait, and the last [`ENDED_MAX`] finished ones are remembered.
 
@@ -21,20 +21,21 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::State;
-use zoneward_consensus::names::inside;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
+use zoneward_model::sources::names::inside;
 use zoneward_restore::held_by;
 use zoneward_restore::moment::{TakenState, ZoneAtTime};
+use zoneward_restore::planning::point_in_time::RestoreTime;
 use zoneward_restore::tree::{below, join};
-use zoneward_restore::when::RestoreTime;
-use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
+use zoneward_sectors::path_display::show_path;
 use zoneward_sectors::restore::RestoreReport;
-use zoneward_sectors::shown::show_path;
-use zoneward_zone::clock::now_ms;
+use zoneward_sectors::tree::entry::is_at_or_below;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::{absolute, is_within};
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::paths::{absolute, is_within};
 
 use super::{ActorRole, without_lease};
 use crate::node::RunningNode;
@@ -64,15 +65,15 @@ pub struct RestoreOrder {
     /// With a moment, `checkpoint` is only settled when the restore runs.
     #[serde(default)]
     pub when: RestoreTime,
-    /// Names as this node shows them, and what lies below them; all if there are none.
+    /// Names as this node shows them, and what is below them; all if there are none.
     pub paths: Vec<Vec<u8>>,
-    /// An absolute path: everything comes to lie below it.
+    /// An absolute path: everything comes to be below it.
     #[serde(with = "files::path")]
     pub to: PathBuf,
     /// The rule for existing files.
     #[serde(with = "files::StoredOverwrite")]
     pub overwrite: Overwrite,
-    /// Puts aside what lies in the wanted folders, and not in the checkpoint.
+    /// Puts aside what is in the wanted folders, and not in the checkpoint.
     #[serde(default)]
     pub delete: bool,
     /// Reads everything back and compares.
@@ -180,24 +181,24 @@ pub struct RestoreJob {
     pub total_files: Option<u64>,
     pub figures: Figures,
     /// Paths that could not be restored, and why; the first ones.
-    pub failures: Vec<String>,
+    pub failures: Vec<Text>,
     /// The same, with the path and the reason apart.
     #[serde(default)]
-    pub failed_paths: Vec<(String, String)>,
+    pub failed_paths: Vec<(String, Text)>,
     /// The first paths that were put aside, each with its new place.
     pub put_aside: Vec<(String, String)>,
     /// Users and groups whose files did not get their name, in words; the first ones.
     #[serde(default)]
-    pub owner_warnings: Vec<String>,
+    pub owner_warnings: Vec<Text>,
     /// The first files that changed during their backup, each with its warning.
     #[serde(default)]
-    pub torn: Vec<(String, String)>,
+    pub torn: Vec<(String, Text)>,
     /// The moments that its last run took, and why later ones may exist.
     #[serde(default)]
     pub taken: Vec<TakenState>,
     #[serde(default)]
-    pub doubts: Vec<String>,
-    pub why: Option<String>,
+    pub doubts: Vec<Text>,
+    pub why: Option<Text>,
     /// The files and bytes that all runs have written so far. Those that were cut count too, so that no bar goes back.
     #[serde(default)]
     reached: (u64, u64),
@@ -209,7 +210,7 @@ pub struct RestoreJob {
     has_folder: bool,
     /// The reason why it waits, if it is the next one.
     #[serde(skip)]
-    hindrance: Option<String>,
+    hindrance: Option<Text>,
     #[serde(skip)]
     running: Option<Arc<RunningStep>>,
     /// It was queued before the daemon's last start.
@@ -255,7 +256,7 @@ impl RestoreJob {
         !matches!(self.stage, RestoreStage::Waiting | RestoreStage::Running)
     }
 
-    fn set_stage(&mut self, stage: RestoreStage, why: Option<String>) {
+    fn set_stage(&mut self, stage: RestoreStage, why: Option<Text>) {
         self.stage = stage;
         self.why = why;
         self.running = None;
@@ -273,9 +274,9 @@ impl RestoreJob {
         self.put_aside.truncate(FAILURES_MAX);
         self.owner_warnings = run.owners.iter().take(FAILURES_MAX).cloned().collect();
         self.torn = run.torn.iter().take(FAILURES_MAX).map(|file| (show_path(&file.path), file.warning())).collect();
-        let apart = |(path, why): &(Vec<u8>, String)| (show_path(path), why.clone());
+        let apart = |(path, why): &(Vec<u8>, Text)| (show_path(path), why.clone());
         self.failed_paths = run.failed.iter().take(FAILURES_MAX).map(apart).collect();
-        self.failures = self.failed_paths.iter().map(|(path, why)| format!("{path}: {why}")).collect();
+        self.failures = self.failed_paths.iter().map(|(path, why)| t!("{path}: {why}")).collect();
     }
 }
 
@@ -293,7 +294,7 @@ pub struct Restores {
 }
 
 impl Restores {
-    /// Reads the queue of a home.
+    /// Reads the queue of a state directory.
     pub(crate) fn load(home: &Path) -> Self {
         let files = QueueFiles::of(home);
         let mut jobs = files.read();
@@ -394,16 +395,16 @@ impl Restores {
     }
 
     /// The reason why a restore waits; `None` if it does not.
-    pub fn waits_for(&self, job: &RestoreJob) -> Option<String> {
+    pub fn waits_for(&self, job: &RestoreJob) -> Option<Text> {
         if job.stage != RestoreStage::Waiting {
             return None;
         }
         if let Some(first) = next(&self.jobs.lock())
             && first.order < job.order
         {
-            return Some(format!("restore {} comes first", first.id));
+            return Some(t!("restore {} comes first", first.id));
         }
-        Some(job.hindrance.clone().unwrap_or_else(|| "its files are being counted".into()))
+        Some(job.hindrance.clone().unwrap_or_else(|| t!("its files are being counted")))
     }
 
     /// Changes a restore in memory. `false`: there is none, or it has ended.
@@ -438,7 +439,7 @@ fn next(jobs: &RestoreJobs) -> Option<&RestoreJob> {
     jobs.values().filter(|j| !j.ended()).min_by_key(|j| j.order)
 }
 
-/// Makes room for one more ended restore, and returns those that it dropped.
+/// Makes space for one more ended restore, and returns those that it dropped.
 fn forget_oldest(jobs: &mut RestoreJobs) -> Vec<RestoreId> {
     let mut ended: Vec<_> = jobs.values().filter(|j| j.ended()).map(|j| (j.order, j.id)).collect();
     ended.sort();

@@ -5,24 +5,24 @@
 //! error. The question whether anything is due must never block. It assumes that all nodes are idle, and only the step
 //! itself asks them for their load. Retention waits while the zone's time is ahead of the clocks.
 
+pub mod backup_queue;
 pub mod calendar;
-pub mod turns;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_backup::retention;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::decide::{self, LeaderFacts};
-use zoneward_consensus::model::{CheckpointKind, State};
-use zoneward_consensus::time::SLACK_MS;
-use zoneward_consensus::turns::OFF_MS;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::backup_queue::OFF_MS;
+use zoneward_model::planning::leader::{self, LeaderFacts};
+use zoneward_model::records::time::SLACK_MS;
+use zoneward_model::records::{CheckpointKind, State};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::companions;
 use zoneward_zone::Authority;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::util::clock::now_ms;
 
 use super::{ActorRole, without_lease};
 use crate::node::RunningNode;
@@ -42,7 +42,7 @@ fn schedule_is_due(node: &Arc<RunningNode>) -> bool {
         || retention_is_due(node)
         || redate(node).is_some()
         || separation(node).is_some()
-        || turns::is_due(node)
+        || backup_queue::is_due(node)
         || next_part(node).is_some()
         || should_try_schedules(node)
         || should_try_repair(node)
@@ -75,7 +75,7 @@ fn scheduled(node: &Arc<RunningNode>, nodes: &BTreeMap<NodeId, MachineLoad>) -> 
     let state = node.view();
     let now_ms = node.cluster.time().now_ms;
     let dated = node.memory.dated(&state, now_ms);
-    let able = turns::able(nodes, &|id| turns::fit(node, &state, id, OFF_MS));
+    let able = backup_queue::able(nodes, &|id| backup_queue::fit(node, &state, id, OFF_MS));
     calendar::due(dated.as_ref().unwrap_or(&state), now_ms, &able)
 }
 
@@ -98,14 +98,14 @@ pub(crate) fn begin_due(node: &Arc<RunningNode>, due: calendar::DueBackup) -> Re
     let mut companions = companions::of(&state, &sources);
     companions.retain(|source| !companions::has_own_schedule(&state, source) && !state.awaits_target(source));
     if companions.is_empty() {
-        return turns::begin(node, sources, |checkpoint, sources| run(Some(checkpoint), sources));
+        return backup_queue::begin(node, sources, |checkpoint, sources| run(Some(checkpoint), sources));
     }
     // `RunSchedule` takes only the sources that the schedule names, so the checkpoint is opened separately.
     let Some(checkpoint_kind) = state.policy.schedules.get(&name).map(|it| it.checkpoint_kind) else {
         return Ok(false);
     };
     sources.extend(companions.iter().map(|source| source.id));
-    let begun = turns::begin(node, sources, |checkpoint, sources| Command::OpenCheckpoint {
+    let begun = backup_queue::begin(node, sources, |checkpoint, sources| Command::OpenCheckpoint {
         checkpoint,
         checkpoint_kind,
         sources,
@@ -139,7 +139,7 @@ const REPORT_FRESH_MS: u64 = 10_000;
 /// Sources to store again, because a part of them has no copy left.
 fn repair(node: &Arc<RunningNode>, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<calendar::RepairPlan> {
     let state = node.view();
-    let able = turns::able(nodes, &|id| turns::fit(node, &state, id, OFF_MS));
+    let able = backup_queue::able(nodes, &|id| backup_queue::fit(node, &state, id, OFF_MS));
     node.memory.repairs(|r| calendar::repair(&state, &able, &r.tried))
 }
 
@@ -151,7 +151,7 @@ fn begin_repair(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let Some(calendar::RepairPlan { sources, gone }) = repair(node, &heard(node)) else { return Ok(false) };
     let checkpoint_kind = CheckpointKind::Incremental;
     let last_seq = node.view().next_seq;
-    let begun = turns::begin(node, sources.clone(), |checkpoint, sources| Command::OpenCheckpoint {
+    let begun = backup_queue::begin(node, sources.clone(), |checkpoint, sources| Command::OpenCheckpoint {
         checkpoint,
         checkpoint_kind,
         sources,
@@ -174,13 +174,13 @@ fn next_part(node: &Arc<RunningNode>) -> Option<SourceId> {
         return None;
     }
     let state = node.view();
-    zoneward_consensus::parts::next(&state, &|id| turns::fit(node, &state, id, OFF_MS))
+    zoneward_model::sources::partial_backups::next(&state, &|id| backup_queue::fit(node, &state, id, OFF_MS))
 }
 
 /// Comes after all other backups that are due, so that those go between two parts.
 fn begin_part(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let Some(source) = next_part(node) else { return Ok(false) };
-    turns::begin(node, vec![source], |checkpoint, sources| Command::OpenCheckpoint {
+    backup_queue::begin(node, vec![source], |checkpoint, sources| Command::OpenCheckpoint {
         checkpoint,
         checkpoint_kind: CheckpointKind::Incremental,
         sources,
@@ -188,7 +188,7 @@ fn begin_part(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     })
 }
 
-fn decide(node: &Arc<RunningNode>) -> Vec<decide::LeaderAction> {
+fn decide(node: &Arc<RunningNode>) -> Vec<leader::LeaderAction> {
     let metrics = node.cluster.metrics();
     let leads = metrics.role == zoneward_consensus::raft::RaftRole::Leader;
     let Some(leading) = node.leading(|leading| leading.look(leads)) else { return Vec::new() };
@@ -200,24 +200,24 @@ fn decide(node: &Arc<RunningNode>) -> Vec<decide::LeaderAction> {
         voters: metrics.voters,
         lag: metrics.lag,
         settled: node.cluster.electorate().1,
-        habits: node.habits(),
-        spool_room: node.spool_rooms(),
+        uptime_classes: node.uptime_classes(),
+        spool_space: node.spool_rooms(),
     };
-    let mut acts = decide::decide(&node.view(), &facts);
-    acts.retain(|act| !matches!(act, decide::LeaderAction::Move(_)) || node.may_move());
+    let mut acts = leader::decide(&node.view(), &facts);
+    acts.retain(|act| !matches!(act, leader::LeaderAction::Move(_)) || node.may_move());
     acts
 }
 
 /// Moves votes if fresh reports still ask for it: a node's last one may be from before its sleep.
-fn make_move(node: &Arc<RunningNode>, step: decide::VoteMove) -> Result<(), ZoneError> {
+fn make_move(node: &Arc<RunningNode>, step: leader::VoteMove) -> Result<(), ZoneError> {
     node.reports();
-    if !decide(node).contains(&decide::LeaderAction::Move(step.clone())) {
+    if !decide(node).contains(&leader::LeaderAction::Move(step.clone())) {
         return Ok(());
     }
     node.moved();
     tracing::info!("votes move, so that the majority lies with devices that stay on");
     // Until the owner signs, the votes can only be followed by their mandates.
-    if let decide::VoteMove::Votes { from, to } = &step
+    if let leader::VoteMove::Votes { from, to } = &step
         && !node.cluster.view().mandates().is_empty()
     {
         crate::calls::mandates::collect(node, &Vec::from_iter(from.iter().copied()), to)?;
@@ -230,9 +230,9 @@ fn schedule(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let mut did = false;
     for act in decide(node) {
         let done = match act {
-            decide::LeaderAction::Propose(command) => node.propose(command).map(|_| ()),
-            decide::LeaderAction::Promote(id) => node.cluster.promote(id).map_err(ZoneError::from),
-            decide::LeaderAction::Move(step) => make_move(node, step),
+            leader::LeaderAction::Propose(command) => node.propose(command).map(|_| ()),
+            leader::LeaderAction::Promote(id) => node.cluster.promote(id).map_err(ZoneError::from),
+            leader::LeaderAction::Move(step) => make_move(node, step),
         };
         match done {
             Ok(()) => did = true,
@@ -248,7 +248,7 @@ fn schedule(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         did |= retention::apply(&**node)?.forgotten > 0;
     }
     // Backups come last: nodes are asked for their load, and a dead one costs a timeout.
-    let has_begun = turns::step(node)? || begin_scheduled(node)? || begin_repair(node)? || begin_part(node)?;
+    let has_begun = backup_queue::step(node)? || begin_scheduled(node)? || begin_repair(node)? || begin_part(node)?;
     Ok(has_begun || did)
 }
 

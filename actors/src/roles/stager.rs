@@ -9,16 +9,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use zoneward_backup::copies::keyless::{CopyReadProgress, SealedCopy};
-use zoneward_consensus::choose::WorkKind;
-use zoneward_consensus::command::Command;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::choose::WorkKind;
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::limits::SEGMENT_LEN;
-use zoneward_sectors::{fsx, room};
+use zoneward_sectors::system::free_space;
 use zoneward_transport::kind;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::io_at;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use super::ActorRole;
 use crate::calls::{READ_LEN_MAX, ReadCopy};
@@ -48,9 +49,9 @@ pub(crate) fn stage(
         let readers = &state.targets.get(&c.target)?.reached_by;
         Some((c.clone(), readers.iter().copied().find(|id| *id != node.id())?))
     });
-    let (copy, from) = found.ok_or_else(|| ZoneError::Sector(format!("no device can read sector {sector}")))?;
+    let (copy, from) = found.ok_or_else(|| ZoneError::Sector(t!("no device can read sector {sector}")))?;
     let name = state.nodes.get(&from).map_or_else(|| from.to_string(), |n| n.name.clone());
-    running.say(format!("sector {:.8} from {name}", sector.to_string()));
+    running.say(t!("sector {:.8} from {name}", sector.to_string()));
     running.total.store(copy.stored_len, Ordering::Relaxed);
     let path = zone.home.staged(copy.id);
     let part = spool::unfinished(&zone.home, copy.id);
@@ -62,18 +63,18 @@ pub(crate) fn stage(
         if running.stop.load(Ordering::Relaxed) {
             return Err(ZoneError::Interrupted);
         }
-        // Other programs may have taken the room meanwhile.
-        if room::spare(zone.home.dir()) < copy.stored_len - at {
+        // Other programs may have taken the space meanwhile.
+        if free_space::spare(zone.home.dir()) < copy.stored_len - at {
             fsx::remove_file(&part).map_err(io_at("remove", &part))?;
-            return Err(io_at("write", &part)(room::full()).into());
+            return Err(io_at("write", &part)(free_space::full()).into());
         }
         let len = (copy.stored_len - at).min(u64::from(READ_LEN_MAX)) as u32;
         let ask = serde_json::to_vec(&ReadCopy { copy: copy.id, offset: at, len });
         let ask = ask.map_err(|_| ZoneError::State { what: "a range" })?;
         let answer = node.cluster.ask(from, kind::READ, &ask, Duration::from_millis(RANGE_MS));
-        let bytes = answer.map_err(|e| ZoneError::NoTarget(format!("{name} does not send it: {}", chain(&e))))?;
+        let bytes = answer.map_err(|e| ZoneError::NoTarget(t!("{name} does not send it: {}", chain(&e))))?;
         if bytes.len() != len as usize {
-            return Err(ZoneError::Sector(format!("{name} sent {} bytes instead of {len}", bytes.len())));
+            return Err(ZoneError::Sector(t!("{name} sent {} bytes instead of {len}", bytes.len())));
         }
         fsx::write_all_at(&file, &bytes, at).map_err(io_at("write", &part))?;
         at += u64::from(len);
@@ -91,7 +92,7 @@ pub(crate) fn stage(
 }
 
 /// Decrypts every segment of the fetched copy. Without a key, its bytes must be those that were sealed.
-fn verify(zone: &Zone, copy: &zoneward_consensus::model::Copy, running: &RunningStep) -> Result<(), ZoneError> {
+fn verify(zone: &Zone, copy: &zoneward_model::records::Copy, running: &RunningStep) -> Result<(), ZoneError> {
     if copy.is_keyless() {
         let sealed = SealedCopy::of(&zone.opener(), copy)?;
         let how = CopyReadProgress { done: None, stop: Some(&running.stop) };

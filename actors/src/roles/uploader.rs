@@ -3,15 +3,15 @@
 //!
 //! Each target has its own upload, so a slow one holds up no other. Short sectors and system data may overtake a long
 //! one that is on its way. If no device has both targets at hand, the one with the destination reads through another
-//! one. A sector that only one device can read is staged first, if the destination's device has room for it.
+//! one. A sector that only one device can read is staged first, if the destination's device has space for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zoneward_consensus::choose::WorkKind;
-use zoneward_consensus::limits::COPIES_MAX;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::{LANES_MAX, Work, may_overtake};
+use zoneward_model::limits::COPIES_MAX;
+use zoneward_model::planning::choose::WorkKind;
+use zoneward_model::planning::plan::{LANES_MAX, Work, may_overtake};
+use zoneward_model::records::State;
 use zoneward_sectors::ids::TargetId;
 
 use super::{ActorRole, ChosenWork, is_full_member};
@@ -69,7 +69,7 @@ pub(crate) fn is_for(node: &RunningNode, state: &State, work: &Work) -> bool {
         return false;
     }
     let holders = state.holders(sector);
-    let will_be_staged = holders.len() <= 1 && node.has_room_to_stage(state, sector);
+    let will_be_staged = holders.len() <= 1 && node.has_space_to_stage(state, sector);
     let has_direct_way = holders.iter().any(|id| destination.reached_by.contains(id));
     if will_be_staged || has_direct_way {
         return false;

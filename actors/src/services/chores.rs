@@ -11,10 +11,13 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use zoneward_base::message::Text;
+use zoneward_zone::Authority;
 use zoneward_zone::cache::{self, TrimEffort};
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::{Authority, failure_log, level};
+use zoneward_zone::state::feature_level;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::failure_log;
 
 use crate::calls::{device_records, keyfile, secrets};
 use crate::node::RunningNode;
@@ -78,13 +81,13 @@ fn infallible(node: &RunningNode, run: fn(&RunningNode)) -> Result<(), ZoneError
 
 /// True on the leader of a zone below the newest level, once every node that is not marked faulty runs this release.
 fn may_raise_level(node: &RunningNode) -> bool {
-    let Some(rise) = level::rise(&node.cluster.view()) else { return false };
+    let Some(rise) = feature_level::rise(&node.cluster.view()) else { return false };
     node.cluster.leads() && node.cluster.takes_part() && node.cluster.all_speak(rise.level())
 }
 
 fn raise_level(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
     // The command names the number of nodes that were asked, so the state is read first.
-    if let Some(rise) = level::rise(&node.cluster.view())
+    if let Some(rise) = feature_level::rise(&node.cluster.view())
         && node.cluster.all_speak(rise.level())
     {
         node.offer(rise)?;
@@ -92,14 +95,15 @@ fn raise_level(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// True if the home has no list of allowed sources yet, and a leader can confirm the state for it.
+/// True if the state directory has no list of allowed sources yet, and a leader can confirm the state for it.
 fn lacks_list(node: &RunningNode) -> bool {
     let Some(parts) = &node.parts else { return false };
     let has_list = parts.consent(&node.cluster.view()).has_list();
     !has_list && node.cluster.metrics().leader.is_some()
 }
 
-/// Gives a home of the first release its list. The state must be current: sources may have come while it was off.
+/// Gives a state directory of the first release its list. The state must be current: sources may have come while it was
+/// off.
 fn begin_list(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
     let state = node.cluster.linearizable()?;
     if let Some(parts) = &node.parts {
@@ -132,7 +136,7 @@ pub struct ChoreReport {
     /// When the last run ended, by this node's clock.
     pub last_run_ms: u64,
     /// The error of the last run; `None` if it succeeded.
-    pub last_error: Option<String>,
+    pub last_error: Option<Text>,
     /// True if the error will not go away by itself, as that of an election does.
     pub failing: bool,
 }
@@ -214,11 +218,11 @@ fn pause(node: &RunningNode, stop: &StopSignal) {
 fn remove_leftovers(node: &RunningNode) {
     let Some(parts) = &node.parts else { return };
     let view = node.cluster.view();
-    if let Err(e) = zoneward_sources::allowed::narrow_older_lines(parts.home.dir(), node.id(), &view) {
+    if let Err(e) = zoneward_sources::consent::allowed::narrow_older_lines(parts.home.dir(), node.id(), &view) {
         failure_log::failed("write the list of allowed commands", &ZoneError::from(e));
     }
-    // Side backups have pieces that the zone's state does not know yet.
-    if !zoneward_zone::side_state::exists(&parts.home) {
+    // Offline backups have pieces that the zone's state does not know yet.
+    if !zoneward_zone::state::offline_state::exists(&parts.home) {
         zoneward_backup::copies::keyless::forget_pieces(&parts.home, &view);
     }
 }
@@ -231,7 +235,7 @@ mod tests {
     #[test]
     fn a_chore_is_failing_only_while_its_last_error_is_a_lasting_one() {
         let board = ChoreBoard::default();
-        let refused = CommandError::Refused { code: zoneward_consensus::RefusalCode::State, text: "late".into() };
+        let refused = CommandError::Refused { code: zoneward_model::RefusalCode::State, text: "late".into() };
         let runs = [
             (1, Some(ZoneError::Sector("the disk is full".into())), true),
             (2, None, false),
@@ -241,7 +245,10 @@ mod tests {
         for (last_run_ms, error, failing) in runs {
             board.record("tidy", last_run_ms, error.as_ref());
             let last_error = error.map(|e| e.to_string());
-            assert_eq!(board.report(), [ChoreReport { name: "tidy".into(), last_run_ms, last_error, failing }]);
+            assert_eq!(
+                board.report(),
+                [ChoreReport { name: "tidy".into(), last_run_ms, last_error: last_error.map(Text::plain), failing }]
+            );
         }
     }
 

@@ -2,7 +2,7 @@
 //! undo such leftovers, and release what removed sources no longer need.
 //!
 //! It checks for stopped services at each tick, and asks servers once a minute. Its first round also cleans up the
-//! rest, unless a side backup is running.
+//! rest, unless an offline backup is running.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice, clean_up};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
 use super::{Service, StopSignal, TICK};
 use crate::node::RunningNode;
@@ -47,13 +47,13 @@ impl Service for Cleaner {
             let asked = *self.asked.lock();
             if asked.is_none_or(|asked| asked.elapsed() >= SERVERS_EVERY) {
                 *self.asked.lock() = Some(Instant::now());
-                try_to_clean(if asked.is_some() || node.makes_side_backup() {
+                try_to_clean(if asked.is_some() || node.makes_offline_backup() {
                     CleaningDepth::Servers
                 } else {
                     CleaningDepth::Whole
                 });
             }
-            // A service that stays stopped is a trouble.
+            // A service that stays stopped is a problem.
             if let Some(e) = clean(CleaningDepth::Stopped).into_iter().next() {
                 return Err(e);
             }

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, State, TaskState};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{CheckpointKind, State, TaskState};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sources::{ReadingDevice, found_databases};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
 use super::{Service, StopSignal, TICK};
 use crate::node::RunningNode;

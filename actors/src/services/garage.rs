@@ -10,17 +10,17 @@
 //! | [`engine`] | all that is known of Garage: its program, its files and its admin API |
 //! | `keeper` | runs the engine while this device has its disks, and watches it |
 //! | `relay` | serves S3, and delays the answer to a write until the write is durable |
-//! | `round` | checks this device's copy, and has the engine mend it |
+//! | `round` | checks this device's copy, and has the engine repair it |
 //! | `upkeep` | brings the layout, the buckets and their keys in line with the state |
 //! | `pace` | says how often the engine is asked |
 //! | `count` | works out from all reports how many copies there are |
 
 mod count;
 pub mod engine;
-mod keeper;
 mod pace;
 mod relay;
 mod round;
+mod supervisor;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,11 +30,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::bucket_store::{EngineRoles, StoreEngine};
+use zoneward_base::message::Text;
+use zoneward_model::records::bucket_store::{EngineRoles, StoreEngine};
 use zoneward_sectors::ids::Digest;
 
 pub use self::count::StoreCensus;
-pub use self::keeper::{Garage, GarageAddresses};
+pub use self::supervisor::{Garage, GarageAddresses};
 use crate::services::garage::engine::admin::GarageAdmin;
 use crate::services::garage::engine::folder::{EngineFolder, EngineSettings};
 use crate::services::garage::engine::program::Unfit;
@@ -59,8 +60,8 @@ pub struct EngineReport {
     /// Some of the objects whose blocks the engine cannot fetch, as `BUCKET/KEY`.
     pub unfetched: BTreeSet<String>,
     /// Why the last round failed, and the last upkeep.
-    pub round_failure: Option<String>,
-    pub upkeep_failure: Option<String>,
+    pub round_failure: Option<Text>,
+    pub upkeep_failure: Option<Text>,
     pub buckets: BTreeMap<String, BucketUsage>,
     /// The buckets and keys of this turn work.
     pub ready_turn: u64,
@@ -72,7 +73,7 @@ pub enum GarageFault {
     Program(Unfit),
     /// Folders without their mark.
     DisksMissing(Vec<String>),
-    Other(String),
+    Other(Text),
 }
 
 /// All engines, as one of them sees them.
@@ -150,7 +151,7 @@ impl EngineBoard {
         let posted = self.0.lock();
         let posted = posted.as_ref()?;
         if posted.looked.elapsed() > SILENCE && posted.run.is_some() {
-            let fault = GarageFault::Other("its disk or its engine does not answer".into());
+            let fault = GarageFault::Other(t!("its disk or its engine does not answer"));
             return Some(EngineReport { fault: Some(fault), ..EngineReport::default() });
         }
         Some(posted.report.clone())

@@ -6,9 +6,9 @@
 //! follows it. At a stop, the followers end before the senders, so that the last moments still reach the targets.
 
 mod bases;
-mod folding;
+mod compaction;
 mod following;
-mod noting;
+mod journal_records;
 mod sending;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,12 +18,13 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zoneward_backup::follow::BackupNeed;
 use zoneward_backup::journal::spool::JournalSpool;
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::{CopyId, SourceId, TargetId};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log::failed;
-use zoneward_zone::following::FollowStatus;
+use zoneward_zone::follow_status::FollowStatus;
+use zoneward_zone::util::failure_log::failed;
 
 use crate::node::RunningNode;
 use crate::services::{Service, ServiceThreads, StopSignal};
@@ -37,9 +38,9 @@ const STOP_WAIT: Duration = Duration::from_secs(5);
 pub(crate) struct JournalerBoard {
     sources: Mutex<BTreeMap<SourceId, (FollowStatus, BackupNeed)>>,
     /// Why targets do not take the journals.
-    unsent: Mutex<BTreeMap<TargetId, String>>,
+    unsent: Mutex<BTreeMap<TargetId, Text>>,
     spool: OnceLock<Arc<JournalSpool>>,
-    aside: bases::SideStateCache,
+    aside: bases::OfflineStateCache,
     /// The journals that were still needed at the last tidying; `None` before the first.
     needed: Mutex<Option<BTreeSet<CopyId>>>,
 }
@@ -140,8 +141,8 @@ impl Service for Journaler {
         let Some(spool) = spool(node, stop) else { return Ok(()) };
         let mut followers = threads(node, spool.clone(), "follower", following::run);
         let mut senders = threads(node, spool.clone(), "sender", sending::run);
-        let mut folds = threads(node, spool.clone(), "fold", folding::run);
-        let mut notes = threads(node, spool.clone(), "notes", noting::run);
+        let mut folds = threads(node, spool.clone(), "fold", compaction::run);
+        let mut notes = threads(node, spool.clone(), "notes", journal_records::run);
         loop {
             let state = node.view();
             let is_member = is_member(node, &state);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::Finally;
+use super::ScopeGuard;
 use crate::health_board::panic_if_planted;
 use crate::node::RunningNode;
 
@@ -55,7 +55,7 @@ impl StopSignal {
     pub fn nap(&self, node: &RunningNode, time: Duration) -> bool {
         let begun = Instant::now();
         if !self.is_set() {
-            node.cluster.park_while_dozing(Duration::MAX);
+            node.cluster.park_while_idling(Duration::MAX);
         }
         self.pause(time.saturating_sub(begun.elapsed()))
     }
@@ -63,7 +63,7 @@ impl StopSignal {
     /// Runs work on this thread, unless the signal is set already.
     pub(crate) fn during<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         *self.thread.lock() = Some(std::thread::current());
-        let _leave = Finally(|| {
+        let _leave = ScopeGuard(|| {
             *self.thread.lock() = None;
             self.left.notify_all();
         });

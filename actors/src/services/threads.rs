@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
 use super::StopSignal;
 use crate::node::RunningNode;

@@ -9,7 +9,7 @@ mod watch_log;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zoneward_sources::folder::watch::FolderWatches;
+use zoneward_sources::kinds::folder::watch::FolderWatches;
 use zoneward_zone::errors::ZoneError;
 
 use super::{Service, StopSignal, TICK};
@@ -32,8 +32,8 @@ impl Service for Watcher {
             log.look(node);
             let next_visit = visits.look(node);
             folders.keep(&node.cluster.view(), node.id());
-            if node.cluster.dozes() {
-                node.cluster.park_while_dozing(next_visit);
+            if node.cluster.is_idling() {
+                node.cluster.park_while_idling(next_visit);
                 continue;
             }
             let next = async { tokio::time::timeout(TICK, node.cluster.applied_beyond(applied)).await };

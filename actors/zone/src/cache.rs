@@ -1,4 +1,4 @@
-//! Keeps the home's caches from filling the disk (decision 0414).
+//! Keeps the state directory's caches from filling the disk (decision 0414).
 //!
 //! Each backup adds catalog parts to `catalogs/`, and searches add their indexes. So the caches have a budget.
 //! [`store`] is the only writer of that folder, and [`trim`] evicts from it. The chunk index and the block hashes count
@@ -16,14 +16,14 @@ use std::{fs, io};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{Layer, LayerPart, State};
+use zoneward_model::records::{Layer, LayerPart, State};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{SourceId, TargetId};
-use zoneward_sectors::room::{self, DiskSpace};
+use zoneward_sectors::system::free_space::{self, DiskSpace};
 
 pub use self::eviction::{TrimEffort, sweep_indexes, trim};
 use crate::home::{Home, HomeFile, files, is_being_wiped};
-use crate::log::dropped;
+use crate::util::log::dropped;
 
 /// The budget is a quarter of the disk, up to these bytes.
 const BUDGET_MAX: u64 = 4 << 30;
@@ -119,7 +119,7 @@ fn folder_bytes(dir: &Path) -> u64 {
     sum
 }
 
-/// How much room a new file may take.
+/// How much space a new file may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CacheLimit {
     /// For a file that only saves time.
@@ -146,7 +146,7 @@ pub fn store(home: &Home, path: &Path, bytes: &[u8], limit: CacheLimit) -> io::R
     if limit == CacheLimit::Budget {
         let usage = CacheUsage::with_catalogs(home, CacheLedger::load(home).bytes);
         if usage.used_bytes.saturating_add(len) > usage.budget_bytes {
-            return Err(room::full());
+            return Err(free_space::full());
         }
     }
     fsx::create_dir_all(&home.catalogs(), 0o700)?;
@@ -163,7 +163,7 @@ pub fn store(home: &Home, path: &Path, bytes: &[u8], limit: CacheLimit) -> io::R
     Ok(())
 }
 
-/// Whether the home is being wiped. A guest holds no lock, so a whole wipe may also have run beside it.
+/// Whether the state directory is being wiped. A guest holds no lock, so a whole wipe may also have run beside it.
 fn is_wiped(home: &Home) -> bool {
     if is_being_wiped(home.dir()) {
         return true;
@@ -175,7 +175,7 @@ pub fn is_local(home: &Home, layer: &Layer, part: &LayerPart) -> bool {
     home.catalog_part(layer.id, part.part).exists()
 }
 
-/// Whether a part has the names of a write-only source, or lies in a write-only sector.
+/// Whether a part has the names of a write-only source, or is in a write-only sector.
 pub fn is_write_only(state: &State, layer: &Layer, part: &LayerPart) -> bool {
     if let Some(source) = state.source_ever(layer.source)
         && source.write_only
@@ -185,7 +185,7 @@ pub fn is_write_only(state: &State, layer: &Layer, part: &LayerPart) -> bool {
     state.sectors.get(&part.sector).is_some_and(|sector| sector.write_only)
 }
 
-/// Names of a write-only source are indexed only in a home that has them anyway.
+/// Names of a write-only source are indexed only in a state directory that has them anyway.
 pub fn may_keep_index(home: &Home, state: &State, layer: &Layer, part: &LayerPart) -> bool {
     !is_write_only(state, layer, part) || is_local(home, layer, part)
 }

@@ -1,8 +1,8 @@
 //! Reads catalogs, the lists of the files in a backup.
 //!
 //! A catalog is stored in parts inside sectors, and each backup and restore needs it. Downloading it every time would
-//! be slow, so the home caches the parts, each with a checksum. A cached part may be missing or damaged at any time,
-//! and is then fetched from a copy of its sector.
+//! be slow, so the state directory caches the parts, each with a checksum. A cached part may be missing or damaged at
+//! any time, and is then fetched from a copy of its sector.
 
 pub mod seek;
 
@@ -11,25 +11,25 @@ use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::sync::Arc;
 
-use zoneward_consensus::model::{Layer, LayerPart, State};
-use zoneward_sectors::above::ParentFolder;
-use zoneward_sectors::accounts::SystemAccounts;
+use zoneward_model::records::{Layer, LayerPart, State};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries, PartReader, SectorTable};
-use zoneward_sectors::entry::Entry;
+use zoneward_sectors::format::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, SectorId, SourceId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 use zoneward_sectors::pack::IndexJson;
 use zoneward_sectors::restore::NoReadableCopy;
-use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
-use zoneward_sectors::walk::PathSelection;
+use zoneward_sectors::scan::walk::PathSelection;
+use zoneward_sectors::tree::accounts::SystemAccounts;
+use zoneward_sectors::tree::ancestors::ParentFolder;
+use zoneward_sectors::tree::entry::Entry;
 
 use crate::Zone;
 use crate::cache::{self, CacheLimit};
-use crate::copy_reader::SectorOpener;
 pub use crate::errors::CatalogsError;
 use crate::home::Home;
-use crate::log::dropped;
+use crate::storage::copy_reader::SectorOpener;
+use crate::util::log::dropped;
 
 thread_local! {
     /// Reused, because creating a decompressor takes longer than unpacking a short part.
@@ -76,7 +76,7 @@ impl<'a> Catalogs<'a> {
         parts_of(self.state, layers).all(|(layer, part)| !gone.contains(&part.sector) || self.is_here(layer, part))
     }
 
-    /// Whether the keys at hand suffice to read a chain: each part is cached, or lies in a sector that they open.
+    /// Whether the keys at hand suffice to read a chain: each part is cached, or is in a sector that they open.
     pub fn are_open(&self, layers: &[LayerId]) -> bool {
         parts_of(self.state, layers).all(|(layer, part)| self.opener.has_key(part.sector) || self.is_here(layer, part))
     }
@@ -205,14 +205,14 @@ pub fn local_part_in(path: &std::path::Path, part: &LayerPart, mut plain: Vec<u8
 
 /// A buffer for a part's bytes. glibc keeps freed blocks of up to 32 MiB for each thread that had one, so a daemon
 /// would grow with each lookup. A larger block goes back to the system, and only its written pages count meanwhile.
-pub fn room_for(part: &LayerPart) -> Vec<u8> {
+pub fn space_for(part: &LayerPart) -> Vec<u8> {
     let len = part.length.min(CATALOG_PART_MAX) as usize;
-    let mut room = Vec::new();
+    let mut space = Vec::new();
     let is_short = len < 128 << 10;
-    if is_short || room.try_reserve_exact(len.max(33 << 20)).is_err() {
-        room.reserve_exact(len);
+    if is_short || space.try_reserve_exact(len.max(33 << 20)).is_err() {
+        space.reserve_exact(len);
     }
-    room
+    space
 }
 
 /// Reads a part from a copy of its sector.

@@ -4,7 +4,7 @@
 //! has a fingerprint. So decompressed frames are cached, and so is the fact that an extent was verified in them. No
 //! byte is returned from a frame in which its extent was not verified. A target that fails is tried last for a while.
 
-mod ahead;
+mod read_ahead;
 
 use std::collections::HashMap;
 use std::io;
@@ -15,16 +15,17 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use zoneward_consensus::model::Copy as BackupCopy;
-use zoneward_sectors::entry::Extent;
-use zoneward_sectors::extents::Extents;
-use zoneward_sectors::frames::FrameReader;
+use zoneward_base::message::Text;
+use zoneward_model::records::Copy as BackupCopy;
+use zoneward_sectors::format::frames::FrameReader;
+use zoneward_sectors::format::sector_reader::{RawBuffer, SectorReadError, SectorReader};
 use zoneward_sectors::ids::{CopyId, TargetId};
-use zoneward_sectors::sector_reader::{RawBuffer, SectorReadError, SectorReader};
+use zoneward_sectors::tree::entry::Extent;
+use zoneward_sectors::tree::extents::Extents;
 
-use self::ahead::FileReadAhead;
-use crate::frozen_zone::FrozenZone;
-use crate::log::chain;
+use self::read_ahead::FileReadAhead;
+use crate::state::frozen_zone::FrozenZone;
+use crate::util::log::chain;
 
 /// The size of the cache of frames, in bytes.
 const CACHE_LEN: usize = 64 << 20;
@@ -115,7 +116,7 @@ impl FrameCache {
         cached.slot.clone()
     }
 
-    /// Records the size of a frame that has been read, and evicts others to make room.
+    /// Records the size of a frame that has been read, and evicts others to make space.
     fn account(&mut self, key: FrameKey, len: usize) {
         if let Some(cached) = self.frames.get_mut(&key) {
             self.bytes += len.saturating_sub(cached.bytes);
@@ -144,7 +145,7 @@ impl FrameCache {
 /// The last failure of a target.
 struct TargetFailure {
     at: Instant,
-    why: String,
+    why: Text,
 }
 
 /// Reads the content of stored files.
@@ -213,14 +214,14 @@ impl ContentReader {
             // The copy is opened again next time: its target may have been reopened by then.
             self.readers.lock().remove(&copy.id);
             let target = self.still.target_name(copy.target);
-            why.push(format!("copy {} on target {target}: {}", copy.id, chain(&failed)));
+            why.push(t!("copy {} on target {target}: {}", copy.id, chain(&failed)));
         }
         if copies.is_empty() {
-            why.push("no copy of it is stored".into());
+            why.push(t!("no copy of it is stored"));
             damage = true;
         }
         let kind = if damage { io::ErrorKind::InvalidData } else { io::ErrorKind::Other };
-        Err(io::Error::new(kind, why.join("; ")))
+        Err(io::Error::new(kind, Text::join(why.iter(), "; ")))
     }
 
     fn has_failed_within(&self, target: TargetId, time: Duration) -> bool {
@@ -286,7 +287,7 @@ impl ContentReader {
         Ok(())
     }
 
-    /// Compares a whole extent, which lies at `tar` in the tar stream, with its fingerprint. Returns its frames.
+    /// Compares a whole extent, which is at `tar` in the tar stream, with its fingerprint. Returns its frames.
     fn verify(
         &self,
         reader: &SectorReader,

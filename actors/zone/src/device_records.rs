@@ -1,6 +1,6 @@
 //! The record of each device: its own settings, and after its loss, the list of things to bring back (decision 0330).
 //!
-//! Some settings are only the device's to change, so they lie outside the zone's state, and would be lost with the
+//! Some settings are only the device's to change, so they are outside the zone's state, and would be lost with the
 //! device. So devices pass these records to each other, and system data has them all. Records travel only by merging,
 //! which must give the same result in any order.
 
@@ -21,7 +21,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 pub use self::loss::{DeviceLoss, LostFolder, LostItem};
 pub use self::settings::{DeviceConsent, DeviceSettings, PrivateSettings, SettingsEnvelope};
 use crate::home::{HomeError, HomeFile, files, io_at};
-use crate::log::dropped;
+use crate::util::log::dropped;
 
 /// Beyond these, the records of the devices that were lost first are dropped.
 const RECORDS_MAX: usize = 64;
@@ -46,7 +46,7 @@ impl DeviceRecords {
         Self::file(home).load_if_readable().unwrap_or_default()
     }
 
-    /// Changes the home's records, and writes them if they differ then.
+    /// Changes the state directory's records, and writes them if they differ then.
     pub fn edit<T>(home: &Path, change: impl FnOnce(&mut Self) -> T) -> Result<T, HomeError> {
         // Commands and the daemon may do this at once. The file itself is replaced, so the lock is on its folder.
         let folder = home.join(files::SECRETS.name());

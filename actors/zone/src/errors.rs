@@ -5,19 +5,20 @@
 
 use std::path::PathBuf;
 
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::DecodeError;
-use zoneward_consensus::model::RefusedSource;
+use zoneward_base::message::{Text, messages};
 use zoneward_consensus::raft::{ProposeError, StartError};
 use zoneward_consensus::store::StoreError;
-use zoneward_consensus::workloads::Protocol;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::DecodeError;
+use zoneward_model::records::RefusedSource;
+use zoneward_model::sources::workloads::Protocol;
 use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::format::sector_reader::SectorReadError;
+use zoneward_sectors::format::sector_writer::SectorWriteError;
 use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::keys::zone_keys::ZoneSecretError;
 use zoneward_sectors::pack::PackError;
 use zoneward_sectors::restore::{NoReadableCopy, RestoreError};
-use zoneward_sectors::sector_reader::SectorReadError;
-use zoneward_sectors::sector_writer::SectorWriteError;
-use zoneward_sectors::zonekeys::ZoneSecretError;
 use zoneward_targets::TargetError;
 use zoneward_targets::remote::ConnectFailure;
 use zoneward_transport::identity::IdentityError;
@@ -27,6 +28,7 @@ use crate::home::HomeError;
 use crate::mounts::probe::ProbeError;
 
 /// Why a step on the zone failed.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ZoneError {
     #[error(transparent)]
@@ -48,14 +50,14 @@ pub enum ZoneError {
     #[error("the zone's state is damaged: {what}")]
     State { what: &'static str },
     #[error("this device's state is not the one that the owner signed: {0}")]
-    Forged(#[from] zoneward_consensus::roster::Forgery),
+    Forged(#[from] zoneward_model::membership::roster::Forgery),
     /// Nothing was done. The secret arrives when another node answers.
     #[error("this device does not have the zone's secret of epoch {epoch} yet, and no device that has it answers")]
     SecretAway { epoch: u32 },
     #[error("this device's secrets are sealed to a TPM, and cannot be opened: {0}")]
-    Sealed(String),
+    Sealed(Text),
     #[error("no secret can be sealed to this machine: {0}")]
-    NoTpm(String),
+    NoTpm(Text),
     /// `before_ms` and `after_ms` are the nearest times that can be restored. `seq` is the last backup before it.
     #[error("{} is not covered at that time", path.display())]
     NotCovered {
@@ -64,14 +66,14 @@ pub enum ZoneError {
         before_ms: Option<u64>,
         after_ms: Option<u64>,
         seq: Option<u64>,
-        doubts: Vec<String>,
+        doubts: Vec<Text>,
     },
     #[error("the zone's secret is damaged")]
     Secret(#[from] ZoneSecretError),
     #[error("this device's identity cannot be used")]
     Identity(#[from] IdentityError),
     #[error("{0}")]
-    TargetUrl(String),
+    TargetUrl(Text),
     #[error(transparent)]
     Target(#[from] TargetError),
     #[error(transparent)]
@@ -92,15 +94,15 @@ pub enum ZoneError {
         "{path} lacks most of its stored files on its new device: restore them first, or back it up by name with --allow-empty"
     )]
     SourceUnrestored { path: PathBuf },
-    #[error("{path} does not answer{}", if what.is_empty() { String::new() } else { format!(": it lies on {what}") })]
+    #[error("{path} does not answer{}", if what.is_empty() { Text::default() } else { t!(": it lies on {what}") })]
     SourceSilent { path: PathBuf, what: String },
     #[error("{path} was {was} and is {now} now: is the right disk mounted?")]
-    SourceMoved { path: PathBuf, was: String, now: String },
+    SourceMoved { path: PathBuf, was: Text, now: Text },
     /// A backup finds another disk `at` a source, or at a folder in it.
     #[error("{at} was {was} and is {now} now: is the right disk mounted?")]
-    DiskChanged { path: PathBuf, at: PathBuf, was: String, now: String },
+    DiskChanged { path: PathBuf, at: PathBuf, was: Text, now: Text },
     #[error("the command {what} {path} failed: {why}")]
-    Hook { path: PathBuf, what: &'static str, why: String },
+    Hook { path: PathBuf, what: &'static str, why: Text },
     #[error("{path}")]
     Workload { path: PathBuf, source: WorkloadError },
     #[error("this backup holds only a part of {0}, so it cannot tell which files to delete")]
@@ -112,7 +114,7 @@ pub enum ZoneError {
         why: BadDestination,
     },
     #[error("no snapshot of {path} could be made: {why}")]
-    Snapshot { path: PathBuf, why: String },
+    Snapshot { path: PathBuf, why: Text },
     #[error("the {what} command of {path} was not allowed on this device")]
     NotAllowed { path: PathBuf, what: &'static str },
     #[error("nobody has allowed {path} on {device}: zoneward source allow does that there")]
@@ -122,9 +124,9 @@ pub enum ZoneError {
     )]
     WasWriteOnly { path: PathBuf, device: String },
     #[error("{path} is not backed up")]
-    Pattern { path: PathBuf, source: zoneward_sectors::glob::PatternError },
+    Pattern { path: PathBuf, source: zoneward_sectors::scan::glob::PatternError },
     #[error("{path} is not backed up: {why}")]
-    OwnSource { path: PathBuf, why: String },
+    OwnSource { path: PathBuf, why: Text },
     #[error("{path} is not backed up here: {mirror} is a mirror, or is no longer the live folder")]
     InMirror { path: PathBuf, mirror: PathBuf },
     #[error("{path} lies nowhere on this device")]
@@ -138,11 +140,11 @@ pub enum ZoneError {
     #[error("{} can be read only with the owner's key: the zone has forgotten its own", .0.join(", "))]
     OwnerOnly(Vec<String>),
     #[error("no target can take a sector: {0}")]
-    NoTarget(String),
+    NoTarget(Text),
     #[error(transparent)]
     NoCopy(#[from] NoReadableCopy),
     #[error("{0}")]
-    Sector(String),
+    Sector(Text),
     #[error(transparent)]
     Command(#[from] CommandError),
     #[error(transparent)]
@@ -272,6 +274,7 @@ impl ZoneError {
 }
 
 /// Why a catalog cannot be read.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogsError {
     #[error("a layer of the catalog is unknown to the zone's state ({0})")]
@@ -288,13 +291,14 @@ impl From<CatalogError> for ZoneError {
 }
 
 /// Why a workload could not be read, loaded or started.
+#[messages]
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum WorkloadError {
     #[error("{0}")]
-    Failed(String),
+    Failed(Text),
     /// This device lacks a program or an image.
     #[error("{0}")]
-    Missing(String),
+    Missing(Text),
     /// The computer of a remote source is off, asleep or away.
     #[error("{0}")]
     Asleep(String),
@@ -307,7 +311,7 @@ pub enum WorkloadError {
     Exists(String),
     /// The request does not fit the source or its backup.
     #[error("{0}")]
-    Unfit(String),
+    Unfit(Text),
     #[error(transparent)]
     Stored(#[from] NoReadableCopy),
     #[error("interrupted")]
@@ -325,14 +329,14 @@ impl WorkloadError {
     }
 
     pub fn at(path: &std::path::Path) -> impl Fn(std::io::Error) -> Self {
-        move |e| Self::Failed(format!("{}: {e}", path.display()))
+        move |e| Self::Failed(t!("{}: {e}", path.display()))
     }
 }
 
 /// Unwraps an error that has passed through a reader.
 impl From<std::io::Error> for WorkloadError {
     fn from(e: std::io::Error) -> Self {
-        e.downcast().unwrap_or_else(|e| Self::Failed(crate::log::chain(&e)))
+        e.downcast().unwrap_or_else(|e| Self::Failed(crate::util::log::chain(&e)))
     }
 }
 
@@ -343,6 +347,7 @@ impl From<WorkloadError> for std::io::Error {
 }
 
 /// Why nothing is restored to a place.
+#[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadDestination {
     #[error("it exists and is not a directory")]
@@ -358,6 +363,7 @@ pub enum BadDestination {
 }
 
 /// Why a node cannot take part in the cluster.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     #[error("the threads of the consensus could not be started")]
@@ -371,16 +377,17 @@ pub enum ClusterError {
 }
 
 /// Why a command was not committed, or is not known to be.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
     #[error("the zone refuses: {text}")]
-    Refused { code: RefusalCode, text: String },
+    Refused { code: RefusalCode, text: Text },
     /// Nothing was done.
     #[error("no leader was found: does a majority of the zone's devices run? `zoneward node ls` shows them")]
     NoLeader,
     /// Too few voters answer; the text names the others. A command that was `sent` before may still take effect.
     #[error("{text}")]
-    NoMajority { text: String, sent: bool },
+    NoMajority { text: Text, sent: bool },
     /// It may take effect now, later, or never.
     #[error("the zone's majority gave no answer: check whether it took effect before trying again")]
     Unknown,
@@ -390,7 +397,7 @@ pub enum CommandError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     #[error("{0}")]
-    Stopped(String),
+    Stopped(Text),
 }
 
 impl From<ProbeError> for ZoneError {
@@ -424,7 +431,7 @@ mod tests {
         assert!(ZoneError::Read(SectorReadError::OwnerOnly).needs_owner_key());
         assert!(!ZoneError::Read(SectorReadError::Key).needs_owner_key());
         for owner_only in [true, false] {
-            let no = || NoReadableCopy { why: SectorReadError::OwnerOnly.to_string(), damage: false, owner_only };
+            let no = || NoReadableCopy { why: Text::of(SectorReadError::OwnerOnly), damage: false, owner_only };
             let wrapped: [ZoneError; 3] = [
                 no().into(),
                 CatalogError::Io(std::io::Error::other(no())).into(),

@@ -12,31 +12,31 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::gate::WorkRequest;
-use zoneward_consensus::heads;
-use zoneward_consensus::model::{Checkpoint, Head, State};
 use zoneward_consensus::store::Store;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::gate::WorkRequest;
+use zoneward_model::records::heads;
+use zoneward_model::records::{Checkpoint, Head, State};
 use zoneward_sectors::catalog::SectorTable;
 use zoneward_sectors::crypto::Signer;
-use zoneward_sectors::extents::ExtentsSpill;
 use zoneward_sectors::ids::{CopyId, Digest, NodeId, SourceId, TargetId};
-use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
-use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sectors::keys::owner::{OwnerKeys, OwnerPublic};
+use zoneward_sectors::keys::zone_keys::ZoneKeys;
+use zoneward_sectors::tree::extents::ExtentsSpill;
 use zoneward_targets::{Flow, Target};
 use zoneward_transport::identity::NodeIdentity;
 
 pub use self::parts::ZoneParts;
 use self::targets::open_targets;
 pub use self::targets::{UnreachableTarget, open_credentials, open_target, seal_credentials};
-use crate::authority::{Authority, Rehearsal};
-use crate::copy_reader::{OpenerContext, PrivateCopies, SectorOpener, Suspects, Targets};
 use crate::errors::ZoneError;
-use crate::following::FollowStatus;
+use crate::follow_status::FollowStatus;
 use crate::home::Home;
-use crate::home::consent::Consent;
-use crate::local_authority::LocalAuthority;
-use crate::speed_limits::SpeedLimiter;
+use crate::home::allowlist::Consent;
+use crate::state::authority::{Authority, DryRunDepth};
+use crate::state::local_authority::LocalAuthority;
+use crate::storage::copy_reader::{OpenerContext, PrivateCopies, SectorOpener, Suspects, Targets};
+use crate::storage::speed_limits::SpeedLimiter;
 
 /// A zone, opened by this process.
 pub struct Zone {
@@ -72,14 +72,14 @@ impl std::fmt::Debug for Zone {
 }
 
 impl Zone {
-    /// Opens the zone in this home. Targets that cannot be reached are listed, not fatal.
+    /// Opens the zone in this state directory. Targets that cannot be reached are listed, not fatal.
     pub fn open(dir: &Path) -> Result<Self, ZoneError> {
         let home = Home::open(dir)?;
         let store = Store::open(&home.state())?;
         Self::with(home, store)
     }
 
-    /// Like [`Self::open`], for a home and a store that are open already.
+    /// Like [`Self::open`], for a state directory and a store that are open already.
     pub fn with(home: Home, store: Store) -> Result<Self, ZoneError> {
         let parts = ZoneParts::of(Arc::new(home), store.state())?;
         // With other nodes this state may be stale. Then the daemon creates the list of allowed sources.
@@ -90,13 +90,13 @@ impl Zone {
         Self::build(&parts, authority)
     }
 
-    /// A handle on a home that is being created, with the targets that are open already.
+    /// A handle on a state directory that is being created, with the targets that are open already.
     pub fn unfinished(home: Arc<Home>, store: Store, targets: Targets) -> Result<Self, ZoneError> {
         let parts = ZoneParts::of(home, store.state())?;
         parts.handle(Arc::new(LocalAuthority::new(store, parts.identity.node())), None, targets)
     }
 
-    /// Opens the zone of a home whose state the given authority keeps.
+    /// Opens the zone of a state directory whose state the given authority keeps.
     pub fn with_authority(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         let parts = ZoneParts::of(home, &authority.view())?;
         if authority.has_workers() {
@@ -124,7 +124,7 @@ impl Zone {
     }
 
     /// `None` if this handle changes the real zone.
-    pub fn rehearsal(&self) -> Option<Rehearsal> {
+    pub fn rehearsal(&self) -> Option<DryRunDepth> {
         self.authority.rehearsal()
     }
 
@@ -195,7 +195,7 @@ impl Zone {
     }
 
     /// How this node may sign a head in the name of these voters.
-    pub fn assent(&self, voters: &BTreeSet<NodeId>) -> Option<heads::Assent> {
+    pub fn assent(&self, voters: &BTreeSet<NodeId>) -> Option<heads::SignatureMode> {
         heads::assent(&self.state, self.node(), voters, self.authority.sleeps())
     }
 
@@ -260,7 +260,7 @@ impl Zone {
         self.state.targets.keys().copied().filter(|id| !self.targets.contains_key(id)).collect()
     }
 
-    /// The newest head that the owner has chosen to abandon, with the home that knew it.
+    /// The newest head that the owner has chosen to abandon, with the state directory that knew it.
     pub fn left_behind(&self) -> Option<PublishedHead> {
         self.left_behind
     }
@@ -329,7 +329,7 @@ impl Zone {
         self.owner_keys.clone()
     }
 
-    /// Makes this node the zone's only one, as the owner signed. No daemon may serve the home.
+    /// Makes this node the zone's only one, as the owner signed. No daemon may serve the state directory.
     pub fn recover_quorum(&mut self, command: Command) -> Result<(), ZoneError> {
         self.state = self.authority.recover_quorum(command)?;
         Ok(())

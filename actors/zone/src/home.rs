@@ -1,12 +1,12 @@
-//! A node's home: the folder that holds its state, keys and caches. [`files`] lists the content.
+//! A node's state directory: the folder that holds its state, keys and caches. [`files`] lists the content.
 //!
-//! Two processes that change one state would corrupt it. So one process holds the home's lock, and others enter as
-//! guests, which leave the state to the lock's holder. A home is never created over an existing zone, nor on a file
-//! system that lets others read its keys.
+//! Two processes that change one state would corrupt it. So one process holds the state directory's lock, and others
+//! enter as guests, which leave the state to the lock's holder. A state directory is never created over an existing
+//! zone, nor on a file system that lets others read its keys.
 
-pub mod consent;
+pub mod allowlist;
+pub(crate) mod failed_init;
 pub mod files;
-pub(crate) mod fresh;
 mod json_file;
 pub mod kit_proof;
 pub mod kits;
@@ -15,14 +15,16 @@ pub mod mirrors;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use zoneward_base::message::{Text, messages};
 use zoneward_sectors::fsx::{self, LockedFile};
 use zoneward_sectors::ids::{CopyId, Digest, LayerId};
 use zoneward_targets::Url;
 
-use self::fresh::{FreshHome, missing, remove_empty};
+use self::failed_init::{FreshHome, missing, remove_empty};
 pub use self::json_file::{HomeFile, LoadError};
 
-/// Why a home cannot be used.
+/// Why a state directory cannot be used.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum HomeError {
     #[error("there is no zone in {0}")]
@@ -51,9 +53,9 @@ impl From<HomeError> for io::Error {
     }
 }
 
-/// Names the process that holds the home, if it is known.
-fn process(pid: &str) -> String {
-    if pid.is_empty() { String::new() } else { format!(" (process {pid})") }
+/// Names the process that holds the state directory, if it is known.
+fn process(pid: &str) -> Text {
+    if pid.is_empty() { Text::default() } else { t!(" (process {pid})") }
 }
 
 /// Adds the operation and the path to an I/O error.
@@ -62,11 +64,11 @@ pub fn io_at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HomeE
     move |source| HomeError::Io { what, path, source }
 }
 
-/// An opened home. Unless this is a guest, it holds the home's lock for as long as it lives.
+/// An opened home. Unless this is a guest, it holds the state directory's lock for as long as it lives.
 #[derive(Debug)]
 pub struct Home {
     dir: PathBuf,
-    /// Set while the home is being created. It is dropped before the lock.
+    /// Set while the state directory is being created. It is dropped before the lock.
     fresh: Option<FreshHome>,
     _lock: Option<LockedFile>,
 }
@@ -89,7 +91,7 @@ pub fn real(path: &Path) -> PathBuf {
     }
 }
 
-/// The target folder that a path lies in.
+/// The target folder that a path is in.
 pub fn target_around<'u>(path: &Path, targets: &'u [Url]) -> Option<&'u Path> {
     let path = real(path);
     let mut folders = targets.iter().filter_map(|url| match url {
@@ -100,20 +102,20 @@ pub fn target_around<'u>(path: &Path, targets: &'u [Url]) -> Option<&'u Path> {
 }
 
 impl Home {
-    /// Opens the home of an existing zone.
+    /// Opens the state directory of an existing zone.
     pub fn open(dir: &Path) -> Result<Self, HomeError> {
         let state = files::STATE.path(dir);
         if fsx::size(&state).map_err(io_at("look at", &state))?.is_none() {
             return Err(HomeError::NoZone(dir.to_owned()));
         }
-        fsx::heir::follow(dir, files::STATE.name());
+        fsx::file_owner::follow(dir, files::STATE.name());
         Self::lock(dir)
     }
 
-    /// Enters a home that a daemon serves: the daemon keeps the state, a guest asks it. Several guests may write
-    /// local copies of catalogs at once.
+    /// Enters a state directory that a daemon serves: the daemon keeps the state, a guest asks it. Several guests may
+    /// write local copies of catalogs at once.
     pub fn guest(dir: &Path) -> Self {
-        fsx::heir::follow(dir, files::STATE.name());
+        fsx::file_owner::follow(dir, files::STATE.name());
         Self { dir: dir.to_owned(), fresh: None, _lock: None }
     }
 
@@ -122,7 +124,7 @@ impl Home {
         self._lock.is_none()
     }
 
-    /// Where the daemon that serves this home listens.
+    /// Where the daemon that serves this state directory listens.
     pub fn socket(dir: &Path) -> PathBuf {
         files::SOCKET.path(dir)
     }
@@ -142,14 +144,15 @@ impl Home {
         files::STATE_SNAPSHOTS.path(&self.dir)
     }
 
-    /// Creates a home for a new zone. If it is dropped before the state has its final name, it leaves nothing behind.
+    /// Creates a state directory for a new zone. If it is dropped before the state has its final name, it leaves
+    /// nothing behind.
     pub fn create(dir: &Path) -> Result<Self, HomeError> {
         let folders = missing(dir);
         let is_lock_new = !files::HOME_LOCK.path(dir).exists();
         fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir))?;
         for above in folders.iter().filter_map(|folder| folder.parent()) {
             // A folder that may be written and not read cannot be synced.
-            crate::log::dropped("sync the folder above the home", fsx::sync_dir(&Path::new(".").join(above)));
+            crate::util::log::dropped("sync the folder above the home", fsx::sync_dir(&Path::new(".").join(above)));
         }
         let mut home = Self::lock(dir).inspect_err(|_| remove_empty(&folders))?;
         home.fresh = Some(FreshHome::new(dir, folders, is_lock_new));
@@ -170,7 +173,7 @@ impl Home {
         Ok(home)
     }
 
-    /// Cancels the clean-up of a new home. Its keys stay from now on, even if its state is lost meanwhile.
+    /// Cancels the clean-up of a new state directory. Its keys stay from now on, even if its state is lost meanwhile.
     pub(crate) fn keep(&self) {
         if let Some(fresh) = &self.fresh {
             fresh.keep();
@@ -182,7 +185,10 @@ impl Home {
         use std::os::unix::fs::PermissionsExt;
         let Some(file) = &self._lock else { return true };
         // The lock file may have existed before, with any mode.
-        crate::log::dropped("close the lock to others", file.set_permissions(std::fs::Permissions::from_mode(0o600)));
+        crate::util::log::dropped(
+            "close the lock to others",
+            file.set_permissions(std::fs::Permissions::from_mode(0o600)),
+        );
         match file.metadata() {
             Ok(metadata) => metadata.permissions().mode() & 0o077 == 0,
             Err(_) => true,
@@ -196,13 +202,13 @@ impl Home {
         Self::lock_for_wiping(dir)
     }
 
-    /// Locks a home in order to wipe it.
+    /// Locks a state directory in order to wipe it.
     pub fn lock_for_wiping(dir: &Path) -> Result<Self, HomeError> {
         let file = Self::take(dir, &files::HOME_LOCK.path(dir))?;
         Ok(Self { dir: dir.to_owned(), fresh: None, _lock: Some(file) })
     }
 
-    /// Takes a lock in a home.
+    /// Takes a lock in a state directory.
     fn take(dir: &Path, path: &Path) -> Result<LockedFile, HomeError> {
         use std::os::unix::fs::FileExt;
         let file = fsx::open_rw(path, 0o600).map_err(io_at("open", path))?;
@@ -212,11 +218,12 @@ impl Home {
         };
         // The id is for the message above only, so writing it may fail.
         let named = file.set_len(0).and_then(|()| file.write_all_at(std::process::id().to_string().as_bytes(), 0));
-        crate::log::dropped("write this process's id into its lock", named);
+        crate::util::log::dropped("write this process's id into its lock", named);
         Ok(file)
     }
 
-    /// Taken to change the owner's keys. The home's lock is not enough, because a daemon may have several guests.
+    /// Taken to change the owner's keys. The state directory's lock is not enough, because a daemon may have several
+    /// guests.
     pub fn lock_keys(&self) -> Result<LockedFile, HomeError> {
         Self::take(&self.dir, &files::KEYS_LOCK.path(&self.dir))
     }
@@ -226,7 +233,8 @@ impl Home {
         Self::take(&self.dir, &files::ROLLBACK_LOCK.path(&self.dir))
     }
 
-    /// Taken to work on the side backups. [`Self::makes_side_backup`] holds it for a moment, so this waits a little.
+    /// Taken to work on the offline backups. [`Self::makes_offline_backup`] holds it for a moment, so this waits a
+    /// little.
     pub fn lock_side(&self) -> Result<LockedFile, HomeError> {
         let take = || Self::take(&self.dir, &files::SIDE_LOCK.path(&self.dir));
         for _ in 0..20 {
@@ -238,8 +246,8 @@ impl Home {
         take()
     }
 
-    /// Whether a process works on the side backups now.
-    pub fn makes_side_backup(&self) -> bool {
+    /// Whether a process works on the offline backups now.
+    pub fn makes_offline_backup(&self) -> bool {
         let shared = std::fs::File::open(files::SIDE_LOCK.path(&self.dir)).and_then(LockedFile::share);
         matches!(shared, Ok(None))
     }
@@ -265,7 +273,7 @@ impl Home {
         files::ZONE_SECRET.path(&self.dir)
     }
 
-    /// The channels for notices, and their delivery state. This crate only carries the file through a recovery.
+    /// The channels for notifications, and their delivery state. This crate only carries the file through a recovery.
     pub fn notices(&self) -> PathBuf {
         files::NOTICES.path(&self.dir)
     }
@@ -307,9 +315,9 @@ impl Home {
     }
 }
 
-/// The number of a node's next start in this home. Peers refuse a node that shows a lower one than they remember: it
-/// runs on an old copy of its disk. A start counts only once it has met its zone ([`count_start`]), so that a copy does
-/// not overtake its original by restarting alone.
+/// The number of a node's next start in this state directory. Peers refuse a node that shows a lower one than they
+/// remember: it runs on an old copy of its disk. A start counts only once it has met its zone ([`count_start`]), so
+/// that a copy does not overtake its original by restarting alone.
 pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
     let last = last_incarnation(dir).map_err(io_at("read", &files::INCARNATION.path(dir)))?;
     Ok(last.saturating_add(1))
@@ -321,7 +329,7 @@ fn last_incarnation(dir: &Path) -> io::Result<u64> {
         read => read?,
     };
     let number = std::str::from_utf8(&bytes).ok().and_then(|text| text.trim().parse::<u64>().ok());
-    number.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it holds no number"))
+    number.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, t!("it holds no number")))
 }
 
 /// Makes all later starts higher than this one, durably.
@@ -330,7 +338,7 @@ pub fn count_start(dir: &Path, incarnation: u64) -> Result<(), HomeError> {
     files::INCARNATION.write(dir, format!("{last}\n").as_bytes())
 }
 
-/// Whether the wiping of this home has begun.
+/// Whether the wiping of this state directory has begun.
 pub fn is_being_wiped(dir: &Path) -> bool {
     std::fs::symlink_metadata(files::WIPE_MARK.path(dir)).is_ok()
 }

@@ -1,8 +1,9 @@
 //! Creates a zone with its keys, state and first targets, and adds and edits targets later.
 //!
 //! A half-made zone would take backups that nobody can recover. So the state is built under a temporary name, and one
-//! rename makes the zone exist, after the recovery words are safe. A failure before that undoes the home and the target
-//! folders. Keys that may have been used are never deleted, and a target with another zone's data is only ever shared.
+//! rename makes the zone exist, after the recovery words are safe. A failure before that undoes the state directory and
+//! the target folders. Keys that may have been used are never deleted, and a target with another zone's data is only
+//! ever shared.
 
 mod new_target;
 
@@ -11,22 +12,23 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::heads::FirstVoterVoucher;
-use zoneward_consensus::quorum;
+use zoneward_base::message::Text;
+use zoneward_consensus::force_quorum;
+use zoneward_model::commands::Command;
+use zoneward_model::records::heads::FirstVoterVoucher;
 use zoneward_sectors::crypto::{Signer as _, sha256};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{NodeId, TargetId, ZoneId};
-use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
-use zoneward_sectors::owner::{OwnerKeys, RsaSize};
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret, ZoneSecrets};
+use zoneward_sectors::keys::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::keys::owner::{OwnerKeys, RsaSize};
+use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 use zoneward_targets::{Credentials, ExistingTargetPolicy, ObjectName, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
-use crate::clock::now_ms;
 use crate::errors::ZoneError;
 use crate::home::{Home, files, io_at};
 use crate::init::new_target::NewTargetGuard;
+use crate::util::clock::now_ms;
 use crate::{Zone, create_store, open_credentials, seal_credentials};
 
 /// A target's URL and credentials.
@@ -49,8 +51,8 @@ pub struct NewZone {
     pub passphrase_on_targets: bool,
 }
 
-/// Creates a zone in a home. After a failure, the new files and folders are removed again. `keep_words` runs before the
-/// zone exists, so there is no zone whose recovery words nobody kept.
+/// Creates a zone in a state directory. After a failure, the new files and folders are removed again. `keep_words` runs
+/// before the zone exists, so there is no zone whose recovery words nobody kept.
 pub fn init<E: From<ZoneError>>(
     home_dir: &Path,
     new: &NewZone,
@@ -86,7 +88,7 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let zone_id = ZoneId::random();
     let owner = OwnerKeys::generate(new.rsa).map_err(|_| ZoneError::State { what: "no owner key could be made" })?;
     let words = Words::generate();
-    let keyfile = OwnerKeyFile::seal(&owner, &words, Some(passphrase)).map_err(|e| ZoneError::Sector(e.to_string()))?;
+    let keyfile = OwnerKeyFile::seal(&owner, &words, Some(passphrase)).map_err(|e| ZoneError::Sector(Text::of(&e)))?;
     let secret = ZoneSecrets::from(ZoneSecret::generate(1));
     // The store comes first: as long as it has its temporary name, it proves that the keys beside it were never used.
     let mut store = create_store(&home)?;
@@ -120,10 +122,10 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
             certificate: STANDARD.encode(identity.certificate().to_bytes()),
         },
     )?;
-    let signature = owner.signing_key().sign(&quorum::message(zone_id, 0, node));
+    let signature = owner.signing_key().sign(&force_quorum::message(zone_id, 0, node));
     let word = FirstVoterVoucher { generation: 0, node, signature: STANDARD.encode(signature) };
     store.propose(now_ms(), node, Command::Vouch { word })?;
-    if let Some(rise) = crate::level::rise(store.state()) {
+    if let Some(rise) = crate::state::feature_level::rise(store.state()) {
         store.propose(now_ms(), node, rise)?;
     }
     let mut zone = Zone::with(home, store)?;
@@ -246,7 +248,7 @@ pub fn add_target(
     if let Some(made) = made {
         made.keep();
     }
-    crate::sealed_key::put_first(zone, id, target.as_ref())?;
+    crate::keys::sealed_key::put_first(zone, id, target.as_ref())?;
     Ok(id)
 }
 
@@ -267,8 +269,8 @@ pub fn try_target<T>(
 
 /// Changes a target's credentials, once the new ones have opened it.
 pub fn set_credentials(zone: &mut Zone, id: TargetId, credentials: &Credentials) -> Result<(), ZoneError> {
-    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget("the zone does not know it".into()))?;
-    let url = Url::parse_or_path(&known.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
+    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("the zone does not know it")))?;
+    let url = Url::parse_or_path(&known.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
     let target = zoneward_targets::open(&url, Some(id), Some(credentials))?;
     let credentials = seal_credentials(zone.keys(), id, credentials);
     zone.propose(Command::SetCredentials { target: id, credentials })?;
@@ -278,7 +280,7 @@ pub fn set_credentials(zone: &mut Zone, id: TargetId, credentials: &Credentials)
 
 /// A target's credentials; `None` if it needs none.
 pub fn credentials_of(zone: &Zone, id: TargetId) -> Result<Option<Credentials>, ZoneError> {
-    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget("the zone does not know it".into()))?;
+    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("the zone does not know it")))?;
     known.credentials.as_ref().map(|sealed| open_credentials(zone.keys(), id, sealed)).transpose()
 }
 
@@ -296,8 +298,8 @@ pub struct TargetEdit {
 
 /// Changes a target. A new URL or new credentials are tried first, and another target at that URL is refused.
 pub fn edit_target(zone: &mut Zone, id: TargetId, edit: TargetEdit) -> Result<(), ZoneError> {
-    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget("the zone does not know it".into()))?;
-    let old = Url::parse_or_path(&known.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
+    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("the zone does not know it")))?;
+    let old = Url::parse_or_path(&known.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
     let credentials = match (&edit.credentials, &known.credentials) {
         (Some(given), _) => Some(given.clone()),
         (None, Some(sealed)) => Some(open_credentials(zone.keys(), id, sealed)?),
@@ -325,14 +327,14 @@ pub fn edit_target(zone: &mut Zone, id: TargetId, edit: TargetEdit) -> Result<()
 pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: bool) -> Result<(), ZoneError> {
     let bytes = if with_passphrase { keyfile.to_bytes() } else { keyfile.without_passphrase().to_bytes() };
     let hash = sha256(&[&bytes]);
-    let at_hand = zone.targets().iter().filter(|(_, t)| t.through().is_none());
+    let at_hand = zone.targets().iter().filter(|(_, t)| t.connection().through().is_none());
     let targets: Vec<_> = at_hand.map(|(id, t)| (*id, t.clone())).collect();
     let mut outcome: Result<(), TargetError> = Ok(());
     for (id, target) in targets {
         // Record the new hash first, so that nobody puts the old key back meanwhile. If the write fails, a check
         // reports it, and the next backup writes the key.
         zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash: Some(hash) })?;
-        let written = crate::sealed_key::put(zone, id, target.as_ref(), &bytes);
+        let written = crate::keys::sealed_key::put(zone, id, target.as_ref(), &bytes);
         outcome = outcome.and(written);
     }
     outcome.map_err(ZoneError::from)
@@ -341,7 +343,7 @@ pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: b
 /// Rewrites each target's key file with its own content. A target that refuses writes is thus found before the keys
 /// are changed.
 pub fn try_owner_key(zone: &Zone) -> Result<(), ZoneError> {
-    for (id, target) in zone.targets().iter().filter(|(_, t)| t.through().is_none()) {
+    for (id, target) in zone.targets().iter().filter(|(_, t)| t.connection().through().is_none()) {
         let alias = zone.keys().alias(*id);
         match target.get_object(alias, ObjectName::OwnerKey, 1 << 16) {
             Ok(bytes) => target.put_object(alias, ObjectName::OwnerKey, &bytes)?,

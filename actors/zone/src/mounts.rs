@@ -1,10 +1,10 @@
 //! The kernel's mount table (`proc_pid_mountinfo(5)`).
 //!
-//! A backup has to know which file system a path lies on: whether it may hang, whether its inode numbers last, and
-//! which mounts lie inside a source. Asking the file system itself could hang, so these answers come from the table
+//! A backup has to know which file system a path is on: whether it may hang, whether its inode numbers last, and
+//! which mounts are inside a source. Asking the file system itself could hang, so these answers come from the table
 //! alone. A type that is not listed here counts as one that may hang.
 
-pub mod birth;
+pub mod birth_time;
 pub mod probe;
 
 use std::ffi::OsString;
@@ -54,7 +54,7 @@ const RENUMBERING: [&str; 8] = ["vfat", "msdos", "exfat", "cifs", "smb3", "9p", 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     pub id: u64,
-    /// The mount that it lies in.
+    /// The mount that it is in.
     pub parent: u64,
     /// Number of the file system's device: the same for all mounts of it.
     pub number: String,
@@ -93,7 +93,7 @@ impl Mount {
         PSEUDO.contains(&&*self.fs_type)
     }
 
-    /// Of the mounts of the same file system that this one lies in, the outermost; or itself.
+    /// Of the mounts of the same file system that this one is in, the outermost; or itself.
     pub fn outermost<'m>(&'m self, all: &'m [Self]) -> &'m Self {
         let mut at = self;
         // The count of mounts bounds the steps, even if the table has a cycle.
@@ -127,7 +127,7 @@ pub fn mounts() -> io::Result<Vec<Mount>> {
     Ok(text.split(|b| *b == b'\n').filter_map(parse).collect())
 }
 
-/// The mount that a path lies on: that with the longest mount point above it, and of several there the last.
+/// The mount that a path is on: that with the longest mount point above it, and of several there the last.
 pub fn mount_of(all: &[Mount], path: &Path) -> Option<Mount> {
     let above = all.iter().filter(|m| path.starts_with(&m.point));
     above.max_by_key(|m| m.point.components().count()).cloned()
@@ -175,7 +175,7 @@ fn split_escape(text: &[u8]) -> Option<(u8, &[u8])> {
     Some((u8::try_from(value).ok()?, rest))
 }
 
-/// A path that lies on a mount, relative to the root of that mount's file system.
+/// A path that is on a mount, relative to the root of that mount's file system.
 pub fn inside(mount: &Mount, path: &Path) -> PathBuf {
     let below = path.strip_prefix(&mount.point).unwrap_or(Path::new(""));
     let root = mount.root.strip_prefix("/").unwrap_or(&mount.root);

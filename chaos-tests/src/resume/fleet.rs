@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use chaos_tests::site::AS_PRODUCT;
 use zoneward::daemon::client::DaemonClient;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, CheckpointState, State};
-use zoneward_consensus::plan::{Work, plan};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::{Work, plan};
+use zoneward_model::records::{CheckpointKind, CheckpointState, State};
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 
 use super::source::Source;

@@ -3,6 +3,8 @@
 //! The crate's `lib.rs` begins with a table whose first column names every module. A module may use only those that are
 //! named before it. Modules that are joined by `+` share a rung, and may use each other. Code that only tests compile is
 //! free of these rules.
+//!
+//! A module that only groups others is not named itself. Its children are, as `group::child`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,8 +20,18 @@ fn faults(src: &Path) -> Vec<String> {
     let root = fs::read_to_string(src.join("lib.rs")).unwrap();
     let rungs = rungs(&root);
     let root = product_code(&root);
-    let modules = declared_modules(&root);
-    let owners = owners(&root, &modules);
+    let mut modules = Vec::new();
+    let mut groups = Vec::new();
+    for module in declared_modules(&root) {
+        if rungs.keys().any(|name| name.starts_with(&format!("{module}::"))) {
+            let children = declared_modules(&code_of(src, &module));
+            modules.extend(children.iter().map(|child| format!("{module}::{child}")));
+            groups.push(module);
+        } else {
+            modules.push(module);
+        }
+    }
+    let reexports = reexports(&root);
     let mut faults = Vec::new();
     for name in rungs.keys() {
         if !modules.contains(name) {
@@ -31,16 +43,26 @@ fn faults(src: &Path) -> Vec<String> {
             faults.push(format!("{module} is not in the table"));
             continue;
         };
-        for (file, name) in root_names_used(src, module, 1) {
-            if let Some(used) = owners.get(&name)
-                && rungs.get(used) > Some(rung)
-            {
+        for (file, path) in paths_used(src, module) {
+            let path = path.first().and_then(|name| reexports.get(name)).unwrap_or(&path);
+            let len = if path.first().is_some_and(|name| groups.contains(name)) { 2 } else { 1 };
+            let used = path[..len.min(path.len())].join("::");
+            if rungs.get(&used) > Some(rung) {
                 faults.push(format!("{file} uses {used}, which comes after {module}"));
             }
         }
     }
     faults.dedup();
     faults
+}
+
+fn file_of(module: &str) -> String {
+    module.replace("::", "/") + ".rs"
+}
+
+fn code_of(src: &Path, module: &str) -> String {
+    let file = file_of(module);
+    product_code(&fs::read_to_string(src.join(&file)).unwrap_or_else(|e| panic!("{file}: {e}")))
 }
 
 /// The rung of each name that stands in backticks in the first column of the table.
@@ -88,67 +110,62 @@ fn declared_modules(code: &str) -> Vec<String> {
     modules
 }
 
-/// The module behind each name of the crate's root: the modules themselves, and the names that the root imports.
-fn owners(root: &str, modules: &[String]) -> BTreeMap<String, String> {
-    let mut owners = BTreeMap::new();
-    for import in root.split("use ").skip(1) {
-        let path = import.split(';').next().unwrap();
-        let mut words = path.split(is_separator).filter(|word| !["", "self", "crate"].contains(word));
-        if let Some(module) = words.next()
-            && modules.iter().any(|known| known == module)
-        {
-            owners.extend(words.map(|name| (name.to_owned(), module.to_owned())));
-        }
-    }
-    owners.extend(modules.iter().map(|module| (module.clone(), module.clone())));
-    owners
+/// The path behind each name that the crate's root imports.
+fn reexports(root: &str) -> BTreeMap<String, Vec<String>> {
+    let paths = root.split("use ").skip(1).flat_map(paths_at);
+    let from_root = |mut path: Vec<String>| {
+        path.retain(|name| name != "self" && name != "crate");
+        Some((path.last()?.clone(), path))
+    };
+    paths.filter_map(from_root).collect()
 }
 
-/// The names that a module and its children take from the crate's root, each with its file. `depth` times `super::`
-/// leads to the root.
-fn root_names_used(src: &Path, module: &str, depth: usize) -> Vec<(String, String)> {
-    let file = format!("{module}.rs");
-    let text = fs::read_to_string(src.join(&file)).unwrap_or_else(|e| panic!("{file}: {e}"));
-    let code = product_code(&text);
+/// The paths that a module and its children use, from the crate's root on, each with its file.
+fn paths_used(src: &Path, module: &str) -> Vec<(String, Vec<String>)> {
+    let code = code_of(src, module);
     let mut used = Vec::new();
-    for way_to_root in ["crate::".to_owned(), "super::".repeat(depth)] {
-        for path in code.split(&way_to_root).skip(1) {
-            used.extend(first_segments(path).into_iter().map(|name| (file.clone(), name.to_owned())));
+    for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
+        if code[..at].ends_with("::") {
+            continue;
+        }
+        for path in paths_at(&code[at..]) {
+            let mut resolved: Vec<String> = module.split("::").map(str::to_owned).collect();
+            for name in path {
+                match name.as_str() {
+                    "crate" => resolved.clear(),
+                    "super" => drop(resolved.pop()),
+                    _ => resolved.push(name),
+                }
+            }
+            used.push((file_of(module), resolved));
         }
     }
     for child in declared_modules(&code) {
-        used.extend(root_names_used(src, &format!("{module}/{child}"), depth + 1));
+        used.extend(paths_used(src, &format!("{module}::{child}")));
     }
     used
 }
 
-/// `a` of a text that begins with `a::b`. `a` and `c` of one that begins with `{a::{b}, c}`.
-fn first_segments(path: &str) -> Vec<&str> {
-    if !path.starts_with('{') {
-        return vec![first_word(path)];
-    }
-    let mut names = Vec::new();
+/// The paths with which a text begins: `a::b::c` and `a::d` for `a::{b::c, d}`.
+fn paths_at(text: &str) -> Vec<Vec<String>> {
+    let text = text.trim_start();
+    let Some(list) = text.strip_prefix('{') else {
+        let name = text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
+        let tails = text[name.len()..].strip_prefix("::").map_or_else(|| vec![Vec::new()], paths_at);
+        return tails.into_iter().map(|tail| [vec![name.to_owned()], tail].concat()).collect();
+    };
+    let mut paths = paths_at(list);
     let mut depth = 0;
-    for (at, character) in path.char_indices() {
+    for (at, character) in list.char_indices() {
         match character {
             '{' => depth += 1,
-            '}' if depth == 1 => break,
+            '}' if depth == 0 => break,
             '}' => depth -= 1,
+            ',' if depth == 0 => paths.extend(paths_at(&list[at + 1..])),
             _ => {}
         }
-        if depth == 1 && matches!(character, '{' | ',') {
-            names.push(first_word(path[at + 1..].trim_start()));
-        }
     }
-    names
-}
-
-fn first_word(text: &str) -> &str {
-    text.split(is_separator).next().unwrap()
-}
-
-fn is_separator(character: char) -> bool {
-    !character.is_alphanumeric() && character != '_'
+    paths
 }
 
 #[cfg(test)]
@@ -162,7 +179,7 @@ mod tests {
         fs::create_dir(src.path().join("low")).unwrap();
         let low = format!("mod child;\n{low}");
         for (file, text) in
-            [("lib.rs", root), ("high.rs", "use crate::low;"), ("low.rs", &low), ("low/child.rs", child)]
+            [("lib.rs", root), ("high.rs", "use crate::low::child;"), ("low.rs", &low), ("low/child.rs", child)]
         {
             fs::write(src.path().join(file), text).unwrap();
         }
@@ -189,6 +206,15 @@ mod tests {
         let in_one_row = |joint| faults_with(&ROOT.replace(" | a |\n//! | ", joint), "use crate::high;", "");
         assert_eq!(in_one_row(", "), ["low.rs uses high, which comes after low"]);
         assert_eq!(in_one_row(" + "), [""; 0]);
+    }
+
+    #[test]
+    fn the_children_of_a_group_have_rungs_of_their_own() {
+        let root = ROOT.replace("`low`", "`low::child`");
+        let upward = ["low/child.rs uses high, which comes after low::child"];
+        assert_eq!(faults_with(&root, "", "use crate::high;"), upward);
+        let root = "//! | `high`, `low::child` | a |\nmod high;\nmod low;\n";
+        assert_eq!(faults_with(root, "", "use crate::high;"), ["high.rs uses low::child, which comes after high"]);
     }
 
     #[test]

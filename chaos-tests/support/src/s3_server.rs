@@ -116,7 +116,7 @@ impl Server {
         *self.rule.lock().unwrap() = Some(Box::new(rule));
     }
 
-    pub fn mend(&self) {
+    pub fn repair(&self) {
         *self.rule.lock().unwrap() = None;
     }
 

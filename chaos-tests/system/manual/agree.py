@@ -14,11 +14,11 @@ from pages import TOP, tokens
 UPGRADES = TOP / "docs/upgrades.md"
 # A constant of the code, and the words with which one page states it. Other pages link there.
 CONSTANTS = [
-    ("consensus/src/state/terms.rs", "SOON_DAYS", "docs/retention.md", "a target {} days before it is full"),
-    ("nodes/ops/src/troubles/rules.rs", "FULL_DAYS", "docs/retention.md", "From {} days before, that is a warning"),
+    ("consensus/model/src/health/quotas.rs", "SOON_DAYS", "docs/retention.md", "a target {} days before it is full"),
+    ("nodes/ops/src/health/issues/rules.rs", "FULL_DAYS", "docs/retention.md", "From {} days before, that is a warning"),
     ("nodes/src/passphrase.rs", "STRONG_LEN_MIN", "docs/security.md", "should have at least {},"),
     ("nodes/http/src/console_auth/password.rs", "LENGTH", "docs/security.md", "should have at least {},"),
-    ("nodes/ops/src/kit.rs", "RECOVER", "docs/after-a-fire.md", "```sh {} ```"),
+    ("nodes/ops/src/access/kit.rs", "RECOVER", "docs/after-a-fire.md", "```sh {} ```"),
 ]
 # Translations wrap their lines in other places, but have as many of these.
 PARTS = {"heading_open": "headings", "tr_open": "rows of tables", "list_item_open": "items of lists", "fence": "blocks"}

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::ids::{NodeId, ZoneId};
+use zoneward_model::membership::roster::{Roster, RosterEntry};
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::{MemberState, State};
 
-use crate::model::{Standing, State};
-use crate::planted::{Bug, planted};
 use crate::raft_types::Peer;
-use crate::roster::{Roster, Seat};
 
 /// Lets everybody pass until the node is in a zone with a roster.
 #[derive(Default)]
@@ -29,9 +29,9 @@ struct List {
 }
 
 /// True unless the state shows that the node has been in raft's membership. From then on, only that membership lets it
-/// in: the roster still has a node that was given up, or that waits for its wipe.
+/// in: the roster still has a node that was abandoned, or that waits for its wipe.
 pub(super) fn is_newcomer(state: &State, node: NodeId) -> bool {
-    state.nodes.get(&node).is_none_or(|n| n.incarnation == 0 && n.standing != Standing::Faulty && n.wipe.is_none())
+    state.nodes.get(&node).is_none_or(|n| n.incarnation == 0 && n.standing != MemberState::Faulty && n.wipe.is_none())
 }
 
 impl RosterAdmission {
@@ -73,11 +73,11 @@ impl RosterAdmission {
         }
     }
 
-    /// Lets in the holder of a key, if the newest roster has it and this node's state does not know better. `shown` counts
-    /// only if it has both nodes.
+    /// Lets in the holder of a key, if the newest roster has it and this node's state does not know better. `shown`
+    /// counts only if it has both nodes.
     pub fn meet(&self, state: &State, me: NodeId, visitor: Peer, shown: &Roster) -> Option<NodeId> {
         let seat_in = |roster: &Roster| {
-            let is_visitor = |seat: &&Seat| seat.public_key == visitor.public_key && seat.node != me;
+            let is_visitor = |seat: &&RosterEntry| seat.public_key == visitor.public_key && seat.node != me;
             roster.seat(me).and(roster.seats.iter().find(is_visitor)).map(|seat| seat.node)
         };
         let node = seat_in(shown).filter(|node| is_newcomer(state, *node))?;

@@ -17,18 +17,18 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use zoneward_base::ids::NodeId;
-
-use super::histories::Histories;
-use super::network::{PeerNetwork, ask};
-use super::node::leads_without_a_vote;
-use super::rest::{HeartbeatPace, IdleScene};
-use super::storage::RaftStorage;
-use super::wire::{PreVoteAnswer, RaftRequest, RaftResponse};
-use crate::limits::{
+use zoneward_model::limits::{
     ELECTION_MS, LEAD_KEPT_MS, NODES_MAX, REST_AFTER_MS, REST_MS, ROLL_CALL_MS, STRANDED_MS, WRITE_MS_MAX,
 };
-use crate::planted::{Bug, planted};
-use crate::raft_types::{Doze, LogId, Peer, RaftTypes, Vote};
+use zoneward_model::planted::{Bug, planted};
+
+use super::fork_detection::Histories;
+use super::idle_heartbeat::{HeartbeatPace, IdleScene};
+use super::network::{PeerNetwork, ask};
+use super::node::leads_without_a_vote;
+use super::storage::RaftStorage;
+use super::wire::{PreVoteAnswer, RaftRequest, RaftResponse};
+use crate::raft_types::{IdleTimer, LogId, Peer, RaftTypes, Vote};
 
 /// The nodes that this one heard, and when.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(crate) struct Contacts {
     /// A leader counts as heard for this long.
     lease: Duration,
     pub histories: Histories,
-    pub doze: Arc<Doze>,
+    pub doze: Arc<IdleTimer>,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ struct Seen {
     called: Option<Instant>,
     /// When each other node last answered this one as its leader.
     answers: BTreeMap<NodeId, Instant>,
-    vouched: Vouched,
+    vouched: ReportedMembership,
     /// When each node last said that it waits for its disk.
     writing: BTreeMap<NodeId, Instant>,
     /// True if this node stood since it last heard a leader, and met a newer log.
@@ -71,7 +71,7 @@ struct Seen {
 
 /// A newer membership than this node's log has, as other members report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Vouched {
+pub(crate) struct ReportedMembership {
     pub nodes: BTreeMap<NodeId, Peer>,
     /// The entry that made these nodes members.
     pub since: Option<u64>,
@@ -103,8 +103,8 @@ impl Contacts {
         Duration::from_millis(if self.seen.lock().rests { REST_MS } else { 0 })
     }
 
-    /// Records that a leader is needed. A leader ends its rest. A follower calls a resting leader, and waits for it only
-    /// as long as for one at work.
+    /// Records that a leader is needed. A leader ends its rest. A follower calls a resting leader, and waits for it
+    /// only as long as for one at work.
     pub fn need_leader(&self) {
         let mut seen = self.seen.lock();
         seen.calls += 1;
@@ -201,7 +201,7 @@ impl Contacts {
 
     /// True if this node was just asked to take over. It then stands before all others.
     fn is_called(&self) -> bool {
-        self.seen.lock().called.is_some_and(|at| at.elapsed() < Duration::from_millis(crate::limits::WAIT_MS))
+        self.seen.lock().called.is_some_and(|at| at.elapsed() < Duration::from_millis(zoneward_model::limits::WAIT_MS))
     }
 
     pub fn hears_leader(&self) -> bool {
@@ -226,7 +226,7 @@ impl Contacts {
 
     /// The membership that other members report, if it is newer than that of entry `own`. An older one would admit
     /// nodes that were removed since.
-    pub fn vouched(&self, own: Option<u64>) -> Option<Vouched> {
+    pub fn vouched(&self, own: Option<u64>) -> Option<ReportedMembership> {
         let seen = self.seen.lock();
         (seen.vouched.since > own).then(|| seen.vouched.clone())
     }
@@ -391,7 +391,8 @@ impl ElectionWatchdog {
             self.storage.admission().hear(roster);
         }
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
-            self.contacts.seen.lock().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
+            self.contacts.seen.lock().vouched =
+                ReportedMembership { nodes: newest.members.clone(), since: newest.since };
         }
         let ahead = if self.contacts.is_called() { 0 } else { ahead(self.me, last, &answers) };
         // A leader may have spoken while the others answered.

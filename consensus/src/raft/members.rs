@@ -7,14 +7,15 @@ use openraft::error::RaftError;
 use openraft::{ChangeMembers, Membership};
 use tokio::time::sleep;
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::Text;
+use zoneward_model::limits::PROPOSALS_MAX;
+use zoneward_model::planning::leader::VoteMove;
+use zoneward_model::planted::{Bug, planted};
 
 use super::admission::is_newcomer;
 use super::network::ask;
 use super::node::{Consensus, ProposeError, refused};
 use super::wire::RaftRequest;
-use crate::decide::VoteMove;
-use crate::limits::PROPOSALS_MAX;
-use crate::planted::{Bug, planted};
 use crate::raft_types::Peer;
 
 /// How often a leader looks how far its heir is.
@@ -33,8 +34,8 @@ impl Consensus {
         (is_member || self.ahead_of_log().contains_key(&from)) && self.0.storage.admission().lets_in(from)
     }
 
-    /// Members that this node's log may not have yet: those that came in by the door, and those that let this node join.
-    /// A joiner applies the zone's past first, and the members of that time may all be gone.
+    /// Members that this node's log may not have yet: those that came in by the door, and those that let this node
+    /// join. A joiner applies the zone's past first, and the members of that time may all be gone.
     fn ahead_of_log(&self) -> BTreeMap<NodeId, Peer> {
         let members = self.membership();
         let mut ahead = self.0.storage.admission().newcomers();
@@ -72,11 +73,7 @@ impl Consensus {
     fn must_be_listed(&self, node: NodeId) -> Result<(), ProposeError> {
         self.must_lead()?;
         let is_listed = self.0.storage.admission().lets_in(node);
-        if is_listed {
-            Ok(())
-        } else {
-            Err(ProposeError::Members(format!("the owner did not let the device {node} in")))
-        }
+        if is_listed { Ok(()) } else { Err(ProposeError::Members(t!("the owner did not let the device {node} in"))) }
     }
 
     /// Takes away a node's vote. It still receives the log.
@@ -98,7 +95,7 @@ impl Consensus {
     /// Lets another voter take over. It can win only with the whole log, so no command is taken meanwhile.
     async fn hand_lead_to(&self, node: NodeId) -> Result<(), ProposeError> {
         let peer = self.members_now().get_node(&node).cloned();
-        let peer = peer.ok_or_else(|| ProposeError::Members(format!("the device {node} is not a member")))?;
+        let peer = peer.ok_or_else(|| ProposeError::Members(t!("the device {node} is not a member")))?;
         self.0.contacts.need_leader();
         let _all_places = self.0.places.acquire_many(PROPOSALS_MAX as u32).await;
         while self.metrics().lag.get(&node) != Some(&Some(0)) {
@@ -106,7 +103,7 @@ impl Consensus {
             sleep(LOOK).await;
         }
         let asked = ask(self.0.peers.as_ref(), node, &peer, &RaftRequest::Lead).await;
-        asked.map_err(|e| ProposeError::Members(e.to_string()))?;
+        asked.map_err(|e| ProposeError::Members(Text::of(&e)))?;
         while self.must_lead().is_ok() {
             sleep(LOOK).await;
         }
@@ -126,7 +123,7 @@ impl Consensus {
     /// Changes the address of a node. It must be the same node: another one under this id would vote twice.
     pub async fn set_peer(&self, node: NodeId, peer: Peer) -> Result<(), ProposeError> {
         if self.members_now().get_node(&node).is_none() {
-            return Err(ProposeError::Members(format!("the device {node} is not a member")));
+            return Err(ProposeError::Members(t!("the device {node} is not a member")));
         }
         if planted(Bug::AddressNotRecorded) {
             return self.add_learner(node, peer).await;
@@ -135,14 +132,15 @@ impl Consensus {
     }
 
     /// Makes one change at a time. If an earlier change was cut halfway, with two sets of voters in force, it is
-    /// finished first. Only then does `change` see the voters: a voter whose removal was cut is a learner by then.
+    /// finished first. Only then does `change` see the voters: a voter whose removal was interrupted is a learner by
+    /// then.
     async fn change(
         &self,
         change: impl FnOnce(&BTreeSet<NodeId>) -> (ChangeMembers<NodeId, Peer>, bool),
     ) -> Result<(), ProposeError> {
         self.must_lead()?;
         let Ok(_one) = self.0.changing.try_lock() else {
-            return Err(ProposeError::Members("another change is under way: try again when it is done".into()));
+            return Err(ProposeError::Members(t!("another change is under way: try again when it is done")));
         };
         let mut members = self.members_now();
         if members.get_joint_config().len() > 1 {
@@ -167,7 +165,7 @@ impl Consensus {
         match self.wait(self.0.raft.change_membership(change, retain)).await? {
             Ok(written) => Ok(written.membership),
             Err(RaftError::APIError(e)) => Err(refused(e)),
-            Err(RaftError::Fatal(e)) => Err(ProposeError::Stopped(e.to_string())),
+            Err(RaftError::Fatal(e)) => Err(ProposeError::Stopped(Text::of(&e))),
         }
     }
 }

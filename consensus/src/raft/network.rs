@@ -15,16 +15,18 @@ use openraft::raft::{
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::{Text, messages};
+use zoneward_model::limits::CHUNK_WAIT_MS;
+use zoneward_model::planted::{Bug, planted};
 
 use super::contacts::Contacts;
-use super::histories::ReplicationMode;
+use super::fork_detection::ReplicationMode;
 use super::storage::WeakStorage;
 use super::wire::{self, RaftRequest, RaftResponse, RaftWireError};
-use crate::limits::CHUNK_WAIT_MS;
-use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Peer, RaftTypes, Vote};
 
 /// Why a request got no answer. The other node may have acted on it in any case.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     #[error("the device {0} cannot be reached: is it running, and is its address right?")]
@@ -34,7 +36,7 @@ pub enum SendError {
     #[error(transparent)]
     Wire(#[from] RaftWireError),
     #[error("the device {0} refuses: {1}")]
-    Refused(NodeId, String),
+    Refused(NodeId, Text),
     #[error("the device {0} does not understand a message: do both devices run the same release?")]
     NotUnderstood(NodeId),
 }
@@ -60,7 +62,9 @@ pub(crate) async fn ask(
     let answer = peers.send(to, peer, wire::encode(request)?).await?;
     match wire::decode(&answer)? {
         // Released programs have no other way to say this.
-        RaftResponse::Refused(why) if why.starts_with(wire::NOT_UNDERSTOOD) => Err(SendError::NotUnderstood(to)),
+        RaftResponse::Refused(why) if why.english().starts_with(wire::NOT_UNDERSTOOD) => {
+            Err(SendError::NotUnderstood(to))
+        }
         RaftResponse::Refused(why) | RaftResponse::Failed(why) => Err(SendError::Refused(to, why)),
         response => Ok(response),
     }
@@ -99,7 +103,7 @@ impl RaftLinks {
                 return Ok(answer);
             }
         }
-        Err(SendError::Refused(to, "its history is not known to be this one".into()))
+        Err(SendError::Refused(to, t!("its history is not known to be this one")))
     }
 }
 
@@ -232,11 +236,11 @@ impl Link {
         tokio::spawn(
             async move { drop(timeout(TELL_WAIT, ask(peers.as_ref(), to, &peer, &RaftRequest::Forgot)).await) },
         );
-        Unreachable::new(&SendError::Refused(to, "it lacks entries that it has acknowledged".into()))
+        Unreachable::new(&SendError::Refused(to, t!("it lacks entries that it has acknowledged")))
     }
 
     fn odd(&self) -> Unreachable {
-        Unreachable::new(&SendError::Refused(self.to, "it answered another request".into()))
+        Unreachable::new(&SendError::Refused(self.to, t!("it answered another request")))
     }
 }
 

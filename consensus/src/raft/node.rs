@@ -11,23 +11,24 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::{Text, messages};
+use zoneward_model::commands::{Command, CommandEntry, DecodeError};
+use zoneward_model::limits;
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::State;
 
 use super::contacts::{Contacts, ElectionWatchdog};
-use super::histories::Histories;
+use super::fork_detection::Histories;
+use super::liveness::Liveness;
 use super::network::{PeerNetwork, RaftLinks, ask};
-use super::pulse::Pulse;
 use super::storage::RaftStorage;
 use super::wire::{RaftRequest, RaftResponse};
-use crate::command::{Command, CommandEntry, DecodeError};
-use crate::limits;
-use crate::model::State;
-use crate::planted::{Bug, planted};
-use crate::raft_types::{DOZE, Doze, EntryResult, LogId, Membership, Peer, RaftTypes};
+use crate::raft_types::{EntryResult, IDLE, IdleTimer, LogId, Membership, Peer, RaftTypes};
 use crate::store::{LogPosition, Store, StoreError};
 
 /// A node's own measure of time, which no leader can change.
 pub trait OwnClock: std::fmt::Debug + Send + Sync {
-    /// The most credited time that the zone can have by now. `None` if the node cannot tell.
+    /// The most trusted time that the zone can have by now. `None` if the node cannot tell.
     fn credit_max_ms(&self) -> Option<u64>;
 }
 
@@ -91,22 +92,24 @@ impl RaftSettings {
             enable_elect: false,
             ..Config::default()
         };
-        config.validate().map(Arc::new).map_err(|e| StartError::Settings(e.to_string()))
+        config.validate().map(Arc::new).map_err(|e| StartError::Settings(Text::of(&e)))
     }
 }
 
 /// Why a node cannot start.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("the consensus settings contradict each other: {0}")]
-    Settings(String),
+    Settings(Text),
     #[error("the daemon stopped while it started: {0}")]
-    Stopped(String),
+    Stopped(Text),
 }
 
 /// Why a command has no known result. A refusal is not among these: it comes in the [`EntryResult`].
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was done. The leader has to be asked.
@@ -122,13 +125,13 @@ pub enum ProposeError {
     Decode(#[from] DecodeError),
     /// Nothing was done.
     #[error("the members cannot be changed in this way: {0}")]
-    Members(String),
+    Members(Text),
     #[error("the daemon has stopped: {0}: start it again")]
-    Stopped(String),
+    Stopped(Text),
 }
 
-fn whom(leader: &Option<NodeId>) -> String {
-    leader.map_or("no leader is known: try again in a moment".into(), |id| format!("ask {id}"))
+fn whom(leader: &Option<NodeId>) -> Text {
+    leader.map_or(t!("no leader is known: try again in a moment"), |id| t!("ask {id}"))
 }
 
 /// The role of a node in its zone.
@@ -157,7 +160,7 @@ pub struct ConsensusMetrics {
     /// On the leader: the number of entries that each other node lacks; `None` if it never answered.
     pub lag: BTreeMap<NodeId, Option<u64>>,
     /// Files that were found damaged at the start and made again. The disk needs attention.
-    pub repaired: Option<String>,
+    pub repaired: Option<Text>,
     /// Why the node stopped.
     pub stopped: Option<String>,
 }
@@ -218,14 +221,14 @@ impl Consensus {
         if let Some(clock) = &settings.clock {
             storage.use_clock(clock);
         }
-        storage.end_own_term(me).await.map_err(|e| StartError::Stopped(e.to_string()))?;
+        storage.end_own_term(me).await.map_err(|e| StartError::Stopped(Text::of(&e)))?;
         let lease = Duration::from_millis(settings.election_ms.1);
         let contacts = Arc::new(Contacts::new(lease, Histories::new(settings.is_forked)));
         let links =
             RaftLinks { peers: Arc::clone(&peers), contacts: Arc::clone(&contacts), storage: storage.downgrade() };
         let raft = Raft::new(me, config, links, storage.clone(), storage.clone());
-        let raft = DOZE.scope(Arc::clone(&contacts.doze), raft).await;
-        let raft = raft.map_err(|e| StartError::Stopped(e.to_string()))?;
+        let raft = IDLE.scope(Arc::clone(&contacts.doze), raft).await;
+        let raft = raft.map_err(|e| StartError::Stopped(Text::of(&e)))?;
         let watchdog = ElectionWatchdog {
             me,
             raft: raft.clone(),
@@ -234,7 +237,7 @@ impl Consensus {
             storage: storage.clone(),
             period: Duration::from_millis(settings.heartbeat_ms),
         };
-        let pulse = Pulse {
+        let pulse = Liveness {
             me,
             raft: raft.clone(),
             peers: Arc::clone(&peers),
@@ -270,7 +273,7 @@ impl Consensus {
     }
 
     /// The doze of this node.
-    pub fn doze(&self) -> Arc<Doze> {
+    pub fn doze(&self) -> Arc<IdleTimer> {
         Arc::clone(&self.0.contacts.doze)
     }
 
@@ -298,7 +301,7 @@ impl Consensus {
         match answer? {
             Ok(written) => Ok(written.data),
             Err(RaftError::APIError(e)) => Err(refused(e)),
-            Err(RaftError::Fatal(e)) => Err(ProposeError::Stopped(e.to_string())),
+            Err(RaftError::Fatal(e)) => Err(ProposeError::Stopped(Text::of(&e))),
         }
     }
 
@@ -317,7 +320,7 @@ impl Consensus {
             Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(f))) => self.read_index_of(f).await?,
             // A majority did not answer, or this node no longer leads. The call may be repeated.
             Err(RaftError::APIError(_)) => return Err(ProposeError::Unknown),
-            Err(RaftError::Fatal(e)) => return Err(ProposeError::Stopped(e.to_string())),
+            Err(RaftError::Fatal(e)) => return Err(ProposeError::Stopped(Text::of(&e))),
         };
         let applied = self.wait(self.0.storage.applied_up_to(index.map(|id| id.index))).await?;
         if applied { Ok(self.view()) } else { Err(ProposeError::Unknown) }
@@ -420,7 +423,7 @@ impl Consensus {
         self.0.guard.abort();
         self.0.pulse.abort();
         self.0.contacts.doze.rouse();
-        let done = self.0.raft.shutdown().await.map_err(|e| ProposeError::Stopped(e.to_string()));
+        let done = self.0.raft.shutdown().await.map_err(|e| ProposeError::Stopped(Text::of(&e)));
         self.0.storage.ends();
         done
     }
@@ -465,10 +468,10 @@ fn role(m: &RaftMetrics<NodeId, Peer>) -> RaftRole {
 pub(super) fn refused(e: ClientWriteError<NodeId, Peer>) -> ProposeError {
     match e {
         ClientWriteError::ForwardToLeader(_) => ProposeError::Unknown,
-        ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => ProposeError::Members(
-            "another change of members is not finished yet: does a majority of the devices answer?".into(),
-        ),
-        ClientWriteError::ChangeMembershipError(e) => ProposeError::Members(e.to_string()),
+        ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => ProposeError::Members(t!(
+            "another change of members is not finished yet: does a majority of the devices answer?"
+        )),
+        ClientWriteError::ChangeMembershipError(e) => ProposeError::Members(Text::of(&e)),
     }
 }
 

@@ -13,23 +13,24 @@ use openraft::{
     AnyError, LogState, OptionalSend, RaftLogReader, RaftSnapshotBuilder, Snapshot, StorageError, StorageHelper,
     StorageIOError,
 };
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use redb::{Database, Durability, ReadableDatabase};
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::Text;
+use zoneward_model::limits::APPEND_LEN_MAX;
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::State;
 
 use self::progress::ProgressBoard;
 use self::reader::RaftLogCursor;
 use super::admission::RosterAdmission;
 use super::node::OwnClock;
 use super::writes::CoreWrites;
-use crate::limits::APPEND_LEN_MAX;
-use crate::model::State;
-use crate::planted::{Bug, planted};
 use crate::raft_types::{EntryResult, LogEntry, LogId, Membership, Peer, RaftTypes, SnapshotFile, SnapshotMeta, Vote};
+#[cfg(any(test, feature = "sim"))]
+use crate::store::faulty_disk::DiskLatency;
 use crate::store::ledger::{self, StoreLedger};
 use crate::store::snapshot::Snapshots;
-#[cfg(any(test, feature = "sim"))]
-use crate::store::trial::Slowness;
 use crate::store::{Store, StoreError, tables, unreadable};
 
 type RaftStorageError = StorageError<NodeId>;
@@ -63,10 +64,10 @@ struct Inner {
     clock: OnceLock<Arc<dyn OwnClock>>,
     /// The first call that failed. Calls that waited for it fail for the same reason.
     failure: OnceLock<AnyError>,
-    repaired: Option<String>,
+    repaired: Option<Text>,
     inline: bool,
     #[cfg(any(test, feature = "sim"))]
-    slowness: Slowness,
+    slowness: DiskLatency,
 }
 
 impl Inner {
@@ -86,10 +87,10 @@ impl Inner {
 
 /// The full text of an error with all its causes. openraft keeps nothing else.
 fn text(e: &StoreError) -> AnyError {
-    let mut text = e.to_string();
+    let mut text = Text::of(e);
     let mut source = std::error::Error::source(e);
     while let Some(e) = source {
-        text = format!("{text}: {e}");
+        text = t!("{text}: {e}");
         source = e.source();
     }
     AnyError::error(text)
@@ -142,16 +143,17 @@ impl RaftStorage {
             repaired,
             inline,
             #[cfg(any(test, feature = "sim"))]
-            slowness: Slowness::default(),
+            slowness: DiskLatency::default(),
         };
         Ok(Self(Arc::new(inner)))
     }
 
     /// Lets a node that led start as one that was not elected. openraft would go on in the old term. If the disk was
-    /// put back, it would then write other entries under ids that it has used, and the others would take them for the same.
+    /// put back, it would then write other entries under ids that it has used, and the others would take them for the
+    /// same.
     ///
-    /// The only voter keeps its term, in which it also writes without raft. So does a leader that has given up its vote: it
-    /// writes nothing, and the others may need its last entry.
+    /// The only voter keeps its term, in which it also writes without raft. So does a leader that has given up its
+    /// vote: it writes nothing, and the others may need its last entry.
     pub(crate) async fn end_own_term(&self, me: NodeId) -> Result<(), RaftStorageError> {
         let own = self.0.writes.now().vote.filter(|vote| vote.is_committed() && vote.leader_id().node_id == me);
         let Some(own) = own else { return Ok(()) };
@@ -198,7 +200,7 @@ impl RaftStorage {
     }
 
     /// Files that were found damaged at the start and made again.
-    pub(crate) fn repaired(&self) -> Option<String> {
+    pub(crate) fn repaired(&self) -> Option<Text> {
         self.0.repaired.clone()
     }
 
@@ -251,13 +253,13 @@ impl RaftStorage {
 
     /// The ledger, for tests.
     #[cfg(any(test, feature = "sim"))]
-    pub(crate) fn ledger(&self) -> MutexGuard<'_, StoreLedger> {
+    pub(crate) fn ledger(&self) -> parking_lot::MutexGuard<'_, StoreLedger> {
         self.0.ledger.lock()
     }
 
     /// The speed of the simulated disk.
     #[cfg(any(test, feature = "sim"))]
-    pub(crate) fn slowness(&self) -> &Slowness {
+    pub(crate) fn slowness(&self) -> &DiskLatency {
         &self.0.slowness
     }
 
@@ -283,7 +285,7 @@ impl RaftStorage {
         } else {
             let inner = Arc::clone(&self.0);
             let done = tokio::task::spawn_blocking(move || call(&inner)).await;
-            done.unwrap_or_else(|e| Err(StoreError::Damaged(format!("a call to the store did not end: {e}"))))
+            done.unwrap_or_else(|e| Err(StoreError::Damaged(t!("a call to the store did not end: {e}"))))
         };
         if let Err(e) = &done {
             self.0.failure.get_or_init(|| text(e));
@@ -470,7 +472,7 @@ impl RaftStateMachine<RaftTypes> for RaftStorage {
             let known = Arc::clone(&inner.state.lock());
             let credit_max_ms = inner.clock.get().and_then(|clock| clock.credit_max_ms());
             let state = inner.snapshots.install(&mut ledger, &meta, file, &known, credit_max_ms)?;
-            crate::watch::installed(ledger.head.node, &state);
+            crate::observer::installed(ledger.head.node, &state);
             *inner.state.lock() = Arc::new(state);
             inner.applied(&ledger);
             Ok(())

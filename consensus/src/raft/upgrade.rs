@@ -6,12 +6,13 @@
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::Text;
+use zoneward_model::records::migrate;
 
+use super::bootstrap_rpc::BootstrapResponse;
 use super::contacts::majority;
-use super::door::KnockAnswer;
 use super::node::Consensus;
 use super::wire::{RaftRequest, RaftResponse};
-use crate::migrate;
 use crate::raft_types::LogId;
 use crate::store::{LogPosition, snapshot};
 
@@ -31,7 +32,7 @@ pub enum UpgradeObstacle {
     Absent(Vec<String>),
     /// The upgrade is impossible without some of these nodes.
     Needed(Vec<String>),
-    Failed(String),
+    Failed(Text),
 }
 
 impl Consensus {
@@ -51,9 +52,9 @@ impl Consensus {
     }
 
     /// Offers all that this node has applied to one that waits. That needs no leader.
-    pub(super) async fn offer_applied(&self) -> KnockAnswer {
-        let Ok(_one) = self.0.offering.try_lock() else { return KnockAnswer::Later };
-        self.snapshot_from(self.view().revision).await.map_or(KnockAnswer::Later, KnockAnswer::Offer)
+    pub(super) async fn offer_applied(&self) -> BootstrapResponse {
+        let Ok(_one) = self.0.offering.try_lock() else { return BootstrapResponse::Later };
+        self.snapshot_from(self.view().revision).await.map_or(BootstrapResponse::Later, BootstrapResponse::Offer)
     }
 
     /// The refusal of a request that would make this node continue an old log.
@@ -66,14 +67,14 @@ impl Consensus {
             {
                 self.0.contacts.yield_to_reunion();
             }
-            return Some(RaftResponse::Failed("it waits for `zoneward zone upgrade`".into()));
+            return Some(RaftResponse::Failed(t!("it waits for `zoneward zone upgrade`")));
         }
         if view.zone.is_some() || !is_old_history(request) {
             return None;
         }
         tracing::info!(node = %from, "the leader's log is from an earlier release, so this node fetches a snapshot");
         self.doubt_store();
-        Some(RaftResponse::Failed("it needs a current snapshot".into()))
+        Some(RaftResponse::Failed(t!("it needs a current snapshot")))
     }
 }
 

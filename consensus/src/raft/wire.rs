@@ -8,12 +8,13 @@ use openraft::error::SnapshotMismatch;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, VoteRequest, VoteResponse};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::{Text, messages};
+use zoneward_model::limits::FRAME_LEN_MAX;
+use zoneward_model::membership::fork_merge::ForkMerge;
+use zoneward_model::membership::roster::Roster;
 
-use super::histories::{HistoryMarks, HistoryVerdict};
-use crate::limits::FRAME_LEN_MAX;
+use super::fork_detection::{HistoryMarks, HistoryVerdict};
 use crate::raft_types::{LogId, Peer, RaftTypes, SnapshotMeta, Vote};
-use crate::reunion::Reunion;
-use crate::roster::Roster;
 
 /// A request to another node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,7 +34,7 @@ pub enum RaftRequest {
     /// The leader says that the node lacks entries which it has acknowledged.
     Forgot,
     /// A leader asks for the end of the node's history, before it sends any of its own.
-    Compare(Vote, Option<Reunion>),
+    Compare(Vote, Option<ForkMerge>),
     /// The result of that comparison, if the node has to know it.
     Verdict(Vote, HistoryVerdict),
     /// Like `Append`, from a leader that has compared.
@@ -78,9 +79,9 @@ pub enum RaftResponse {
     /// Tells a node that waits for its disk that the asked node still leads.
     Leading,
     /// The asking node does not belong to the zone, or sent an invalid request.
-    Refused(String),
+    Refused(Text),
     /// The asked node cannot answer.
-    Failed(String),
+    Failed(Text),
 }
 
 /// The answer of a node before an election.
@@ -107,17 +108,18 @@ pub struct PreVoteAnswer {
 pub const NOT_UNDERSTOOD: &str = "a message cannot be understood";
 
 /// Why a frame cannot be used.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RaftWireError {
     #[error("a message of {0} bytes is longer than the limit of {FRAME_LEN_MAX}")]
     TooLong(usize),
     #[error("a message cannot be understood: {0}: do both devices run the same release?")]
-    Body(String),
+    Body(Text),
 }
 
 /// Encodes a message.
 pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, RaftWireError> {
-    let bytes = serde_json::to_vec(message).map_err(|e| RaftWireError::Body(e.to_string()))?;
+    let bytes = serde_json::to_vec(message).map_err(|e| RaftWireError::Body(Text::of(&e)))?;
     if bytes.len() > FRAME_LEN_MAX { Err(RaftWireError::TooLong(bytes.len())) } else { Ok(bytes) }
 }
 
@@ -126,7 +128,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RaftWireError> {
     if bytes.len() > FRAME_LEN_MAX {
         return Err(RaftWireError::TooLong(bytes.len()));
     }
-    serde_json::from_slice(bytes).map_err(|e| RaftWireError::Body(e.to_string()))
+    serde_json::from_slice(bytes).map_err(|e| RaftWireError::Body(Text::of(&e)))
 }
 
 impl From<InstallSnapshotRequest<RaftTypes>> for Chunk {

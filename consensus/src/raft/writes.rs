@@ -6,8 +6,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use zoneward_model::limits::WRITE_MS_MAX;
 
-use crate::limits::WRITE_MS_MAX;
 use crate::raft_types::Vote;
 
 /// The writes of one core. It makes one at a time.

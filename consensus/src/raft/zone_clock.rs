@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_base::ids::NodeId;
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::MemberState;
+use zoneward_model::records::time::{AgreedTime, ClockAnswer, Clocks, LocalClocks, SLACK_MS};
 
 use super::Consensus;
-use crate::model::Standing;
-use crate::planted::{Bug, planted};
-use crate::time::{AgreedTime, ClockAnswer, Clocks, LocalClocks, SLACK_MS};
 
 /// The clocks that one node has heard.
 #[derive(Debug, Default)]
@@ -60,10 +60,10 @@ impl ZoneClock {
         !is_alone(node) && !self.clocks().has_asked()
     }
 
-    /// True if every node of the zone said that it speaks this feature level. Nobody waits for one that is given up.
+    /// True if every node of the zone said that it speaks this feature level. Nobody waits for one that is abandoned.
     pub fn all_speak(&self, node: &Consensus, level: u32) -> bool {
         let view = node.view();
-        let mut others = view.nodes.values().filter(|n| n.id != node.node() && n.standing != Standing::Faulty);
+        let mut others = view.nodes.values().filter(|n| n.id != node.node() && n.standing != MemberState::Faulty);
         others.all(|n| {
             self.clocks().speaks(&view, n.id, level)
                 || (planted(Bug::SilentCountsAsNew) && node.silence(n.id).is_none())

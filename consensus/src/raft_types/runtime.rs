@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioInstant, TokioRuntime};
 use rand::RngCore;
+use zoneward_model::limits::{ELECTION_MS, RAFT_IDLE_MS, WRITE_MS_MAX};
 
-use super::Doze;
-use crate::limits::{ELECTION_MS, RAFT_DOZE_MS, WRITE_MS_MAX};
+use super::IdleTimer;
 
 /// tokio, except for the random numbers, the wait for votes, and the pauses of a node that dozes.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct RaftRuntime;
 
 tokio::task_local! {
     /// The doze of the node that a task of openraft belongs to. The tasks that it spawns inherit it.
-    pub(crate) static DOZE: Arc<Doze>;
+    pub(crate) static IDLE: Arc<IdleTimer>;
 }
 
 thread_local! {
@@ -32,9 +32,9 @@ pub fn load_dice(seed: Option<u64>) {
 
 /// A random number generator of this thread.
 #[derive(Debug)]
-pub struct Dice;
+pub struct ThreadRandom;
 
-impl RngCore for Dice {
+impl RngCore for ThreadRandom {
     fn next_u32(&mut self) -> u32 {
         (self.next_u64() >> 32) as u32
     }
@@ -78,7 +78,7 @@ impl AsyncRuntime for RaftRuntime {
     type Instant = TokioInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
-    type ThreadLocalRng = Dice;
+    type ThreadLocalRng = ThreadRandom;
     type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
     type OneshotReceiver<T: OptionalSend> = tokio::sync::oneshot::Receiver<T>;
     type OneshotReceiverError = tokio::sync::oneshot::error::RecvError;
@@ -88,7 +88,7 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(DOZE.scope(DOZE.try_with(Arc::clone).unwrap_or_default(), future))
+        TokioRuntime::spawn(IDLE.scope(IDLE.try_with(Arc::clone).unwrap_or_default(), future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -97,8 +97,8 @@ impl AsyncRuntime for RaftRuntime {
 
     /// openraft sleeps between its ticks, before it tries an absent node again, and between the pieces of a snapshot.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        match DOZE.try_with(Arc::clone) {
-            Ok(doze) => Box::pin(async move { doze.nap_until(deadline, RAFT_DOZE_MS).await }),
+        match IDLE.try_with(Arc::clone) {
+            Ok(doze) => Box::pin(async move { doze.nap_until(deadline, RAFT_IDLE_MS).await }),
             Err(_) => Box::pin(TokioRuntime::sleep_until(deadline)),
         }
     }
@@ -119,7 +119,7 @@ impl AsyncRuntime for RaftRuntime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        Dice
+        ThreadRandom
     }
 
     fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)

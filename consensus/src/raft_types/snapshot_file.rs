@@ -36,7 +36,7 @@ impl AsyncRead for SnapshotFile {
         match self.get_mut() {
             Self::Threads(file) => Pin::new(file).poll_read(cx, buf),
             Self::Inline(file) => {
-                // Zeroing the room for a whole chunk would cost more than reading a small snapshot.
+                // Zeroing the space for a whole chunk would cost more than reading a small snapshot.
                 let n = file.read(buf.initialize_unfilled_to(buf.remaining().min(16 << 10)));
                 Poll::Ready(n.map(|n| buf.advance(n)))
             }

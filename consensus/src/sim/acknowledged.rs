@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use zoneward_model::commands::Command;
+
 use super::eyes::Found;
-use crate::command::Command;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Told {

@@ -1,5 +1,5 @@
-//! A zone falls apart: targets hang, leave and go back, a device travels, a voter or a leader is put back, a link to the leader is
-//! cut. Each round has a new zone.
+//! A zone falls apart: targets hang, leave and go back, a device travels, a voter or a leader is put back, a link to
+//! the leader is interrupted. Each round has a new zone.
 
 mod forks;
 mod journals;

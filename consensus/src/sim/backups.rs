@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use zoneward_base::ids::{CheckpointId, SourceId};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::backup_queue::{self, DeviceFitness, FollowUpCheckpoint, OFF_MS};
+use zoneward_model::planning::leader::LeaderFacts;
+use zoneward_model::planning::parallel;
+use zoneward_model::records::CheckpointKind;
 
-use super::voice::Voice;
-use crate::command::Command;
-use crate::decide::LeaderFacts;
-use crate::model::CheckpointKind;
-use crate::parallel;
-use crate::turns::{self, DeviceFitness, FollowUpCheckpoint, OFF_MS};
+use super::voice::Reporter;
 
 /// Asks for a backup of these sources.
-pub async fn ask(voice: Voice, sources: Vec<SourceId>, kind: CheckpointKind) {
+pub async fn ask(voice: Reporter, sources: Vec<SourceId>, kind: CheckpointKind) {
     if let Some(separate) = voice.state().separation() {
         let _ = voice.insist(&separate).await;
     }
@@ -29,23 +29,22 @@ pub async fn ask(voice: Voice, sources: Vec<SourceId>, kind: CheckpointKind) {
     }
 }
 
-/// The leader's commands that end a wait for an absent device, or begin what was put off.
-pub fn due(voice: &Voice, facts: &LeaderFacts) -> Vec<Command> {
+/// The leader's commands that end a wait for an absent device, or begin what was deferred.
+pub fn due(voice: &Reporter, facts: &LeaderFacts) -> Vec<Command> {
     let state = voice.state();
     let seen = |ms| {
         move |id| {
             if facts.silent_for(id) > Duration::from_millis(ms) { DeviceFitness::Off } else { DeviceFitness::Able }
         }
     };
-    let let_go = |c| turns::let_go(&state, c, &seen(turns::patience_ms(&state, c)));
-    let next =
-        turns::following(&state, &seen(OFF_MS), true).map(|FollowUpCheckpoint { sources, kind, allow_empty }| {
-            Command::OpenCheckpoint {
-                checkpoint: CheckpointId(voice.fresh()),
-                checkpoint_kind: kind,
-                sources,
-                allow_empty,
-            }
-        });
+    let let_go = |c| backup_queue::let_go(&state, c, &seen(backup_queue::patience_ms(&state, c)));
+    let next = backup_queue::following(&state, &seen(OFF_MS), true).map(
+        |FollowUpCheckpoint { sources, kind, allow_empty }| Command::OpenCheckpoint {
+            checkpoint: CheckpointId(voice.fresh()),
+            checkpoint_kind: kind,
+            sources,
+            allow_empty,
+        },
+    );
     state.running_all().into_iter().flat_map(let_go).chain(next).collect()
 }

@@ -2,10 +2,10 @@
 
 use super::acknowledged::{Told, command};
 use super::eyes;
-use super::voice::{Said, Voice};
+use super::voice::{Reporter, Said};
 
 /// Sends commands until it is stopped.
-pub async fn writer(voice: impl Fn() -> Option<Voice>, every_ms: u64) {
+pub async fn writer(voice: impl Fn() -> Option<Reporter>, every_ms: u64) {
     loop {
         let Some(v) = voice() else {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
@@ -23,7 +23,7 @@ pub async fn writer(voice: impl Fn() -> Option<Voice>, every_ms: u64) {
 }
 
 /// Reads until it is stopped.
-pub async fn reader(voice: impl Fn() -> Option<Voice>, every_ms: u64) {
+pub async fn reader(voice: impl Fn() -> Option<Reporter>, every_ms: u64) {
     loop {
         let Some(v) = voice() else {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
@@ -38,7 +38,7 @@ pub async fn reader(voice: impl Fn() -> Option<Voice>, every_ms: u64) {
 }
 
 /// Reads once.
-pub async fn read(voice: Voice) {
+pub async fn read(voice: Reporter) {
     let Some(floor) = eyes::with(|e| e.acknowledged.floor) else { return };
     if let Ok(state) = voice.node.linearizable().await {
         eyes::with(|e| e.acknowledged.read(floor, state.revision, &mut e.found));

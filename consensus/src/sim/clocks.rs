@@ -1,18 +1,18 @@
 //! Clocks that are off by years.
 //!
-//! T1: the zone's time stays right while one clock is. T2: after all clocks were ahead and are right again, no date stays
-//! in the future. Backups go on all the while.
+//! T1: the zone's time stays right while one clock is. T2: after all clocks were ahead and are right again, no date
+//! stays in the future. Backups go on all the while.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::Value;
+use zoneward_model::records::time::SLACK_MS;
 
 use super::device::{HEAR_EVERY, START_MS};
 use super::eyes;
 use super::net::n;
 use super::world::World;
-use crate::time::SLACK_MS;
 
 pub const DAY_MS: i64 = 86_400_000;
 const YEAR_MS: i64 = 365 * DAY_MS;
@@ -39,7 +39,7 @@ impl World {
         self.count("clock off by years");
     }
 
-    /// Goes through each trouble with clocks once.
+    /// Goes through each problem with clocks once.
     pub async fn clock_round(&mut self) {
         self.one_right_clock().await;
         self.wrong_clock_starts_first().await;

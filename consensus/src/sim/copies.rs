@@ -2,11 +2,11 @@
 //! failure domain.
 
 use zoneward_base::ids::CopyId;
+use zoneward_model::commands::Command;
+use zoneward_model::records::{CopyState, State};
 
 use super::eyes::{First, Found, inner};
 use super::segments::Segments;
-use crate::command::Command;
-use crate::model::{CopyState, State};
 
 #[derive(Default)]
 pub struct Copies;

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zoneward_model::commands::{LEVEL, PREVIOUS_LEVEL};
+use zoneward_model::records::time::{ClockAnswer, LocalClocks};
 
-use super::voice::Voice;
-use crate::command::{LEVEL, PREVIOUS_LEVEL};
+use super::voice::Reporter;
 use crate::raft::{Consensus, ZoneClock};
-use crate::time::{ClockAnswer, LocalClocks};
 
 /// The true time at the beginning of a run, in 2033. So a clock can be years behind and still look as if it was set.
 pub const START_MS: u64 = 2_000_000_000_000;
@@ -49,8 +49,8 @@ impl Device {
 }
 
 /// Asks the other nodes for their clocks and releases, as often as a daemon does.
-pub async fn hear(voice: Voice) {
-    let Voice { node, net, device, .. } = &voice;
+pub async fn hear(voice: Reporter) {
+    let Reporter { node, net, device, .. } = &voice;
     let mut asked: Option<Instant> = None;
     loop {
         if asked.is_none_or(|at| at.elapsed() >= HEAR_EVERY) || device.clock.should_ask(node) {

@@ -7,11 +7,14 @@ use std::collections::BTreeMap;
 use openraft::EntryPayload;
 use tokio::time::Instant;
 use zoneward_base::ids::NodeId;
+use zoneward_model::commands::{Command, CommandEntry};
+use zoneward_model::records::State;
+use zoneward_model::records::system_data::SystemForm;
 
 use super::acknowledged::Acknowledged;
 use super::copies::Copies;
 use super::fencing::Fencing;
-use super::levels::Levels;
+use super::levels::SafetyRatings;
 use super::members::Members;
 use super::reach::Reach;
 use super::redundancy::{Redundancy, Verdict};
@@ -20,10 +23,7 @@ use super::slots::Slots;
 use super::sources::Sources;
 use super::systems::Systems;
 use super::{logs, states};
-use crate::command::{Command, CommandEntry};
-use crate::model::State;
 use crate::raft::{EntryResult, LogEntry};
-use crate::system_data::SystemForm;
 
 /// An invariant that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub struct Eyes {
     pub reach: Reach,
     pub redundancy: Redundancy,
     pub systems: Systems,
-    pub levels: Levels,
+    pub levels: SafetyRatings,
     replies: BTreeMap<u64, EntryResult>,
     /// Number of the next entry that no node has applied yet.
     next: Option<u64>,
@@ -109,7 +109,7 @@ pub fn open() {
         reach: Reach::default(),
         redundancy: Redundancy::default(),
         systems: Systems::default(),
-        levels: Levels::default(),
+        levels: SafetyRatings::default(),
         replies: BTreeMap::new(),
         next: None,
         done: BTreeMap::new(),

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use zoneward_base::ids::{CopyId, NodeId, SectorId, TargetId};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::work::Work;
+use zoneward_model::records::{MemberState, State};
 
 use super::eyes::{First, Found, inner};
-use crate::command::Command;
-use crate::model::{Standing, State};
-use crate::work::Work;
 
 struct Held {
     node: NodeId,
@@ -43,7 +43,7 @@ impl Fencing {
                 self.live.retain(|_, h| h.node != e.by || h.incarnation >= *incarnation);
             }
             Command::RemoveNode { node }
-            | Command::SetNode { node, standing: Some(Standing::Faulty | Standing::Witness), .. } => {
+            | Command::SetNode { node, standing: Some(MemberState::Faulty | MemberState::Witness), .. } => {
                 self.live.retain(|_, h| h.node != *node);
             }
             Command::ResumeCheckpoint { checkpoint } | Command::AbandonCheckpoint { checkpoint } => {

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use zoneward_model::records::{CheckpointKind, State};
+
 use super::world::World;
 use super::{backups, eyes, zone};
-use crate::model::{CheckpointKind, State};
 
 /// The time in which a device that is awake must get on with its backup.
 const MOVES: Duration = Duration::from_secs(60);

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use zoneward_model::commands::{Command, CommandEntry, LEVEL, PREVIOUS_LEVEL};
+use zoneward_model::records::State;
+
 use super::eyes::{First, Found, inner};
 use super::net::n;
-use crate::command::{Command, CommandEntry, LEVEL, PREVIOUS_LEVEL};
-use crate::model::State;
 
 /// Whether the previous release does not know a command. This does not rely on `Command::level`.
 fn is_new(command: &Command) -> bool {
@@ -17,13 +18,13 @@ fn is_new(command: &Command) -> bool {
 }
 
 #[derive(Default)]
-pub struct Levels {
+pub struct SafetyRatings {
     level: u32,
     /// The nodes that run the previous release.
     pub old: BTreeSet<u64>,
 }
 
-impl Levels {
+impl SafetyRatings {
     pub fn entry(&mut self, index: u64, entry: &CommandEntry, state: &State, found: &mut Found) {
         found.demand(entry.level <= LEVEL, "C8", || {
             format!("entry {index} has level {} and was passed by a release that speaks {LEVEL}", entry.level)

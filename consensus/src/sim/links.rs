@@ -1,7 +1,7 @@
 //! Links between nodes that have addresses. A message passes only over a link, and a link needs the right address.
 //!
-//! The hints and the pace of the note are the product's own. Dialing and the note's file are simulated. There is no mDNS
-//! and there are no names, which is the hardest case.
+//! The hints and the pace of the note are the product's own. Dialing and the note's file are simulated. There is no
+//! mDNS and there are no names, which is the hardest case.
 
 // Included by path, because this crate does not depend on the transport.
 #[allow(dead_code)]
@@ -20,7 +20,7 @@ use zoneward_base::ids::NodeId;
 
 use self::hints::{HintOrigin, Hints};
 use super::net::Net;
-use crate::raft::{Consensus, NotePace, Peer};
+use crate::raft::{AddressPollPace, Consensus, Peer};
 
 const IDLE: Duration = Duration::from_millis(limits::IDLE_MS_MAX as u64);
 
@@ -44,7 +44,7 @@ struct End {
     hints: BTreeMap<NodeId, Hints>,
     /// The address of each link that it has dialed, and when that last carried a packet.
     links: BTreeMap<NodeId, (SocketAddr, Instant)>,
-    pace: NotePace,
+    pace: AddressPollPace,
     visited: Option<Instant>,
 }
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::Membership;
 use zoneward_base::ids::NodeId;
+use zoneward_model::commands::Command;
 
 use super::eyes::{First, Found};
-use crate::command::Command;
 use crate::raft::Peer;
 
 #[derive(Default)]

@@ -1,8 +1,8 @@
 //! A source with two mirrors, and a program that writes numbers on its live device. Devices are cut off, stand still,
 //! crash and get wrong clocks, while switches and takeovers without a person go on.
 //!
-//! M1: once the program has written on a new device, it writes on no earlier one. M2: after a switch, the new device has
-//! all that the old one wrote.
+//! M1: once the program has written on a new device, it writes on no earlier one. M2: after a switch, the new device
+//! has all that the old one wrote.
 //!
 //! The rules of the state, `ProgramPermit` and `ChallengeWait` are the product's. Folders, backups and the daemon's
 //! loops are simulated.
@@ -18,26 +18,27 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::{LayerId, NodeId};
+use zoneward_model::commands::Command;
+use zoneward_model::records::Source;
+use zoneward_model::samples as s;
 
 use super::clocks::DAY_MS;
 use super::device::{Device, START_MS};
 use super::net::{Cluster, FAIR, Weather, n, until};
-use super::voice::Voice;
+use super::voice::Reporter;
 use super::{Broken, Plan, Report, zone};
-use crate::command::Command;
-use crate::model::Source;
 use crate::raft::Peer;
-use crate::samples as s;
 
 const AUTO_S: u32 = 10;
 
-/// All that lies outside the log.
+/// All that is outside the log.
 #[derive(Default)]
 struct House {
     /// The numbers in each device's folder, and in each backup.
     folders: BTreeMap<NodeId, Vec<u64>>,
     backups: BTreeMap<LayerId, Vec<u64>>,
-    /// The last number that was written in each reign. A reign begins with a move, and has the turn after it as its name.
+    /// The last number that was written in each reign. A reign begins with a move, and has the turn after it as its
+    /// name.
     written: BTreeMap<u64, u64>,
     numbers: u64,
     ids: u8,
@@ -102,7 +103,7 @@ impl Run {
             Device { begun: self.begun, ahead_ms: 0.into(), old: false, life: 0, clock: Default::default() },
         );
         let node = self.cluster.begin(id, store).await.unwrap();
-        let voice = Voice { node, device: net.device(n(id)).unwrap(), net, life: 0, calm: 1 };
+        let voice = Reporter { node, device: net.device(n(id)).unwrap(), net, life: 0, calm: 1 };
         self.tasks.insert(id, device::begin(voice, Arc::clone(&self.house)));
     }
 

@@ -10,14 +10,14 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::NodeId;
+use zoneward_model::commands::CommandEntry;
+use zoneward_model::planning::leader::UptimeClasses;
 
 use super::device::Device;
-use crate::command::CommandEntry;
-use crate::decide::Habits;
 use crate::raft::{
     Consensus, EntryResult, Peer, PeerAnswer, PeerNetwork, ProposeError, RaftSettings, SendError, StartError,
 };
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 use crate::store::{Store, StoreError};
 
 /// How the network behaves.
@@ -44,7 +44,7 @@ struct Inner {
     frozen: BTreeMap<NodeId, Instant>,
     /// True after the end of all trouble.
     over: bool,
-    habits: Habits,
+    uptime_classes: UptimeClasses,
     dice: u64,
     messages: u64,
     lost: u64,
@@ -61,7 +61,7 @@ impl Net {
             weather,
             frozen: BTreeMap::new(),
             over: false,
-            habits: Habits::default(),
+            uptime_classes: UptimeClasses::default(),
             dice: seed,
             messages: 0,
             lost: 0,
@@ -97,20 +97,20 @@ impl Net {
     }
 
     /// Ends all trouble for good.
-    pub fn end_trouble(&self) {
+    pub fn end_issue(&self) {
         self.inner().over = true;
     }
 
     /// Makes the nodes' habits known to any leader.
-    pub fn report(&self, habits: Habits) {
-        self.inner().habits = habits;
+    pub fn report(&self, uptime_classes: UptimeClasses) {
+        self.inner().uptime_classes = uptime_classes;
     }
 
-    pub fn habits(&self) -> Habits {
-        self.inner().habits.clone()
+    pub fn uptime_classes(&self) -> UptimeClasses {
+        self.inner().uptime_classes.clone()
     }
 
-    pub fn trouble_is_over(&self) -> bool {
+    pub fn issue_is_over(&self) -> bool {
         self.inner().over
     }
 

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::NodeId;
+use zoneward_model::commands::Command;
+use zoneward_model::membership::roster;
+use zoneward_model::samples as s;
 
 use super::net::{Cluster, FAIR, n, until};
 use super::{Broken, Plan, Report};
-use crate::command::Command;
-use crate::raft::{Consensus, Knock, KnockAnswer, KnockingPeer, Peer};
-use crate::{roster, samples as s};
+use crate::raft::{BootstrapPeer, BootstrapResponse, Consensus, Knock, Peer};
 
 /// The device that is off. It has no vote.
 const LAPTOP: u8 = 2;
@@ -78,7 +79,7 @@ impl Zone {
     async fn say(&self, by: u8, command: Command) {
         let nas = self.nas();
         until("the NAS leads", || nas.leader() == Some(nas.node())).await;
-        let entry = crate::command::CommandEntry::new(5000, id(by), &command).unwrap();
+        let entry = zoneward_model::commands::CommandEntry::new(5000, id(by), &command).unwrap();
         assert_eq!(nas.propose_entry(entry).await.unwrap().refused, None, "{command:?}");
     }
 
@@ -122,8 +123,8 @@ impl Zone {
         *self.report.faults.entry("all known devices replaced").or_default() += 1;
         let (laptop, nas) = (self.start(LAPTOP).await, self.nas());
         let meets = async |number, knock| {
-            let answer = laptop.answer_door(KnockingPeer { peer: peer(number), member: None }, knock, 5000).await;
-            matches!(answer, KnockAnswer::Welcome)
+            let answer = laptop.answer_door(BootstrapPeer { peer: peer(number), member: None }, knock, 5000).await;
+            matches!(answer, BootstrapResponse::Welcome)
         };
         let shown = nas.introduction().unwrap();
         if meets(u8::MAX, shown.clone()).await {

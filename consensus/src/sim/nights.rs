@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use zoneward_base::ids::NodeId;
+use zoneward_model::membership::uptime::UptimeWeek;
+use zoneward_model::planning::leader::UptimeClasses;
 
 use super::net::n;
 use super::world::World;
 use super::{eyes, operator};
-use crate::decide::Habits;
-use crate::habit::UptimeWeek;
 
 const DAY_MS: u64 = 144_000;
 const HOUR: Duration = Duration::from_millis(DAY_MS / 24);
@@ -70,7 +70,7 @@ impl World {
                 week.pass(std::mem::replace(last, Instant::now()).elapsed().as_millis() as u64, DAY_MS);
             }
             let said = past.weeks.iter().map(|(id, (week, _))| (n(*id), Some(week.habit(DAY_MS, false)))).collect();
-            world.net().report(Habits { said, day: HOUR * 24 });
+            world.net().report(UptimeClasses { said, day: HOUR * 24 });
             false
         };
         self.watch(time, keep_records).await;

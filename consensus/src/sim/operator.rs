@@ -6,16 +6,16 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::{CheckpointId, SourceId};
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::{Command, CommandEntry};
+use zoneward_model::planning::plan::{Work, plan};
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::{Checkpoint, CheckpointKind, CheckpointState};
 
 use super::net::{Net, n};
-use super::voice::Voice;
+use super::voice::Reporter;
 use super::world::World;
 use super::{backups, eyes, zone};
-use crate::RefusalCode;
-use crate::command::{Command, CommandEntry};
-use crate::model::{Checkpoint, CheckpointKind, CheckpointState};
-use crate::plan::{Work, plan};
-use crate::planted::{Bug, planted};
 use crate::raft::{Consensus, Peer, RaftRole};
 
 /// A change of members that is under way.
@@ -65,14 +65,14 @@ impl World {
         }
     }
 
-    fn any_voice(&self) -> Option<Voice> {
+    fn any_reporter(&self) -> Option<Reporter> {
         let up = self.split().0;
         self.voice(*up.get(self.net().roll(up.len() as u64) as usize)?)
     }
 
     /// Asks for a backup of some sources, or a prune. Now and then it also forgets or stops a checkpoint.
     pub fn checkpoint(&self) {
-        let (net, Some(voice)) = (self.net(), self.any_voice()) else { return };
+        let (net, Some(voice)) = (self.net(), self.any_reporter()) else { return };
         let kind = [CheckpointKind::Full, CheckpointKind::Incremental][net.roll(2) as usize];
         match net.roll(12) {
             0..4 => forget(voice.clone()),
@@ -89,7 +89,7 @@ impl World {
 
     /// Forgets a checkpoint, and prunes.
     pub fn tidy(&self) {
-        let Some(voice) = self.any_voice() else { return };
+        let Some(voice) = self.any_reporter() else { return };
         forget(voice.clone());
         prune(voice);
     }
@@ -148,19 +148,19 @@ impl World {
     }
 }
 
-fn prune(voice: Voice) {
+fn prune(voice: Reporter) {
     let open = Command::OpenRewrite { checkpoint: CheckpointId(voice.fresh()), max_waste: Some(10), owner: None };
     tokio::spawn(async move { drop(voice.insist(&open).await) });
 }
 
 /// Gives up the oldest running checkpoint.
-fn stop(voice: Voice) {
+fn stop(voice: Reporter) {
     let Some(checkpoint) = voice.state().running().map(|c| c.id) else { return };
     tokio::spawn(async move { drop(voice.insist(&Command::AbandonCheckpoint { checkpoint }).await) });
 }
 
 /// Forgets one of the older checkpoints, or removes a mark.
-fn forget(voice: Voice) {
+fn forget(voice: Reporter) {
     let state = voice.state();
     let all = state.complete();
     let Some(c) = all.get(voice.net.roll(all.len() as u64 + 1) as usize) else { return };

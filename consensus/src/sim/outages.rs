@@ -15,17 +15,17 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_base::crypto::Signer;
 use zoneward_base::ids::{CheckpointId, NodeId, SourceId, TargetId, ZoneAlias};
+use zoneward_model::commands::apply::{CommandOutcome, apply};
+use zoneward_model::commands::owner_approval::OwnerAction;
+use zoneward_model::commands::{Command, LEVEL};
+use zoneward_model::health::audits::{AuditPolicy, AuditResult, AuditedCopy, SILENT_MAX};
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{CheckpointKind, CopyState, Source, State};
+use zoneward_model::samples as s;
 
 use super::net::{FAIR, Net};
 use super::redundancy::Redundancy;
 use super::{Broken, Plan, Report, eyes, states};
-use crate::apply::{CommandOutcome, apply};
-use crate::audits::{AuditPolicy, AuditResult, AuditedCopy, SILENT_MAX};
-use crate::command::{Command, LEVEL};
-use crate::model::{CheckpointKind, CopyState, Source, State};
-use crate::owner::OwnerAct;
-use crate::plan::Work;
-use crate::samples as s;
 
 /// A broken invariant, and how it was broken.
 type Failure = (&'static str, String);
@@ -316,7 +316,7 @@ impl Zone {
     }
 
     fn forget_as_owner(&mut self, checkpoints: Vec<CheckpointId>, now: bool) -> bool {
-        let owner = Some(s::word(&self.state, &s::owner(), OwnerAct::Forget { checkpoints: &checkpoints, now }));
+        let owner = Some(s::word(&self.state, &s::owner(), OwnerAction::Forget { checkpoints: &checkpoints, now }));
         self.ask(Command::Forget { checkpoints, now, owner })
     }
 

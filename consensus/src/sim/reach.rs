@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CopyId, SectorId};
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
+use zoneward_model::retention::retention_policy::{self, Needed};
 
 use super::eyes::{First, Found, inner};
-use crate::command::Command;
-use crate::model::State;
-use crate::retention_rules::{self, Needed};
 
 #[derive(Default)]
 pub struct Reach {
@@ -45,7 +45,7 @@ impl Reach {
 }
 
 fn complete(state: &State) -> Needed {
-    retention_rules::needed(state, state.checkpoints.values().filter(|c| c.is_complete()))
+    retention_policy::needed(state, state.checkpoints.values().filter(|c| c.is_complete()))
 }
 
 fn whole(state: &State, found: &mut Found) {

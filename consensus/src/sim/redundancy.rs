@@ -8,9 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId, TargetId};
-
-use crate::command::Command;
-use crate::model::{Source, State};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{Source, State};
 
 /// One source in one checkpoint.
 type Backup = (CheckpointId, SourceId);
@@ -59,8 +58,9 @@ pub struct Redundancy {
     contents: BTreeMap<Backup, CheckpointId>,
     /// The sectors of each backup's present chain.
     chains: BTreeMap<Backup, BTreeSet<SectorId>>,
-    /// Chains that a rewrite has replaced, each with the targets that then had all the sectors which it dropped. Another
-    /// target can get those later for other backups, under an older head. That copy was never one of this backup.
+    /// Chains that a rewrite has replaced, each with the targets that then had all the sectors which it dropped.
+    /// Another target can get those later for other backups, under an older head. That copy was never one of this
+    /// backup.
     replaced: BTreeMap<BTreeSet<SectorId>, BTreeSet<TargetId>>,
     numbers: BTreeMap<CheckpointId, u64>,
     forgotten: BTreeSet<CheckpointId>,
@@ -321,8 +321,8 @@ impl Redundancy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::CheckpointKind;
-    use crate::samples as s;
+    use zoneward_model::records::CheckpointKind;
+    use zoneward_model::samples as s;
 
     fn apply(oracle: &mut Redundancy, state: &mut State, commands: &[Command]) {
         for command in commands {
@@ -331,8 +331,8 @@ mod tests {
         }
     }
 
-    /// Target 2 restores checkpoint 1 from sector 1, under system sector 20. A prune has moved that content to sector 2,
-    /// as system sector 21 says. The target has both system sectors, and lacks sector 2.
+    /// Target 2 restores checkpoint 1 from sector 1, under system sector 20. A prune has moved that content to sector
+    /// 2, as system sector 21 says. The target has both system sectors, and lacks sector 2.
     fn pruned() -> (Redundancy, State) {
         let mut oracle = Redundancy::default();
         let mut state = State::default();

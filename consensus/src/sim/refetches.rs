@@ -7,35 +7,38 @@
 use std::time::Duration;
 
 use zoneward_base::ids::NodeId;
+use zoneward_model::membership::roster::Anchor;
+use zoneward_model::records::State;
 
 use super::eyes;
 use super::net::{Cluster, n};
 use super::world::World;
-use crate::model::State;
-use crate::raft::{Consensus, Knock, KnockAnswer, KnockingPeer, LogId, Peer, Refetch, RefetchError, SnapshotMeta};
-use crate::roster::Anchor;
+use crate::raft::{
+    BootstrapPeer, BootstrapResponse, Consensus, Knock, LogId, Peer, Refetch, ResyncError, SnapshotMeta,
+};
 use crate::store::Store;
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 
-/// Rounds of questions in which a node must get its state from a zone without trouble.
+/// Rounds of questions in which a node must get its state from a zone without problems.
 const ROUNDS: u32 = 30;
 
 /// Knocks in a member's name.
-pub(crate) async fn knock(at: &Consensus, member: NodeId, knock: Knock) -> KnockAnswer {
-    at.answer_door(KnockingPeer { peer: Peer::default(), member: Some(member) }, knock, 1000).await
+pub(crate) async fn knock(at: &Consensus, member: NodeId, knock: Knock) -> BootstrapResponse {
+    at.answer_door(BootstrapPeer { peer: Peer::default(), member: Some(member) }, knock, 1000).await
 }
 
 impl Cluster {
     /// Takes an offered state onto a new disk. Returns that, and the number of the node's last start.
-    pub(crate) async fn refetch(
+    pub(crate) async fn resync(
         &self,
         me: NodeId,
         (from, meta): (&Consensus, &SnapshotMeta),
         (anchor, old): (&Anchor, &State),
-    ) -> Result<(Trial, u64), RefetchError> {
-        let (disk, refetch) = (Trial::default(), Refetch { me, anchor, old, settings: &self.settings(me) });
+    ) -> Result<(Trial, u64), ResyncError> {
+        let disk = Trial::default();
+        let resync = Refetch { me, anchor, old, settings: &self.settings(me) };
         let store = Store::open_on(disk.clone()).unwrap();
-        let starts = refetch.fill(store, meta, async |read| Some(knock(from, me, read).await)).await?;
+        let starts = resync.fill(store, meta, async |read| Some(knock(from, me, read).await)).await?;
         // The power fails right after it.
         let image = disk.disk().cut_power(|n| self.net.roll(n));
         Ok((Trial::of(image), starts))
@@ -43,7 +46,7 @@ impl Cluster {
 }
 
 impl World {
-    pub async fn refetch_round(&mut self) {
+    pub async fn resync_round(&mut self) {
         let (net, id) = (self.net(), self.any_node());
         let early = self.cluster.node(id).view();
         self.checkpoint();
@@ -55,7 +58,7 @@ impl World {
         let applied = self.cluster.running().iter().filter_map(|c| c.0.storage.ledger().head.applied).max();
         self.crash(id).await;
         if net.roll(2) == 0 {
-            self.refetch_without_majority(id).await;
+            self.resync_without_majority(id).await;
         }
         if net.roll(3) == 0 {
             self.restart_leader().await;
@@ -63,9 +66,9 @@ impl World {
         let old = if net.roll(2) == 0 { early } else { Default::default() };
         for _ in 0..ROUNDS {
             if let Some((from, meta)) = self.offer(id).await {
-                match self.cluster.refetch(n(id), (&from, &meta), (&anchor, &old)).await {
+                match self.cluster.resync(n(id), (&from, &meta), (&anchor, &old)).await {
                     Ok((disk, starts)) => return self.start_refetched(id, disk, starts, applied).await,
-                    Err(RefetchError::Cut) => {}
+                    Err(ResyncError::Cut) => {}
                     Err(e) => {
                         return eyes::broke("C6", format!("node {id} is offered a state that it cannot take: {e}"));
                     }
@@ -79,7 +82,7 @@ impl World {
     /// Asks all other running nodes for the state.
     async fn offer(&self, id: u64) -> Option<(Consensus, SnapshotMeta)> {
         for node in self.cluster.running().into_iter().filter(|node| node.node() != n(id)) {
-            if let KnockAnswer::Offer(meta) = knock(&node, n(id), Knock::Refetch { starts: 0 }).await {
+            if let BootstrapResponse::Offer(meta) = knock(&node, n(id), Knock::Refetch { starts: 0 }).await {
                 return Some((node, meta));
             }
         }
@@ -87,7 +90,7 @@ impl World {
     }
 
     /// Cuts all nodes off from each other. The leader still believes for a moment that it has a majority.
-    async fn refetch_without_majority(&mut self, id: u64) {
+    async fn resync_without_majority(&mut self, id: u64) {
         self.nodes.iter().for_each(|node| self.net().isolate(&[n(*node)]));
         if self.offer(id).await.is_some() {
             eyes::broke("C7", format!("node {id} is offered a state that no majority confirmed"));

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use zoneward_model::commands::LEVEL;
+
 use super::clocks::HEALED;
 use super::eyes;
 use super::net::n;
 use super::world::World;
-use crate::command::LEVEL;
 
 impl World {
     pub fn old_nodes(&self) -> BTreeSet<u64> {

@@ -5,7 +5,7 @@
 //! - A2: under an honest leader, a witness changes nothing that is a member's to change.
 //! - A3: honest nodes talk to nobody who is not on the roster.
 //! - A4: honest nodes sign no head by which a rogue speaks alone, or together with a stranger.
-//! - A5: honest nodes lose no backup, and have no shorter grace and no first voter but those that the owner signed.
+//! - A5: honest nodes lose no backup, and have no shorter grace period and no first voter but those that the owner signed.
 
 mod backups;
 mod commands;
@@ -21,17 +21,18 @@ use std::time::Duration;
 use openraft::ChangeMembers;
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::NodeId;
+use zoneward_model::commands::{Command, CommandEntry};
+use zoneward_model::membership::roster;
+use zoneward_model::planning::leader::VoteMove;
+use zoneward_model::records::heads::{SignatureMode, assent};
+use zoneward_model::records::{MemberState, State};
+use zoneward_model::samples as s;
 
 use self::backups::{Backups, FirstDay};
 use self::signed::Signed;
 use super::net::{Cluster, FAIR, n, until};
 use super::{Broken, Plan, Report};
-use crate::command::{Command, CommandEntry};
-use crate::decide::VoteMove;
-use crate::heads::{Assent, assent};
-use crate::model::{Standing, State};
 use crate::raft::{Consensus, Peer, RaftRole};
-use crate::{roster, samples as s};
 
 /// A voter and a node without a vote.
 const HONEST: [u8; 2] = [1, 4];
@@ -78,7 +79,7 @@ impl Zone {
         (cluster.snapshot_every, cluster.log_kept) = (60, 15);
         cluster.clock = Some(Arc::new(FirstDay));
         let mut store = cluster.open(1).unwrap();
-        let witness = Command::SetNode { node: id(WITNESS), name: None, standing: Some(Standing::Witness) };
+        let witness = Command::SetNode { node: id(WITNESS), name: None, standing: Some(MemberState::Witness) };
         for command in s::owned_story().into_iter().chain([2, 3, 4].map(s::add_node)).chain([witness]) {
             store.propose(1000, id(1), command).unwrap();
         }
@@ -254,7 +255,7 @@ impl Zone {
         let voters: BTreeSet<NodeId> = others.chain([rogue]).map(id).collect();
         let is_safe = voters.contains(&id(1)) && !voters.contains(&id(STRANGER));
         for node in self.honest().await {
-            let signs = assent(&node.view(), node.node(), &voters, false) == Some(Assent::Full);
+            let signs = assent(&node.view(), node.node(), &voters, false) == Some(SignatureMode::Full);
             self.demand(signs == is_safe, "A4", || format!("{} signs for {voters:?}: {signs}", node.node()));
         }
         self.count("head with voters of a rogue's choice");

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zoneward_model::commands::{Command, CommandEntry, LEVEL};
+use zoneward_model::planning::plan::plan;
+use zoneward_model::records::CheckpointState;
 
 use super::world::World;
 use super::{LOOK_MS, acknowledged, eyes, operator};
-use crate::command::{Command, CommandEntry, LEVEL};
-use crate::model::CheckpointState;
-use crate::plan::plan;
 use crate::raft::RaftRole;
 
 /// Simulated milliseconds until the zone must be at rest, with all work done.

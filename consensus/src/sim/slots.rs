@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use zoneward_base::ids::{CheckpointId, Digest, LayerId, SourceId};
+use zoneward_model::commands::Command;
 
 use super::eyes::{First, Found, inner};
-use crate::command::Command;
 
 #[derive(Default)]
 pub struct Slots {

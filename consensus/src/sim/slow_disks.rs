@@ -4,9 +4,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use zoneward_model::limits::LEASE_MS;
+
 use super::world::World;
 use super::{eyes, operator};
-use crate::limits::LEASE_MS;
 use crate::raft::Consensus;
 
 const SYNC_MS_MAX: u64 = 1_000;

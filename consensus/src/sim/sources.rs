@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
 
 use super::eyes::{First, Found, inner};
-use crate::command::Command;
-use crate::model::State;
 
 /// Content is named by the checkpoint that read it.
 #[derive(Default)]

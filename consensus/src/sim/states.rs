@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use zoneward_base::crypto::sha256;
 use zoneward_base::ids::{Digest, NodeId};
+use zoneward_model::records::State;
 
 use super::Seen;
 use super::eyes::Found;
-use crate::model::State;
 use crate::store::tables::StoreHeader;
 
 /// The whole state is hashed at revisions that this number divides.
@@ -23,7 +23,7 @@ pub struct States {
 }
 
 /// The records of one revision, without the values that differ between nodes.
-type Tallied = (crate::store::seal::TableChecksum, u64, u64);
+type Tallied = (crate::store::checksums::TableChecksum, u64, u64);
 
 fn tallied(head: &StoreHeader) -> Tallied {
     (head.rows, head.next_seq, head.last_time_ms)

@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::crypto::sha256;
 use zoneward_base::ids::{CheckpointId, CopyId, Digest, LayerId, SectorId, SourceId, TargetId, ZoneAlias};
+use zoneward_base::message::Text;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::health::audits::{AuditDepth, AuditResult, AuditedCopy, due_on};
+use zoneward_model::planning::plan::{Work, newest_system};
+use zoneward_model::records::system_data::SystemForm;
+use zoneward_model::records::{CheckpointKind, Copy, CopyState, LayerPart, RebasedChain, State, TaskStats};
+use zoneward_model::retention::deletion::DeletionRule;
 
 use super::eyes;
 use super::segments::SEGMENTS;
-use super::voice::{Lost, Voice};
-use crate::RefusalCode;
-use crate::audits::{AuditDepth, AuditResult, AuditedCopy, due_on};
-use crate::command::Command;
-use crate::deletion::DeletionRule;
-use crate::model::{CheckpointKind, Copy, CopyState, LayerPart, RebasedChain, State, TaskStats};
-use crate::plan::{Work, newest_system};
-use crate::system_data::SystemForm;
+use super::voice::{Lost, Reporter};
 
 /// Sectors of one source in one checkpoint.
 const SLICES: u64 = 2;
@@ -24,7 +25,7 @@ const CHAINS: usize = 4;
 /// Stored bytes of each copy.
 const STORED_LEN: u64 = 9000;
 
-pub async fn step(voice: &Voice, epoch: u64, work: &Work) -> Result<(), Lost> {
+pub async fn step(voice: &Reporter, epoch: u64, work: &Work) -> Result<(), Lost> {
     let step = Step { voice, epoch };
     match *work {
         Work::Pack { checkpoint, source } => step.pack(checkpoint, source).await,
@@ -39,7 +40,7 @@ pub async fn step(voice: &Voice, epoch: u64, work: &Work) -> Result<(), Lost> {
 }
 
 struct Step<'a> {
-    voice: &'a Voice,
+    voice: &'a Reporter,
     epoch: u64,
 }
 
@@ -77,7 +78,7 @@ impl Step<'_> {
 
     /// Any usable target. Often the one that few nodes reach.
     fn target(&self, state: &State) -> Result<(TargetId, ZoneAlias), Lost> {
-        let reached = |t: &&crate::model::TargetRecord| t.reached_by.contains(&self.voice.me());
+        let reached = |t: &&zoneward_model::records::TargetRecord| t.reached_by.contains(&self.voice.me());
         let all: Vec<_> = state.usable_targets().filter(reached).map(|t| (t.id, t.alias)).collect();
         let last = all.len().saturating_sub(1);
         let at = if self.voice.net.roll(3) == 0 { last } else { self.voice.net.roll(all.len() as u64) as usize };
@@ -161,7 +162,7 @@ impl Step<'_> {
         }
         let chain = state.base_chain(source, CheckpointKind::Incremental);
         let base: Vec<SectorId> = match self.voice.net.roll(3) {
-            // Equal content may lie in any sector, also in one of another running checkpoint.
+            // Equal content may be in any sector, also in one of another running checkpoint.
             0 => state.sectors.values().filter(|s| s.is_sealed() && !s.system).map(|s| s.id).collect(),
             _ => of_chain(&state, &chain).into_iter().collect(),
         };
@@ -289,10 +290,10 @@ impl Step<'_> {
         let all = due_on(&state, target, self.voice.now_ms()).contains(&(copy, AuditDepth::WHOLE));
         let why = || "as drawn".to_owned();
         let found = match self.voice.net.roll(20) {
-            _ if first == Some(copy) || self.voice.net.trouble_is_over() => AuditResult::Whole { all },
-            0 => AuditResult::Wrong { why: why() },
-            1 => AuditResult::Gone { why: why().into() },
-            2..=4 => AuditResult::Silent { why: why() },
+            _ if first == Some(copy) || self.voice.net.issue_is_over() => AuditResult::Whole { all },
+            0 => AuditResult::Wrong { why: Text::plain(why()) },
+            1 => AuditResult::Gone { why: Text::plain(why()).into() },
+            2..=4 => AuditResult::Silent { why: Text::plain(why()) },
             _ => AuditResult::Whole { all },
         };
         self.say(Command::Audited { results: vec![AuditedCopy { copy, found }] }).await
@@ -315,7 +316,7 @@ impl Step<'_> {
     }
 }
 
-/// The sectors that a chain's layers lie in or name.
+/// The sectors that a chain's layers are in or name.
 pub fn of_chain(state: &State, chain: &[LayerId]) -> BTreeSet<SectorId> {
     let layers = chain.iter().filter_map(|l| state.layers.get(l));
     layers.flat_map(|l| l.parts.iter().map(|p| p.sector).chain(l.refs.iter().flatten().copied())).collect()

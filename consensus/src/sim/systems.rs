@@ -1,14 +1,13 @@
 //! D6 for system data: a base and its difference give the writer's state, whichever nodes wrote them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use zoneward_base::ids::{SectorId, TargetId};
+use zoneward_model::records::State;
+use zoneward_model::records::system_data::SystemForm;
 
 use super::eyes::Found;
-use crate::apply::StateRow;
-use crate::export::{export_difference, export_state, import_difference, import_state};
-use crate::model::State;
-use crate::system_data::SystemForm;
+use zoneward_model::samples::rebuilds;
 
 #[derive(Default)]
 pub struct Systems {
@@ -29,29 +28,4 @@ impl Systems {
         });
         Some(SystemForm::Difference { base })
     }
-}
-
-/// True if a reader of `base` and these changes gets what a reader of the whole `state` gets, but for audits.
-pub fn rebuilds(base: &State, changed: &BTreeSet<StateRow>, state: &State) -> bool {
-    let mut json = Vec::new();
-    export_difference(state, changed, &mut json).unwrap();
-    import_difference(read_back(base), &json).is_ok_and(|read| without_audits(read) == without_audits(read_back(state)))
-}
-
-fn read_back(state: &State) -> State {
-    let mut json = Vec::new();
-    export_state(state, &mut json).unwrap();
-    import_state(&json).unwrap()
-}
-
-fn without_audits(mut state: State) -> State {
-    for copy in state.copies.select_mut(|copy| copy.is_stored()) {
-        copy.verified_ms = None;
-        copy.audited_ms = None;
-        copy.read_ms = None;
-        copy.silent = None;
-        copy.trouble = None;
-        copy.stripes = None;
-    }
-    state
 }

@@ -146,7 +146,7 @@ impl World {
 
     /// Ends all faults.
     pub async fn heal(&mut self) {
-        self.net().end_trouble();
+        self.net().end_issue();
         self.net().heal();
         self.net().calm(FAIR);
         self.net().report(Default::default());

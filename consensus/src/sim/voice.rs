@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use zoneward_base::ids::NodeId;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::idempotency::took_effect;
+use zoneward_model::commands::{Command, CommandEntry};
+use zoneward_model::records::State;
 
 use super::device::Device;
 use super::net::Net;
-use crate::RefusalCode;
-use crate::already_done::took_effect;
-use crate::command::{Command, CommandEntry};
-use crate::model::State;
 use crate::raft::{Consensus, EntryResult, ProposeError};
 
 /// The answer to a command.
@@ -34,7 +34,7 @@ pub enum Lost {
 
 /// One start of a node's process.
 #[derive(Clone)]
-pub struct Voice {
+pub struct Reporter {
     pub node: Consensus,
     pub net: Arc<Net>,
     /// Number of the start.
@@ -44,7 +44,7 @@ pub struct Voice {
     pub calm: u64,
 }
 
-impl Voice {
+impl Reporter {
     pub fn me(&self) -> NodeId {
         self.node.node()
     }

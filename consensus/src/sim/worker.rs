@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::choose::{ChoosingNode, WorkKind, choose_of};
+use zoneward_model::planning::leader::{LeaderAction, LeaderFacts, decide};
+use zoneward_model::planning::plan::{Work, plan, staged_in_vain};
+use zoneward_model::records::{Lease, MemberState, State};
 
 use super::steps;
-use super::voice::{Lost, Voice};
-use crate::choose::{ChoosingNode, WorkKind, choose_of};
-use crate::command::Command;
-use crate::decide::{LeaderAction, LeaderFacts, decide};
-use crate::model::{Lease, Standing, State};
-use crate::plan::{Work, plan, staged_in_vain};
+use super::voice::{Lost, Reporter};
 use crate::raft::RaftRole;
 
 /// Begins the tasks of one start of a node. They end with the node's power.
-pub fn begin(voice: &Voice) -> Vec<JoinHandle<()>> {
+pub fn begin(voice: &Reporter) -> Vec<JoinHandle<()>> {
     let (a, b, c, d) = (voice.clone(), voice.clone(), voice.clone(), voice.clone());
     vec![
         tokio::spawn(super::device::hear(voice.clone())),
@@ -33,11 +33,11 @@ pub fn begin(voice: &Voice) -> Vec<JoinHandle<()>> {
     ]
 }
 
-/// Milliseconds of the zone's grace that pass in one simulated millisecond: a week takes half a minute.
+/// Milliseconds of the zone's grace period that pass in one simulated millisecond: a week takes half a minute.
 const CREDIT_SPEED: u64 = 20_000;
 
 /// Reports how much time has passed.
-async fn credit(voice: Voice) {
+async fn credit(voice: Reporter) {
     loop {
         voice.pause(8_000 * voice.calm.min(4), 24_000 * voice.calm.min(4)).await;
         let credit_ms = voice.device.begun.elapsed().as_millis() as u64 * CREDIT_SPEED;
@@ -48,7 +48,7 @@ async fn credit(voice: Voice) {
 }
 
 /// Reports that this node started, and which targets it can use.
-async fn start(voice: &Voice) {
+async fn start(voice: &Reporter) {
     loop {
         let start = Command::StartNode { incarnation: voice.life, version: "1".into() };
         if voice.insist(&start).await.is_ok() && reach(voice).await.is_ok() {
@@ -59,21 +59,21 @@ async fn start(voice: &Voice) {
 }
 
 /// Reports the targets that this node can use. While there is trouble, only every third node can use the last target.
-pub async fn reach(voice: &Voice) -> Result<(), Lost> {
-    let far = voice.me().0[15] % 3 != 1 && !voice.net.trouble_is_over();
+pub async fn reach(voice: &Reporter) -> Result<(), Lost> {
+    let far = voice.me().0[15] % 3 != 1 && !voice.net.issue_is_over();
     let mut targets: Vec<_> = voice.state().targets.keys().copied().collect();
     targets.truncate(targets.len() - usize::from(far));
     voice.insist(&Command::Reach { targets }).await
 }
 
 /// True if this start of the node may claim work: the zone knows no later one, and the node is a member.
-fn may_claim(voice: &Voice, state: &State) -> bool {
+fn may_claim(voice: &Reporter, state: &State) -> bool {
     let node = state.nodes.get(&voice.me());
-    node.is_some_and(|n| n.incarnation >= voice.life && n.standing == Standing::Member)
+    node.is_some_and(|n| n.incarnation >= voice.life && n.standing == MemberState::Member)
 }
 
 /// Runs some of the product's claimants in turn, because a simulated node has no threads.
-async fn lane(voice: Voice, kinds: &'static [WorkKind]) {
+async fn lane(voice: Reporter, kinds: &'static [WorkKind]) {
     let (mut nothing_at, mut has_past) = (None, voice.life > 1);
     // A removed node may not have heard of its removal, so it still asks now and then.
     loop {
@@ -96,7 +96,7 @@ async fn lane(voice: Voice, kinds: &'static [WorkKind]) {
 
 /// The work that this node claims next. It drops the state at once: if it kept it, the next entry would have to copy
 /// the state.
-fn next(voice: &Voice, kinds: &[WorkKind]) -> Vec<Work> {
+fn next(voice: &Reporter, kinds: &[WorkKind]) -> Vec<Work> {
     let state = voice.state();
     if !may_claim(voice, &state) {
         return impostor(voice, &state, kinds);
@@ -112,7 +112,7 @@ fn next(voice: &Voice, kinds: &[WorkKind]) -> Vec<Work> {
 
 /// Claims of a node that may not claim: now and then, anything that is free of these kinds. Another claimant of the
 /// same node may ask for other kinds, and must not use this one's lease.
-fn impostor(voice: &Voice, state: &State, kinds: &[WorkKind]) -> Vec<Work> {
+fn impostor(voice: &Reporter, state: &State, kinds: &[WorkKind]) -> Vec<Work> {
     if voice.net.roll(8) != 0 {
         return Vec::new();
     }
@@ -137,7 +137,7 @@ fn kinds_of(work: &Work) -> &'static [WorkKind] {
     }
 }
 
-async fn claim_and_do(voice: &Voice, work: Vec<Work>) -> Result<(), Lost> {
+async fn claim_and_do(voice: &Reporter, work: Vec<Work>) -> Result<(), Lost> {
     voice.insist(&Command::Claim { incarnation: voice.life, work: work.clone() }).await?;
     let mine = |l: &&Lease| l.node == voice.me() && l.work == work && l.incarnation == voice.life;
     let Some(epoch) = voice.state().leases.values().find(mine).map(|l| l.epoch) else { return Ok(()) };
@@ -153,7 +153,7 @@ async fn claim_and_do(voice: &Voice, work: Vec<Work>) -> Result<(), Lost> {
 }
 
 /// The leader's tasks that follow from the state and from silent nodes.
-async fn schedule(voice: Voice) {
+async fn schedule(voice: Reporter) {
     let mut leads_since: Option<Instant> = None;
     let mut looked_at = None;
     loop {
@@ -182,7 +182,7 @@ async fn schedule(voice: Voice) {
 }
 
 /// The leader's next steps, after it has led for this long.
-fn due(voice: &Voice, leading: Duration) -> Vec<LeaderAction> {
+fn due(voice: &Reporter, leading: Duration) -> Vec<LeaderAction> {
     let m = voice.node.metrics();
     let facts = LeaderFacts {
         me: voice.me(),
@@ -192,8 +192,8 @@ fn due(voice: &Voice, leading: Duration) -> Vec<LeaderAction> {
         voters: m.voters,
         lag: m.lag,
         settled: voice.node.membership().membership().get_joint_config().len() == 1,
-        habits: voice.net.habits(),
-        spool_room: Default::default(),
+        uptime_classes: voice.net.uptime_classes(),
+        spool_space: Default::default(),
     };
     let mut acts = decide(&voice.state(), &facts);
     let time = voice.device.clock.time(&voice.node, voice.device.here());

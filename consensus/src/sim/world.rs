@@ -8,17 +8,17 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use zoneward_base::ids::NodeId;
+use zoneward_model::records::State;
 
 use super::device::{Device, START_MS};
 use super::net::{Cluster, FAIR, Net, n, until};
 use super::operator::Change;
 use super::promises::Promised;
 use super::report::Report;
-use super::voice::Voice;
+use super::voice::Reporter;
 use super::{Calm, Plan, Seen, Story, client, eyes, leaders, order, states, worker, zone};
-use crate::model::State;
 use crate::raft::{Consensus, LogId, Peer, RaftRole, Vote};
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 
 /// A node's process, besides its consensus.
 #[derive(Default)]
@@ -103,7 +103,7 @@ impl World {
         }
         first.propose(1000, &zone::add_node(1)).await.unwrap();
         if self.old_nodes().is_empty() {
-            first.propose(1000, &first.view().upgrade(crate::command::LEVEL)).await.unwrap();
+            first.propose(1000, &first.view().upgrade(zoneward_model::commands::LEVEL)).await.unwrap();
         }
         for id in 2..=size {
             self.start(id).await;
@@ -134,7 +134,7 @@ impl World {
             let (net, calm) = (self.net(), self.calm.idle());
             move || {
                 let node = net.any()?;
-                Some(Voice { device: net.device(node.node())?, node, net: Arc::clone(&net), life: 0, calm })
+                Some(Reporter { device: net.device(node.node())?, node, net: Arc::clone(&net), life: 0, calm })
             }
         };
         vec![
@@ -144,9 +144,9 @@ impl World {
         ]
     }
 
-    pub fn voice(&self, id: u64) -> Option<Voice> {
+    pub fn voice(&self, id: u64) -> Option<Reporter> {
         let (node, process) = (self.net().get(n(id))?, self.processes.get(&id)?);
-        Some(Voice {
+        Some(Reporter {
             node,
             net: self.net(),
             life: process.life,

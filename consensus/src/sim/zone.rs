@@ -1,11 +1,11 @@
 //! The simulated zone: its nodes, targets and sources.
 
 use zoneward_base::ids::{Digest, NodeId, SourceId, TargetId, ZoneAlias, ZoneId};
+use zoneward_model::commands::Command;
+use zoneward_model::health::audits::AuditPolicy;
+use zoneward_model::records::Source;
 
 use super::net::n;
-use crate::audits::AuditPolicy;
-use crate::command::Command;
-use crate::model::Source;
 
 fn id(n: u64) -> [u8; 16] {
     NodeId::from(n).0

@@ -7,12 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::{Level, debug, enabled, error, info, warn};
 use zoneward_base::ids::{CheckpointId, CopyId, NodeId, TargetId};
-use zoneward_base::repeats::{Repeats, count};
-
-use crate::apply::{CommandOutcome, StateRow};
-use crate::audits::AuditResult;
-use crate::command::Command;
-use crate::model::{Checkpoint, CopyState, RefusedSource, State, TaskState};
+use zoneward_base::log_throttle::{Repeats, count};
+use zoneward_model::commands::Command;
+use zoneward_model::commands::apply::{CommandOutcome, StateRow};
+use zoneward_model::health::audits::AuditResult;
+use zoneward_model::records::{Checkpoint, CopyState, RefusedSource, State, TaskState};
 
 /// Older entries are logged at `debug` only: a node that was off applies all that it missed.
 static SINCE_MS: AtomicU64 = AtomicU64::new(0);
@@ -75,7 +74,7 @@ pub(crate) fn tell(state: &State, a: &AppliedEntry<'_>) {
         CommandOutcome::Done => None,
         CommandOutcome::Refused(why) => Some(why.code()),
     };
-    let refused = refused.as_ref().map(crate::RefusalCode::as_str);
+    let refused = refused.as_ref().map(zoneward_model::RefusalCode::as_str);
     let claimed = matches!(a.command, Command::Claim { .. }) && refused.is_none();
     let lease = a.command.lease().or(claimed.then_some(revision));
     debug!(revision, kind = a.command.kind(), node = node_name(state, a.by), lease, refused, "applied");
@@ -102,8 +101,8 @@ pub(crate) fn tell(state: &State, a: &AppliedEntry<'_>) {
 
 /// True for settings that people make. Other commands come from the zone itself.
 fn is_a_persons(command: &Command) -> bool {
-    use crate::bucket_store::StoreChange as C;
     use Command::*;
+    use zoneward_model::records::bucket_store::StoreChange as C;
     matches!(
         command,
         SetZone { .. }
@@ -126,7 +125,7 @@ fn is_a_persons(command: &Command) -> bool {
             | SetAutoPrune { .. }
             | KeepMoments { .. }
             | AnswerAlarm { .. }
-            | Drills { change: crate::workloads::DrillsChange::Switch { .. }, .. }
+            | Drills { change: zoneward_model::sources::workloads::DrillsChange::Switch { .. }, .. }
             | SetGrace { .. }
             | SetAudits { .. }
             | PutSchedule { .. }
@@ -289,7 +288,7 @@ fn of_copies(state: &State, a: &AppliedEntry<'_>, command: &Command) -> bool {
         }
         Command::Misshown { target, what, .. } => {
             let target = target_name(state, *target);
-            error!(revision, target, error = what, "target shows another head than it was given");
+            error!(revision, target, error = %what, "target shows another head than it was given");
         }
         Command::AddTarget { name, .. } => info!(revision, target = name, "target added"),
         Command::RemoveTarget { .. } => info!(revision, target = a.name, "target removed"),

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 use redb::{Database, Durability, ReadableDatabase};
 use zoneward_base::ids::NodeId;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::apply::{StateRow, apply};
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::State;
 
 use super::events::{self, AppliedEntry};
 use super::tables::{self, LoadedStore, StoreBatch, StoreHeader};
 use super::{StoreError, migration, rows, unreadable};
-use crate::apply::{StateRow, apply};
-use crate::command::Command;
-use crate::model::State;
-use crate::planted::{Bug, planted};
+use crate::observer;
 use crate::raft_types::{EntryResult, LogEntry, LogId, Membership, SnapshotMeta, Vote};
-use crate::watch;
 
 /// The file, and the values of it that are kept in memory.
 pub struct StoreLedger {
@@ -66,14 +66,14 @@ pub fn run(
     for entry in entries {
         let id = entry.log_id;
         let reply = match &entry.payload {
-            EntryPayload::Blank => EntryResult::new(id.index, &crate::CommandOutcome::Done),
+            EntryPayload::Blank => EntryResult::new(id.index, &zoneward_model::CommandOutcome::Done),
             EntryPayload::Membership(m) => {
                 tracing::debug!(revision = id.index, voters = m.voter_ids().count(), "members changed");
                 membership = Some(Membership::new(Some(id), m.clone()));
-                EntryResult::new(id.index, &crate::CommandOutcome::Done)
+                EntryResult::new(id.index, &zoneward_model::CommandOutcome::Done)
             }
             EntryPayload::Normal(e) if planted(Bug::UnknownSkipped) && e.command().is_err() => {
-                EntryResult::new(id.index, &crate::CommandOutcome::Done)
+                EntryResult::new(id.index, &zoneward_model::CommandOutcome::Done)
             }
             EntryPayload::Normal(e) => {
                 let time_ms = if planted(Bug::LocalClock) { clock_of(node, e.time_ms) } else { e.time_ms };
@@ -86,7 +86,7 @@ pub fn run(
         replies.push(reply);
     }
     touched.extend(rows::followers(&checkpoints_before, state));
-    watch::applied(node, entries, &replies, state);
+    observer::applied(node, entries, &replies, state);
     Ok((replies, Changes { state: state.clone(), rows: touched, last, membership }))
 }
 
@@ -99,7 +99,7 @@ fn apply_one(
     by: NodeId,
     command: &Command,
     touched: &mut BTreeSet<StateRow>,
-) -> crate::CommandOutcome {
+) -> zoneward_model::CommandOutcome {
     let name = events::name_before(state, by, command);
     let is_outside = |state: &State| me.is_some_and(|me| !state.nodes.contains_key(&me));
     let was_outside = is_outside(state);
@@ -147,7 +147,7 @@ impl StoreLedger {
         }
         let from = self.head.applied.map_or(0, |id| id.index + 1);
         let to = committed.map_or(0, |id| id.index);
-        let entries = self.entries(from..=to, crate::limits::BATCH_LEN_MAX)?;
+        let entries = self.entries(from..=to, zoneward_model::limits::BATCH_LEN_MAX)?;
         Ok(if entries.is_empty() { None } else { Some(entries) })
     }
 
@@ -211,7 +211,7 @@ impl StoreLedger {
     /// Stores a vote durably. A vote is never taken back.
     pub fn save_vote(&mut self, vote: Vote) -> Result<(), StoreError> {
         if self.head.vote.is_some_and(|old| vote < old || vote.partial_cmp(&old).is_none()) {
-            return Err(StoreError::Disorder(format!("the vote {vote} after {:?}", self.head.vote)));
+            return Err(StoreError::Disorder(t!("the vote {vote} after {:?}", self.head.vote)));
         }
         let durability = if planted(Bug::VoteForgotten) { Durability::None } else { Durability::Immediate };
         self.write(durability, |batch| {
@@ -233,7 +233,7 @@ impl StoreLedger {
     /// Removes the end of the log, beginning with `from`.
     pub fn truncate(&mut self, from: LogId) -> Result<(), StoreError> {
         if self.head.applied.is_some_and(|applied| from.index <= applied.index) {
-            return Err(StoreError::Disorder(format!("the removal of entry {from}, which is applied")));
+            return Err(StoreError::Disorder(t!("the removal of entry {from}, which is applied")));
         }
         let last = match from.index.checked_sub(1) {
             Some(index) => self.id_at(index)?,

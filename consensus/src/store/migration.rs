@@ -1,4 +1,4 @@
-//! A store that an earlier release left below the previous feature level ([`crate::migrate`]).
+//! A store that an earlier release left below the previous feature level ([`zoneward_model::records::migrate`]).
 //!
 //! Opening it converts the state in memory only. The file changes in one transaction, which writes all records and
 //! drops the old log, so a crash leaves either the old store or the new one. A node that decides alone does that at its
@@ -11,13 +11,13 @@ use redb::Durability;
 use redb::backends::InMemoryBackend;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
+use zoneward_model::limits::BATCH_LEN_MAX;
+use zoneward_model::records::migrate;
+use zoneward_model::records::{MemberState, State};
 
 use super::ledger::{self, StoreLedger};
 use super::tables::{self, LoadedStore};
 use super::{Store, StoreError, rows};
-use crate::limits::BATCH_LEN_MAX;
-use crate::migrate;
-use crate::model::{Standing, State};
 use crate::raft_types::{LogId, Membership, Vote};
 
 /// How far a node got in raft before it began to wait for `zone upgrade`. Neither value changes while it waits.
@@ -46,7 +46,7 @@ pub(super) fn convert(ledger: &mut StoreLedger, state: &mut State, committed: Op
                 let why = refused.text;
                 tracing::warn!(
                     revision = result.revision,
-                    why,
+                    %why,
                     "a command in the log of an earlier release is refused"
                 );
             }
@@ -62,7 +62,7 @@ pub(super) fn convert(ledger: &mut StoreLedger, state: &mut State, committed: Op
 /// faulty. The store of offline backups is private in any case.
 pub(super) fn decides_alone(state: &State, members: &Membership, me: Option<NodeId>) -> bool {
     let Some(me) = me else { return false };
-    let has_others = state.nodes.values().any(|node| node.id != me && node.standing != Standing::Faulty);
+    let has_others = state.nodes.values().any(|node| node.id != me && node.standing != MemberState::Faulty);
     members.voter_ids().eq([me]) && (!has_others || state.departure().is_some())
 }
 
@@ -91,7 +91,7 @@ impl Store {
             return Ok(());
         }
         let LoadedStore { head, mut state, .. } = tables::load(&ledger.db)?.unwrap_or_default();
-        let me = head.node.ok_or_else(|| StoreError::Damaged("it belongs to no device".into()))?;
+        let me = head.node.ok_or_else(|| StoreError::Damaged(t!("it belongs to no device")))?;
         let term = head.vote.map_or(0, |vote| vote.leader_id().term).max(term).saturating_add(1);
         let last = head.last;
         ledger.head = head;
@@ -112,8 +112,8 @@ impl Store {
         Ok(())
     }
 
-    /// Closes the file of a store that waits for `zone upgrade`. Returns a stand-in for raft, which is in memory and has
-    /// the state and the members, but no log and no vote.
+    /// Closes the file of a store that waits for `zone upgrade`. Returns a stand-in for raft, which is in memory and
+    /// has the state and the members, but no log and no vote.
     pub(crate) fn into_standby(self) -> Result<(Self, LogPosition), StoreError> {
         let head = &self.ledger.head;
         let position = LogPosition { vote: head.vote, last: head.last };

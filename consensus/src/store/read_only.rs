@@ -1,4 +1,4 @@
-//! Reads the state from a file that another process uses, or that lies on a disk that cannot be written.
+//! Reads the state from a file that another process uses, or that is on a disk that cannot be written.
 //!
 //! The file is read in place, since that of an old zone has hundreds of MiB. If a commit comes between, the file is
 //! copied to memory instead: that is quick enough to fit between two commits.
@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use zoneward_base::fsx;
+use zoneward_model::records::State;
 
 use super::{Store, StoreError};
-use crate::model::State;
 
 /// Bytes at the beginning of the file. Every commit changes them.
 const HEADER_LEN: usize = 320;
@@ -32,7 +32,8 @@ fn header_of(file: &File) -> io::Result<StoreFileHeader> {
     Ok(header)
 }
 
-/// One commit of the file, copy-on-write: redb writes even when it only opens and closes. Reads fail after the next commit.
+/// One commit of the file, copy-on-write: redb writes even when it only opens and closes. Reads fail after the next
+/// commit.
 #[derive(Debug)]
 struct Overlay {
     file: File,
@@ -167,7 +168,7 @@ mod tests {
     use zoneward_base::ids::{Digest, NodeId, ZoneId};
 
     use super::*;
-    use crate::command::Command;
+    use zoneward_model::commands::Command;
 
     #[test]
     fn an_overlay_keeps_its_writes_from_the_file_and_ends_with_the_next_commit() {

@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use serde::de::DeserializeOwned;
-
-use crate::apply::StateRow;
-use crate::model::{
-    Checkpoint, CheckpointId, Copy, Invite, Layer, Lease, Node, RawSector, Source, State, TargetRecord, Token,
+use zoneward_base::ids::CheckpointId;
+use zoneward_base::message::Text;
+use zoneward_model::commands::apply::StateRow;
+use zoneward_model::records::system_data::changes::ChangedRecord;
+use zoneward_model::records::table::RecordTable;
+use zoneward_model::records::task_encoding::{ReadCheckpoints, WrittenTasks, compact};
+use zoneward_model::records::users::User;
+use zoneward_model::records::{
+    Checkpoint, Copy, Invite, Layer, Lease, Node, RawSector, Source, State, TargetRecord, Token,
 };
-use crate::state::compact::{ReadCheckpoints, WrittenTasks, compact};
-use crate::system_data::changes::ChangedRecord;
-use crate::table::RecordTable;
-use crate::users::User;
 
 /// The key of a record.
 pub fn key(row: &StateRow) -> String {
@@ -94,7 +95,7 @@ pub fn between(old: &State, new: &State) -> Vec<StateRow> {
     rows
 }
 
-/// The checkpoints whose [compact](mod@compact) rows build on one that has changed since `before`.
+/// The checkpoints whose compact rows build on one that has changed since `before`.
 pub fn followers(before: &RecordTable<CheckpointId, Checkpoint>, state: &State) -> Vec<StateRow> {
     let mut rows = Vec::new();
     for (id, old, new) in state.checkpoints.changes_since(before) {
@@ -126,7 +127,7 @@ impl StateLoader {
     }
 
     /// Without a value, the record is removed.
-    pub fn put(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), String> {
+    pub fn put(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Text> {
         let state = &mut self.state;
         macro_rules! map {
             ($map:ident, $id_of:expr) => {
@@ -171,23 +172,23 @@ impl StateLoader {
                     None => _ = state.changes.records.remove(&record),
                 }
             }
-            other => return Err(format!("records of the unknown kind {other:?}: was it written by a newer zoneward?")),
+            other => return Err(t!("records of the unknown kind {other:?}: was it written by a newer zoneward?")),
         }
         Ok(())
     }
 
     /// The caller sets the revision, the next number and the time.
-    pub fn finish(mut self) -> Result<State, String> {
+    pub fn finish(mut self) -> Result<State, Text> {
         self.checkpoints.expand_into(&mut self.state.checkpoints, &self.known.checkpoints)?;
         Ok(self.state)
     }
 }
 
-fn read<T: DeserializeOwned>(key: &str, value: Option<&[u8]>) -> Result<Option<T>, String> {
+fn read<T: DeserializeOwned>(key: &str, value: Option<&[u8]>) -> Result<Option<T>, Text> {
     let Some(value) = value else { return Ok(None) };
     // Checking all of it for UTF-8 at once is much quicker than checking each string.
-    let text = std::str::from_utf8(value).map_err(|e| format!("the record {key}: {e}"))?;
-    serde_json::from_str(text).map(Some).map_err(|e| format!("the record {key}: {e}"))
+    let text = std::str::from_utf8(value).map_err(|e| t!("the record {key}: {e}"))?;
+    serde_json::from_str(text).map(Some).map_err(|e| t!("the record {key}: {e}"))
 }
 
 /// The id in a key, and the record, which must have that id.
@@ -195,10 +196,10 @@ fn with_id<K: FromStr + PartialEq, V: DeserializeOwned>(
     key: &str,
     value: Option<&[u8]>,
     id_of: fn(&V) -> K,
-) -> Result<(K, Option<V>), String> {
+) -> Result<(K, Option<V>), Text> {
     let record: Option<V> = read(key, value)?;
     match key.split_once('/').and_then(|(_, id)| id.parse::<K>().ok()) {
         Some(id) if record.as_ref().is_none_or(|record| id_of(record) == id) => Ok((id, record)),
-        _ => Err(format!("the record {key} holds another one")),
+        _ => Err(t!("the record {key} holds another one")),
     }
 }

@@ -10,16 +10,17 @@ use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
 use zoneward_base::fsx;
 use zoneward_base::ids::hex;
+use zoneward_base::message::Text;
+use zoneward_model::commands::{LEVEL, PREVIOUS_LEVEL};
+use zoneward_model::limits::{CHUNK_LEN_MAX, SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
+use zoneward_model::membership::roster::{follows, keeps_history};
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::State;
+use zoneward_model::records::migrate::OLDEST_LEVEL;
 
 use super::ledger::StoreLedger;
 use super::{StoreError, rows, tables, unreadable};
-use crate::command::{LEVEL, PREVIOUS_LEVEL};
-use crate::limits::{CHUNK_LEN_MAX, SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
-use crate::migrate::OLDEST_LEVEL;
-use crate::model::State;
-use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Membership, SnapshotMeta};
-use crate::roster::{follows, keeps_history};
 
 /// The first line of a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
@@ -107,13 +108,13 @@ impl Snapshots {
 
     /// Forgets the named snapshot if it is missing or damaged, and returns the reason. Its records are in the store and
     /// were found intact, so a new snapshot can be made of them. A disk that cannot be read is still an error.
-    pub fn repair(&self, ledger: &mut StoreLedger) -> Result<Option<String>, StoreError> {
+    pub fn repair(&self, ledger: &mut StoreLedger) -> Result<Option<Text>, StoreError> {
         let Some(meta) = ledger.head.snapshot.clone() else { return Ok(None) };
         let why = match self.read(&meta) {
             Ok(_) => return Ok(None),
-            Err(e @ StoreError::SnapshotDamaged { .. }) => e.to_string(),
+            Err(e @ StoreError::SnapshotDamaged { .. }) => Text::of(&e),
             Err(StoreError::Snapshot { source, path, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
-                format!("the snapshot {} was missing", path.display())
+                t!("the snapshot {} was missing", path.display())
             }
             Err(e) => return Err(e),
         };
@@ -150,7 +151,7 @@ impl Snapshots {
                 return Ok(());
             }
             rows += 1;
-            let value: &RawValue = serde_json::from_slice(value).map_err(|e| StoreError::Damaged(e.to_string()))?;
+            let value: &RawValue = serde_json::from_slice(value).map_err(|e| StoreError::Damaged(Text::of(&e)))?;
             out.line(&(key, value)).map_err(fail())
         })?;
         let sha256 = hex(&out.hash.clone().finalize());
@@ -234,7 +235,7 @@ fn is_owners(ledger: &StoreLedger, known: &State, new: &State, credit_max_ms: Op
     }
     let leader = ledger.head.vote.map(|vote| vote.leader_id().node_id);
     let name = |id| known.nodes.get(&id).map_or_else(|| id.to_string(), |n| n.name.clone());
-    Err(StoreError::Forged { from: leader.map_or_else(|| "the leader".to_owned(), name), why })
+    Err(StoreError::Forged { from: leader.map_or_else(|| t!("the leader"), |id| Text::plain(name(id))), why })
 }
 
 struct Hashed {
@@ -264,7 +265,7 @@ fn matches(begin: &Begin, meta: &SnapshotMeta, path: &Path) -> Result<(), StoreE
     if begin.applied == meta.last_log_id && begin.membership == meta.last_membership {
         return Ok(());
     }
-    Err(damaged(path, format_args!("it is of the moment {:?}, not of {:?}", begin.applied, meta.last_log_id)))
+    Err(damaged(path, t!("it is of the moment {:?}, not of {:?}", begin.applied, meta.last_log_id)))
 }
 
 /// Reads a snapshot and passes on each record's line. The records are known to be right only when this returns.

@@ -7,20 +7,22 @@ use redb::{
     WriteTransaction,
 };
 use serde::{Deserialize, Serialize};
-
 use zoneward_base::ids::NodeId;
+use zoneward_base::message::Text;
+use zoneward_model::commands::apply::StateRow;
+use zoneward_model::records::State;
 
+use super::checksums::{ChecksumMethod, RowChecksum, TableChecksum, seal, unseal};
 use super::rows::StateLoader;
-use super::seal::{ChecksumMethod, RowChecksum, TableChecksum, seal, unseal};
 use super::{StoreError, rows, unreadable, write_error};
-use crate::apply::StateRow;
-use crate::model::State;
 use crate::raft_types::{LogEntry, LogId, Membership, SnapshotMeta, Vote};
 
 /// The version of files that earlier releases wrote below feature level 5. The first write raises it.
 pub const FIRST_SCHEMA: u64 = 2;
-/// The version that is written. Any other one is refused.
-pub const SCHEMA: u64 = 5;
+/// The version while the zone has feature level 5, which release 0.5.0 can open.
+const PREVIOUS_SCHEMA: u64 = 5;
+/// The version from level 6 on. Release 0.5.0 then asks for a newer program, where it would call some records damaged.
+pub const SCHEMA: u64 = 6;
 
 /// Rows whose JSON is in memory together while they are written.
 const ROWS_AT_ONCE: usize = 256;
@@ -56,7 +58,7 @@ pub struct StoreHeader {
     pub last_time_ms: u64,
     pub rows: TableChecksum,
     pub log: TableChecksum,
-    /// The file has the version [`SCHEMA`]. Release 0.5.0 reads this field.
+    /// The file has version 5 or later. Release 0.5.0 reads this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_compact: bool,
 }
@@ -78,7 +80,7 @@ pub struct LoadedStore {
 }
 
 fn damaged(what: impl std::fmt::Display) -> StoreError {
-    StoreError::Damaged(format!("{what}: its checksum is wrong"))
+    StoreError::Damaged(t!("{what}: its checksum is wrong"))
 }
 
 /// Reads and checks every row of the file; `None` if the file is new.
@@ -95,10 +97,10 @@ pub fn load(db: &Database) -> Result<Option<LoadedStore>, StoreError> {
     };
     let text = meta_row(&meta, "schema")?;
     match std::str::from_utf8(&text).ok().and_then(|t| t.parse().ok()) {
-        Some(FIRST_SCHEMA | SCHEMA) => {}
+        Some(FIRST_SCHEMA | PREVIOUS_SCHEMA | SCHEMA) => {}
         Some(n) if n < FIRST_SCHEMA => return Err(StoreError::Older(n)),
         Some(n) => return Err(StoreError::Newer(n)),
-        None => return Err(StoreError::Damaged("its version is not a number".into())),
+        None => return Err(StoreError::Damaged(t!("its version is not a number"))),
     }
     let head = head_of(&meta)?;
     let state = load_rows(&read, &head)?;
@@ -108,12 +110,12 @@ pub fn load(db: &Database) -> Result<Option<LoadedStore>, StoreError> {
 
 fn meta_row(meta: &ReadOnlyTable<&str, &[u8]>, key: &str) -> Result<Vec<u8>, StoreError> {
     let row = meta.get(key).map_err(unreadable)?;
-    let row = row.ok_or_else(|| StoreError::Damaged(format!("the record {key} is missing")))?;
+    let row = row.ok_or_else(|| StoreError::Damaged(t!("the record {key} is missing")))?;
     Ok(unseal("meta", key.as_bytes(), row.value()).ok_or_else(|| damaged(key))?.0.to_vec())
 }
 
 fn head_of(meta: &ReadOnlyTable<&str, &[u8]>) -> Result<StoreHeader, StoreError> {
-    serde_json::from_slice(&meta_row(meta, "head")?).map_err(|e| StoreError::Damaged(e.to_string()))
+    serde_json::from_slice(&meta_row(meta, "head")?).map_err(|e| StoreError::Damaged(Text::of(&e)))
 }
 
 /// The store's own values as of this transaction.
@@ -192,15 +194,15 @@ pub fn last_index(read: &ReadTransaction) -> Result<Option<u64>, StoreError> {
 }
 
 fn unseal_entry(index: u64, row: &[u8]) -> Result<(&[u8], RowChecksum), StoreError> {
-    unseal("log", &index.to_be_bytes(), row).ok_or_else(|| damaged(format_args!("entry {index} of the log")))
+    unseal("log", &index.to_be_bytes(), row).ok_or_else(|| damaged(t!("entry {index} of the log")))
 }
 
 fn entry(index: u64, row: &[u8]) -> Result<LogEntry, StoreError> {
     let value = unseal_entry(index, row)?.0;
     let entry: LogEntry =
-        serde_json::from_slice(value).map_err(|e| StoreError::Damaged(format!("entry {index} of the log: {e}")))?;
+        serde_json::from_slice(value).map_err(|e| StoreError::Damaged(t!("entry {index} of the log: {e}")))?;
     if entry.log_id.index != index {
-        return Err(StoreError::Damaged(format!("entry {index} of the log holds a different entry")));
+        return Err(StoreError::Damaged(t!("entry {index} of the log holds a different entry")));
     }
     Ok(entry)
 }
@@ -211,7 +213,7 @@ fn older(read: &ReadTransaction) -> StoreError {
     match schema {
         Some(n) if n < FIRST_SCHEMA => StoreError::Older(n),
         Some(n) => StoreError::Newer(n),
-        None => StoreError::Damaged("its tables are of no known kind".into()),
+        None => StoreError::Damaged(t!("its tables are of no known kind")),
     }
 }
 
@@ -223,7 +225,7 @@ fn load_rows(read: &ReadTransaction, head: &StoreHeader) -> Result<State, StoreE
         loader.put(key, Some(value)).map_err(StoreError::Damaged)
     })?;
     if tally != head.rows {
-        return Err(StoreError::Damaged("records are missing or old".into()));
+        return Err(StoreError::Damaged(t!("records are missing or old")));
     }
     let state = loader.finish().map_err(StoreError::Damaged)?;
     Ok(State { revision: head.revision(), next_seq: head.next_seq, last_time_ms: head.last_time_ms, ..state })
@@ -245,7 +247,7 @@ fn check_log(read: &ReadTransaction, head: &StoreHeader) -> Result<Membership, S
         let index = key.value();
         tally.add(unseal_entry(index, value.value())?.1);
         if last_index.is_some_and(|last| last.checked_add(1) != Some(index)) {
-            return Err(StoreError::Damaged(format!("the log has a gap before entry {index}")));
+            return Err(StoreError::Damaged(t!("the log has a gap before entry {index}")));
         }
         last_index = Some(index);
         // For an entry that was applied long ago, the checksum is enough.
@@ -262,7 +264,7 @@ fn check_log(read: &ReadTransaction, head: &StoreHeader) -> Result<Membership, S
         }
     }
     if tally != head.log || last != head.last {
-        return Err(StoreError::Damaged("entries of the log are missing or old".into()));
+        return Err(StoreError::Damaged(t!("entries of the log are missing or old")));
     }
     Ok(effective)
 }
@@ -281,7 +283,7 @@ impl StoreBatch {
         let mut batch = Self { tx, head: head.clone() };
         if !head.is_compact {
             batch.head.is_compact = true;
-            batch.put_meta("schema", SCHEMA.to_string().as_bytes())?;
+            batch.put_meta("schema", PREVIOUS_SCHEMA.to_string().as_bytes())?;
         }
         Ok(batch)
     }
@@ -305,7 +307,12 @@ impl StoreBatch {
     /// Writes records, and deletes those without a value.
     pub fn put_rows(&mut self, rows: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<(), StoreError> {
         let mut table = self.tx.open_table(ROWS).map_err(write_error)?;
+        let mut needs_new_schema = false;
         for (key, value) in rows {
+            if key == "zone" {
+                let zone = value.as_deref().and_then(|json| serde_json::from_slice::<serde_json::Value>(json).ok());
+                needs_new_schema = zone.is_some_and(|zone| zone["feature_level"].as_u64() == Some(SCHEMA));
+            }
             let old = match value {
                 Some(value) => {
                     let (row, sum) = seal(ChecksumMethod::Xxh3, "rows", key.as_bytes(), &value);
@@ -317,6 +324,10 @@ impl StoreBatch {
             if let Some(old) = old {
                 self.head.rows.remove(RowChecksum::carried(old.value()).ok_or_else(|| damaged(&key))?);
             }
+        }
+        drop(table);
+        if needs_new_schema {
+            self.put_meta("schema", SCHEMA.to_string().as_bytes())?;
         }
         Ok(())
     }
@@ -334,7 +345,7 @@ impl StoreBatch {
         for entry in entries {
             let id = entry.log_id;
             if self.head.last.is_some_and(|last| id.index > last.index.saturating_add(1)) {
-                return Err(StoreError::Disorder(format!("an entry {id} after {:?}", self.head.last)));
+                return Err(StoreError::Disorder(t!("an entry {id} after {:?}", self.head.last)));
             }
             let value = serde_json::to_vec(entry).map_err(write_error)?;
             let (row, sum) = seal(ChecksumMethod::Xxh3, "log", &id.index.to_be_bytes(), &value);

@@ -1,16 +1,17 @@
 mod age;
+mod records;
 
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use zoneward_base::ids::Digest;
+use zoneward_model::samples::{self as s, hash};
 
-use super::seal::seal;
+use super::checksums::seal;
+use super::faulty_disk::Trial;
 use super::tables::{LOG, META, ROWS, StoreBatch};
-use super::trial::Trial;
 use super::*;
-use crate::samples::{self as s, hash};
 
 fn propose(store: &mut Store, command: &Command) -> Result<CommandOutcome, StoreError> {
     let now = 1000 + store.state().revision;
@@ -101,7 +102,22 @@ fn tampered(change: impl FnOnce(&redb::WriteTransaction)) -> Result<Store, Store
 
 /// A row as the store would write it.
 fn row(table: &str, key: &str, value: &[u8]) -> Vec<u8> {
-    seal(seal::ChecksumMethod::Xxh3, table, key.as_bytes(), value).0
+    seal(checksums::ChecksumMethod::Xxh3, table, key.as_bytes(), value).0
+}
+
+#[test]
+fn the_previous_release_is_refused_by_the_version_once_the_level_has_risen() {
+    let mut store = Store::open_on(Trial::default()).unwrap();
+    let mut versions = std::collections::BTreeSet::new();
+    for command in s::story() {
+        drop(propose(&mut store, &command));
+        let read = store.ledger.db.begin_read().unwrap();
+        let stored = read.open_table(META).unwrap().get("schema").unwrap().unwrap().value().to_vec();
+        let level = store.state().feature_level().to_string();
+        assert_eq!(checksums::unseal("meta", b"schema", &stored).unwrap().0, level.as_bytes());
+        versions.insert(level);
+    }
+    assert!(versions.contains("6"), "{versions:?}");
 }
 
 #[test]

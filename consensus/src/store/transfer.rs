@@ -4,9 +4,10 @@
 
 use std::io::{self, BufRead, Write};
 
+use zoneward_model::limits::SNAPSHOT_LINE_LEN_MAX;
+use zoneward_model::records::State;
+
 use super::rows::{self, StateLoader};
-use crate::limits::SNAPSHOT_LINE_LEN_MAX;
-use crate::model::State;
 
 const END: &str = "end";
 

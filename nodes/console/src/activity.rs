@@ -3,32 +3,34 @@
 mod backup;
 #[cfg(test)]
 pub mod examples;
-mod keeping;
+mod retention;
 
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ServiceConfig};
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_base::message::Text;
 use zoneward_http::api::actions::backups::NewCheckpoint;
 use zoneward_http::api::queries::activity::{ActivityView, DAYS, PastView};
-use zoneward_http::api::schedules::ScheduleView;
+use zoneward_http::api::routes::schedules::ScheduleView;
 use zoneward_http::api::{Api, actions, queries};
-use zoneward_ops::Asker;
-use zoneward_ops::activity_log::{ActivityEvent, Outcome};
-use zoneward_ops::troubles::{Headline, sentences};
-use zoneward_ops::units::bytes;
+use zoneward_ops::Caller;
+use zoneward_ops::health::activity_log::{ActivityEvent, Outcome};
+use zoneward_ops::health::issues::{Headline, sentences};
+use zoneward_ops::text::units::bytes;
 use zoneward_sectors::ids::CheckpointId;
 
-use super::form::Fields;
-use super::parts::{Tone, english, heading, name, on_devices, post, state};
-use super::work::ReasonDetail;
-use super::{MenuEntry, Page, PageResult, Visit, days, pause, work};
+use super::{MenuEntry, Page, PageResult, Visit, pause};
+use crate::widgets::form::Fields;
+use crate::widgets::parts::{StatusColor, english, heading, name, named, on_devices, post, state};
+use crate::widgets::work::ReasonDetail;
+use crate::widgets::{days, work};
 
 /// Cards for steps outside backups.
 const STEPS_MAX: usize = 8;
 
 pub fn configure(config: &mut ServiceConfig) {
-    config.service(list).service(one).service(begin).service(stop).service(keeping::change);
+    config.service(list).service(one).service(begin).service(stop).service(retention::change);
     config.service(pause::pause).service(pause::resume);
 }
 
@@ -49,7 +51,7 @@ async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     let back = if sources.is_empty() { "" } else { "activity" };
     match actions::backups::begin(
         &api,
-        Asker::Browser,
+        Caller::Browser,
         CheckpointId::random(),
         &NewCheckpoint { sources, ..NewCheckpoint::default() },
     )
@@ -66,7 +68,7 @@ async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 
 #[post("/activity/{id}/stop")]
 async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
-    match actions::backups::stop(&api, Asker::Browser, &id).await {
+    match actions::backups::stop(&api, Caller::Browser, &id).await {
         // It ended before the click arrived, and the list says how.
         Err(problem) if problem.status != StatusCode::CONFLICT => Err(problem),
         _ => Ok(v.redirect("activity")),
@@ -74,21 +76,21 @@ async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
 }
 
 fn stop_button(v: &Visit, id: &str) -> Markup {
-    html! { form method="post" action=(v.to(format!("activity/{id}/stop"))) { button.quiet.small { (say!(v, "Stop", "停止")) } } }
+    html! { form method="post" action=(v.to(format!("activity/{id}/stop"))) { button.quiet.small { (say!(v, "Stop")) } } }
 }
 
 fn page(v: &Visit, a: &ActivityView) -> Page {
     let has_job = a.jobs.iter().any(|job| !job.state.is_over());
     let busy = has_job || !(a.running.is_empty() && a.restoring.is_empty() && a.other_steps.is_empty());
     let first = match (a.running.len(), a.restoring.len()) {
-        (0, 0) if has_job => say!(v, "A job is running", "有任务正在运行"),
-        (0, 0) if busy => say!(v, "Copies are being looked after", "正在维护副本"),
-        (0, 0) => say!(v, "Nothing is running", "现在没有任务在运行"),
-        (0, _) => say!(v, "Files are being restored", "正在恢复文件"),
-        (1, _) if a.running.iter().all(work::is_waiting) => say!(v, "A backup is waiting", "备份正在等待"),
-        (1, _) if a.running.iter().all(work::is_stalled) => say!(v, "A backup is not moving", "备份没有进展"),
-        (1, _) => say!(v, "A backup is running", "正在备份"),
-        (n, _) => say!(v, "{n} backups are running", "正在进行 {n} 个备份"),
+        (0, 0) if has_job => say!(v, "A job is running"),
+        (0, 0) if busy => say!(v, "Copies are being looked after"),
+        (0, 0) => say!(v, "Nothing is running"),
+        (0, _) => say!(v, "Files are being restored"),
+        (1, _) if a.running.iter().all(work::is_waiting) => say!(v, "A backup is waiting"),
+        (1, _) if a.running.iter().all(work::is_stalled) => say!(v, "A backup is not moving"),
+        (1, _) => say!(v, "A backup is running"),
+        (n, _) => say!(v, "{n} backups are running"),
     };
     let body = html! {
         (heading(first, next(v, &a.schedules)))
@@ -102,31 +104,31 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
             @for step in a.other_steps.iter().take(STEPS_MAX) { (work::step(v, step)) }
             div.row {
                 @if a.running.is_empty() {
-                    (post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[]))
-                    a.button.quiet href=(v.to("checks")) { (say!(v, "Check the backups", "检查备份")) }
+                    (post(v, "backups", say!(v, "Back up now"), true, &[]))
+                    a.button.quiet href=(v.to("checks")) { (say!(v, "Check the backups")) }
                 }
                 (pause::button(v, &a.holds, "activity"))
             }
         }
         section #days .days data-live { @if !a.past.is_empty() { (days::strip(v, &a.days, false)) } }
         section #past data-live {
-            h2 { (say!(v, "What happened", "过往记录")) }
+            h2 { (say!(v, "What happened")) }
             @if a.past.is_empty() {
-                p.hush { (say!(v, "Each backup, restore and repair gets a line here, for 400 days.", "每次备份、恢复和修复都会在这里留下一行记录，保留 400 天。")) }
+                p.hush { (say!(v, "Each backup, restore and repair gets a line here, for 400 days.")) }
             } @else {
                 table {
                     thead { tr {
-                        th scope="col" { (say!(v, "What", "事件")) }
-                        th.wide scope="col" { (say!(v, "Result", "结果")) }
-                        th scope="col" { (say!(v, "When", "时间")) }
+                        th scope="col" { (say!(v, "What")) }
+                        th.wide scope="col" { (say!(v, "Result")) }
+                        th scope="col" { (say!(v, "When")) }
                     } }
                     tbody { @for line in &a.past { (row(v, line)) } }
                 }
             }
-            @if let Some(skip) = a.older { p { a href=(v.to(format!("activity?skip={skip}#past"))) { (say!(v, "Older", "更早的记录")) } } }
+            @if let Some(skip) = a.older { p { a href=(v.to(format!("activity?skip={skip}#past"))) { (say!(v, "Older")) } } }
         }
     };
-    Page::new(MenuEntry::Activity, say!(v, "Activity", "动态"), body).busy(busy)
+    Page::new(MenuEntry::Activity, say!(v, "Activity"), body).busy(busy)
 }
 
 /// When the next backup comes, or what it waits for.
@@ -135,46 +137,42 @@ fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
     let when = |s: &ScheduleView| s.at.as_ref().map(|at| v.when(at)).unwrap_or_default();
     html! {
         @if let Some(s) = first("unreadable") {
-            (say!(v, "A schedule cannot be read: ", "有计划无法读取：")) (english(v, s.why.as_deref().unwrap_or_default()))
+            (say!(v, "A schedule cannot be read: ")) (english(v, s.why.clone().unwrap_or_default()))
         } @else if let Some(s) = first("waits") {
-            (say!(v, "The next backup was due {at}. It waits {why}.", "下一次备份原定{at} 开始，正在等待{why}。", at = when(s), why = waits_for(v, s)))
+            (say!(v, "The next backup was due {at}. It waits {why}.", at = when(s), why = waits_for(v, s)))
         } @else if first("begins").is_some() {
-            (say!(v, "The next backup begins now.", "下一次备份即将开始。"))
+            (say!(v, "The next backup begins now."))
         } @else if let Some(s) = first("next") {
-            (say!(v, "The next planned backup begins {at}.", "下一次定时备份：{at}。", at = when(s)))
+            (say!(v, "The next planned backup begins {at}.", at = when(s)))
         } @else {
-            (say!(v, "No backup is planned. ", "没有安排备份。")) a href=(v.to("setup")) { (say!(v, "Set a time", "设定时间")) }
+            (say!(v, "No backup is planned. ")) a href=(v.to("setup")) { (say!(v, "Set a time")) }
         }
     }
 }
 
 fn waits_for(v: &Visit, s: &ScheduleView) -> String {
-    match s.why.as_deref().unwrap_or_default() {
-        "running" => say!(v, "for the one that is running", "当前的备份结束"),
-        "maintenance" => say!(v, "for a rollback to end", "回滚结束"),
-        "window" => say!(v, "for the hours in which it may run", "允许运行的时段"),
-        "sources" => say!(v, "for a folder to back up", "添加要备份的文件夹"),
-        "pause" => say!(v, "for the end of the pause", "暂停结束"),
-        "idle" => say!(v, "for the devices to be idle", "设备空闲下来"),
-        _ => say!(
-            v,
-            "for a device that is on, reaches a target, and is neither on battery nor on a metered line",
-            "一台开着、能连上备份目标、未使用电池或按流量计费网络的设备"
-        ),
+    match s.why.as_ref().map(Text::english).unwrap_or_default() {
+        "running" => say!(v, "for the one that is running"),
+        "maintenance" => say!(v, "for a rollback to end"),
+        "window" => say!(v, "for the hours in which it may run"),
+        "sources" => say!(v, "for a folder to back up"),
+        "pause" => say!(v, "for the end of the pause"),
+        "idle" => say!(v, "for the devices to be idle"),
+        _ => say!(v, "for a device that is on, reaches a target, and is neither on battery nor on a metered line"),
     }
 }
 
 fn outcome(v: &Visit, outcome: Outcome) -> Markup {
     match outcome {
-        Outcome::Done => state(Tone::Good, say!(v, "Done", "已完成")),
-        Outcome::Partial => state(Tone::Warn, say!(v, "Incomplete", "不完整")),
-        Outcome::Stopped => state(Tone::Plain, say!(v, "Stopped", "已停止")),
-        Outcome::Failed => state(Tone::Bad, say!(v, "Failed", "失败")),
+        Outcome::Done => state(StatusColor::Good, say!(v, "Done")),
+        Outcome::Partial => state(StatusColor::Warn, say!(v, "Incomplete")),
+        Outcome::Stopped => state(StatusColor::Plain, say!(v, "Stopped")),
+        Outcome::Failed => state(StatusColor::Bad, say!(v, "Failed")),
     }
 }
 
 fn row(v: &Visit, line: &PastView) -> Markup {
-    let files = |n: u64| v.many(n, "file", "files", "个文件");
+    let files = |n: u64| v.many(n, "file", "files");
     let (what, note, result, page) = match &line.event {
         ActivityEvent::Backup {
             id,
@@ -191,53 +189,42 @@ fn row(v: &Visit, line: &PastView) -> Markup {
             let note = match (ended, unread, refused) {
                 (Outcome::Stopped, ..) => String::new(),
                 (_, 0, 0) if *n == 0 && *len > 0 => {
-                    say!(v, "no new files, {len} stored again", "没有新文件，重新存储了 {len}", len = bytes(*len))
+                    say!(v, "no new files, {len} stored again", len = bytes(*len))
                 }
-                (_, 0, 0) if *n == 0 => say!(v, "no new files", "没有新文件"),
+                (_, 0, 0) if *n == 0 => say!(v, "no new files"),
                 (_, 0, 0) => {
-                    let n = v.many(*n, "file or folder", "files and folders", "个文件或文件夹");
-                    say!(v, "{n} new or changed, {len}", "{n}新增或有改动，{len}", n = n, len = bytes(*len))
+                    let n = v.many(*n, "file or folder", "files and folders");
+                    say!(v, "{n} new or changed, {len}", n = n, len = bytes(*len))
                 }
-                (_, _, 0) => say!(v, "{n} could not be read", "{n}无法读取", n = files(*unread)),
-                _ => say!(v, "{n} left out", "{n}未能备份", n = v.many(*refused, "source", "sources", "个备份源")),
+                (_, _, 0) => say!(v, "{n} could not be read", n = files(*unread)),
+                _ => say!(v, "{n} left out", n = v.many(*refused, "source", "sources")),
             };
-            let what = html! { (say!(v, "Backup of ", "备份 ")) (work::names(v, sources.iter(), *others)) (on_devices(v, devices)) };
+            let what =
+                html! { (say!(v, "Backup of ")) (work::names(v, sources.iter(), *others)) (on_devices(v, devices)) };
             let result = match line.encrypted_files {
-                true => state(Tone::Bad, say!(v, "Has encrypted files", "含有被加密的文件")),
+                true => state(StatusColor::Bad, say!(v, "Has encrypted files")),
                 false => outcome(v, *ended),
             };
             (what, html! { (note) }, result, Some(format!("activity/{id}")))
         }
         ActivityEvent::Restore { id, outcome: ended, files: n, bytes: len } => {
-            let note = say!(v, "{n}, {len}", "{n}，{len}", n = files(*n), len = bytes(*len));
-            (
-                html! { (say!(v, "Restore", "恢复文件")) },
-                html! { (note) },
-                outcome(v, *ended),
-                Some(format!("restores/{id}")),
-            )
+            let note = say!(v, "{n}, {len}", n = files(*n), len = bytes(*len));
+            (html! { (say!(v, "Restore")) }, html! { (note) }, outcome(v, *ended), Some(format!("restores/{id}")))
         }
         ActivityEvent::Repair { target, target_name, copies } => {
-            let what = html! { (say!(v, "Damage on ", "修复 ")) (name(target_name)) (say!(v, "", " 上的损坏")) };
-            let note = say!(v, "{n} made again", "已重建 {n}", n = v.many(*copies, "copy", "copies", "个副本"));
-            (
-                what,
-                html! { (note) },
-                state(Tone::Good, say!(v, "Repaired", "已修复")),
-                Some(format!("targets/{target}")),
-            )
+            let what = named(say!(v, "Damage on @"), &[target_name]);
+            let note = say!(v, "{n} made again", n = v.many(*copies, "copy", "copies"));
+            (what, html! { (note) }, state(StatusColor::Good, say!(v, "Repaired")), Some(format!("targets/{target}")))
         }
         ActivityEvent::Level { to, .. } => {
-            let what = html! { (say!(v, "Safety changed", "安全状况有变")) };
-            let result = state(Tone::of_level(*to), say!(v, "Level {to}", "第 {to} 级"));
-            (what, html! { (sentences::headline(v.lang, Headline::Level(*to))) }, result, None)
+            let what = html! { (say!(v, "Safety changed")) };
+            let result = state(StatusColor::of_level(*to), say!(v, "Level {to}"));
+            (what, html! { (v.shown(sentences::headline(Headline::Level(*to)))) }, result, None)
         }
         ActivityEvent::SignIn { browser } => {
-            (html! { (say!(v, "A browser signed in", "有浏览器登录")) }, name(browser), html! {}, None)
+            (html! { (say!(v, "A browser signed in")) }, name(browser), html! {}, None)
         }
-        ActivityEvent::Lock { browser } => {
-            (html! { (say!(v, "A browser was locked", "有浏览器被锁定")) }, name(browser), html! {}, None)
-        }
+        ActivityEvent::Lock { browser } => (html! { (say!(v, "A browser was locked")) }, name(browser), html! {}, None),
     };
     let page = if line.kept { page } else { None };
     html! {

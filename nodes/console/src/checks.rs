@@ -6,20 +6,22 @@ use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_backup::health::check::CheckDepth;
-use zoneward_consensus::audits::AuditPolicy;
+use zoneward_base::message::Text;
 use zoneward_http::api::actions::ChangeBasis;
-use zoneward_http::api::actions::examinations::{
-    self, ChecksView, DrillableSource, Examination, ExaminationFindings, ExaminationVerdict,
+use zoneward_http::api::actions::check_jobs::{
+    self, CheckJob, CheckJobFindings, CheckJobVerdict, ChecksView, DrillableSource,
 };
 use zoneward_http::api::{Api, Problem};
-use zoneward_ops::units::bytes;
+use zoneward_model::health::audits::AuditPolicy;
+use zoneward_ops::text::units::bytes;
 
-use super::form::{Field, Fields};
-use super::parts::{
-    self, ByteProgress, Icon, Tone, back, callout, english_sentence, hero, name, named, on_devices, state,
+use super::{MenuEntry, Page, PageResult, Visit};
+use crate::widgets::addresses;
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::parts::{
+    self, ByteProgress, Icon, StatusColor, back, callout, english_sentence, hero, name, named, on_devices, state,
 };
-use super::retry::{self, FormRetry, with_stored};
-use super::{MenuEntry, Page, PageResult, Visit, addresses};
+use crate::widgets::retry::{self, FormRetry, with_stored};
 
 /// The percentage of all bytes that a quick check reads.
 const SAMPLE: f64 = 1.0;
@@ -27,15 +29,15 @@ const DAY_S: u32 = 86_400;
 
 #[get("/checks")]
 pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
-    v.show(&api, page(&v, &examinations::view(&api).await?, &FormRetry::default())).await
+    v.show(&api, page(&v, &check_jobs::view(&api).await?, &FormRetry::default())).await
 }
 
 #[post("/checks")]
 pub async fn act(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     match fields.text("do").as_str() {
-        "quick" => examinations::begin(&api, CheckDepth::Part(SAMPLE))?,
-        "all" => examinations::begin(&api, CheckDepth::Everything)?,
-        "stop" => examinations::stop(&api),
+        "quick" => check_jobs::begin(&api, CheckDepth::Part(SAMPLE))?,
+        "all" => check_jobs::begin(&api, CheckDepth::Everything)?,
+        "stop" => check_jobs::stop(&api),
         _ => return Err(Problem::value("/do", "choose one of those that the page offers")),
     }
     Ok(v.redirect("checks"))
@@ -51,11 +53,11 @@ pub async fn set_audits(api: Data<Api>, v: Visit, fields: Fields) -> PageResult 
         let read_s = seconds("read")?;
         let paid_read_s = seconds("paid")?;
         let change = |old| AuditPolicy { every_s, read_s, paid_read_s, ..old };
-        examinations::set_audits(&api, ChangeBasis::Form(&fields.text("seen")), change).await
+        check_jobs::set_audits(&api, ChangeBasis::Form(&fields.text("seen")), change).await
     };
     match saved.await {
         Ok(()) => Ok(v.redirect("checks?saved#audits")),
-        Err(problem) => v.show(&api, page(&v, &examinations::view(&api).await?, &FormRetry::of(fields, problem))).await,
+        Err(problem) => v.show(&api, page(&v, &check_jobs::view(&api).await?, &FormRetry::of(fields, problem))).await,
     }
 }
 
@@ -63,7 +65,7 @@ fn page(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Page {
     let running = c.last.as_ref().filter(|last| last.verdict.is_none());
     let button = |what, label: String, quiet| parts::post(v, "checks", label, quiet, &[("do", what)]);
     let body = html! {
-        (back(v, "setup", say!(v, "Setup", "设置")))
+        (back(v, "setup", say!(v, "Setup")))
         (top(v, c.last.as_ref()))
         (retry.notice(v, &["every_seconds"]))
         section #now data-live {
@@ -71,86 +73,76 @@ fn page(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Page {
                 @let done = last.progress.done.load(Ordering::Relaxed);
                 @let total = last.progress.total.load(Ordering::Relaxed);
                 @let progress = ByteProgress { done, total: Some(total).filter(|n| *n > 0), bytes_per_second: 0, seconds_left: None };
-                (parts::running(v, "running", html! { (say!(v, "Reading the backups", "正在读取备份")) }, &progress, button("stop", say!(v, "Stop", "停止"), true)))
+                (parts::running(v, "running", html! { (say!(v, "Reading the backups")) }, &progress, button("stop", say!(v, "Stop"), true)))
             } @else {
                 @if let Some(verdict) = c.last.as_ref().and_then(|last| last.verdict.as_ref()) { (details(v, verdict)) }
-                div.row { (button("quick", say!(v, "Check now", "立即检查"), false)) (button("all", say!(v, "Read everything", "完整读取"), true)) }
-                p.hush { (say!(v, "A check finds every piece, and reads a hundredth of the data. Reading everything takes as long as a whole restore, and online storage may charge for it.",
-                    "检查会确认每一部分都在，并抽读百分之一的数据。完整读取所需的时间与全部恢复相当，网上的存储可能为此收费。")) }
+                div.row { (button("quick", say!(v, "Check now"), false)) (button("all", say!(v, "Read everything"), true)) }
+                p.hush { (say!(v, "A check finds every piece, and reads a hundredth of the data. Reading everything takes as long as a whole restore, and online storage may charge for it.")) }
             }
         }
         section #drills data-live { @if !c.drills.is_empty() {
-            h2 { (say!(v, "Drills", "演练")) a href=(v.to("schedule?new=drills")) { (say!(v, "Plan drills", "安排演练")) } }
-            p.hush { (say!(v, "A drill starts a private copy of a database or a machine from its newest backup, and tests it.", "演练会用最新的备份启动数据库或虚拟机的一个独立副本，并对它进行测试。")) }
+            h2 { (say!(v, "Drills")) a href=(v.to("schedule?new=drills")) { (say!(v, "Plan drills")) } }
+            p.hush { (say!(v, "A drill starts a private copy of a database or a machine from its newest backup, and tests it.")) }
             @for source in &c.drills { (drill(v, source)) }
         } }
-        section #audits { h2 { (say!(v, "Checks that run by themselves", "自动检查")) } (audits(v, c, retry)) }
+        section #audits { h2 { (say!(v, "Checks that run by themselves")) } (audits(v, c, retry)) }
     };
-    retry.finish(Page::new(MenuEntry::Setup, say!(v, "Checks", "检查"), body).busy(running.is_some()))
+    retry.finish(Page::new(MenuEntry::Setup, say!(v, "Checks"), body).busy(running.is_some()))
 }
 
-fn top(v: &Visit, last: Option<&Examination>) -> Markup {
+fn top(v: &Visit, last: Option<&CheckJob>) -> Markup {
     let Some(last) = last else {
-        let second = say!(
-            v,
-            "Zoneward checks them by itself, and repairs what it can. You can also check now.",
-            "Zoneward 会自动检查并尽力修复。您也可以现在就检查。"
-        );
-        return hero(
-            Tone::Plain,
-            Icon::Shield,
-            say!(v, "Can the backups be read?", "备份可以读取吗？"),
-            second,
-            html! {},
-        );
+        let second = say!(v, "Zoneward checks them by itself, and repairs what it can. You can also check now.");
+        return hero(StatusColor::Plain, Icon::Shield, say!(v, "Can the backups be read?"), second, html! {});
     };
     let (tone, first) = match &last.verdict {
-        None => (Tone::Plain, say!(v, "The backups are being checked", "正在检查备份")),
-        Some(ExaminationVerdict::Checked(found)) if found.has_damage => {
-            (Tone::Bad, say!(v, "The check found damage", "检查发现了损坏"))
+        None => (StatusColor::Plain, say!(v, "The backups are being checked")),
+        Some(CheckJobVerdict::Checked(found)) if found.has_damage => {
+            (StatusColor::Bad, say!(v, "The check found damage"))
         }
-        Some(ExaminationVerdict::Checked(found)) if found.count > 0 => {
-            (Tone::Warn, say!(v, "The check left something open", "检查留下了未决事项"))
+        Some(CheckJobVerdict::Checked(found)) if found.count > 0 => {
+            (StatusColor::Warn, say!(v, "The check left something open"))
         }
-        Some(ExaminationVerdict::Checked(_)) => (Tone::Good, say!(v, "The check found no damage", "检查没有发现损坏")),
-        Some(ExaminationVerdict::Stopped) => (Tone::Plain, say!(v, "It was stopped before its end", "未完成即被停止")),
-        Some(ExaminationVerdict::Failed(_)) => (Tone::Bad, say!(v, "It could not be carried out", "未能执行")),
+        Some(CheckJobVerdict::Checked(_)) => (StatusColor::Good, say!(v, "The check found no damage")),
+        Some(CheckJobVerdict::Stopped) => (StatusColor::Plain, say!(v, "It was stopped before its end")),
+        Some(CheckJobVerdict::Failed(_)) => (StatusColor::Bad, say!(v, "It could not be carried out")),
     };
     let at = v.when(&last.started_ms);
     let second = match &last.verdict {
-        None => say!(v, "It began {at}. You may close this page.", "始于{at}。您可以关闭此页。"),
-        Some(ExaminationVerdict::Checked(found)) => {
-            say!(v, "It began {at}, and read {n}.", "始于{at}，读取了 {n}。", n = bytes(found.bytes_read))
+        None => say!(v, "It began {at}. You may close this page."),
+        Some(CheckJobVerdict::Checked(found)) => {
+            say!(v, "It began {at}, and read {n}.", n = bytes(found.bytes_read))
         }
-        Some(_) => say!(v, "It began {at}.", "始于{at}。"),
+        Some(_) => say!(v, "It began {at}."),
     };
     hero(tone, tone.icon(), first, second, html! {})
 }
 
-fn details(v: &Visit, verdict: &ExaminationVerdict) -> Markup {
-    let why =
-        |lines: Vec<&String>| callout(Tone::Bad, html! { @for line in lines { p { (english_sentence(v, line)) } } });
+fn details(v: &Visit, verdict: &CheckJobVerdict) -> Markup {
+    let why = |lines: Vec<&Text>| {
+        callout(StatusColor::Bad, html! { @for line in lines { p { (english_sentence(v, line)) } } })
+    };
     match verdict {
-        ExaminationVerdict::Checked(found) if found.count > 0 || found.unrecorded.is_some() => findings(v, found),
-        ExaminationVerdict::Failed(failure) => why([&failure.what].into_iter().chain(&failure.why).collect()),
+        CheckJobVerdict::Checked(found) if found.count > 0 || found.unrecorded.is_some() => findings(v, found),
+        CheckJobVerdict::Failed(failure) => why([&failure.what].into_iter().chain(&failure.why).collect()),
         _ => html! {},
     }
 }
 
-fn findings(v: &Visit, found: &ExaminationFindings) -> Markup {
-    let more = |all: u64, named: usize| html! { @if all > named as u64 { p.hush { (say!(v, "and {n} more", "另有 {n} 项", n = all - named as u64)) } } };
+fn findings(v: &Visit, found: &CheckJobFindings) -> Markup {
+    let more = |all: u64, named: usize| html! { @if all > named as u64 { p.hush { (say!(v, "and {n} more", n = all - named as u64)) } } };
     callout(
-        if found.has_damage { Tone::Bad } else { Tone::Warn },
+        if found.has_damage { StatusColor::Bad } else { StatusColor::Warn },
         html! {
-            @for (target, what) in &found.named { p { @if let Some(target) = target { strong { (name(target)) } (say!(v, ": ", "：")) } (english_sentence(v, what)) } }
+            @for (target, what) in &found.named { p { @if let Some(target) = target { strong { (name(target)) } (say!(v, ": ")) } (english_sentence(v, what)) } }
             (more(found.count, found.named.len()))
             @for (path, has_other) in &found.files { p { (named(match has_other {
-                true => say!(v, "@ is affected. Another copy holds it whole.", "@ 受到影响，另一个副本里有完好的。"),
-                false => say!(v, "@ is affected, and has no other copy.", "@ 受到影响，且没有其他副本。"),
+                true => say!(v, "@ is affected. Another copy holds it whole."),
+                false => say!(v, "@ is affected, and has no other copy."),
             }, &[path])) } }
             (more(found.files_count, found.files.len()))
-            @if let Some(why) = &found.unrecorded { p { (say!(v, "The result could not be recorded, so check again later. ", "结果未能记录，请稍后再检查一次。")) (english_sentence(v, why)) } }
-            @else if found.has_damage { p { a href=(v.to("recovery#repairs")) { (say!(v, "See the repairs", "查看修复情况")) } } }
+            @if let Some(why) = &found.unrecorded { p { (say!(v, "The result could not be recorded, so check again later. ")) (english_sentence(v, why)) } }
+            @else if found.has_damage { p { a href=(v.to("recovery#repairs")) { (say!(v, "See the repairs")) } } }
         },
     )
 }
@@ -161,15 +153,15 @@ fn drill(v: &Visit, s: &DrillableSource) -> Markup {
             div {
                 p { strong { (name(&s.name)) } (on_devices(v, &s.devices)) }
                 p { @match &s.last {
-                    Some(last) if last.passed => (state(Tone::Good, say!(v, "Passed {at}", "{at} 通过", at = v.when(&last.time)))),
-                    Some(last) => (state(Tone::Bad, say!(v, "Failed {at}", "{at} 失败", at = v.when(&last.time)))),
-                    None if s.is_stored => (state(Tone::Plain, say!(v, "Stored, not yet proven", "已存储，尚未验证"))),
-                    None => (state(Tone::Plain, say!(v, "No drill yet", "尚未演练"))),
+                    Some(last) if last.passed => (state(StatusColor::Good, say!(v, "Passed {at}", at = v.when(&last.time)))),
+                    Some(last) => (state(StatusColor::Bad, say!(v, "Failed {at}", at = v.when(&last.time)))),
+                    None if s.is_stored => (state(StatusColor::Plain, say!(v, "Stored, not yet proven"))),
+                    None => (state(StatusColor::Plain, say!(v, "No drill yet"))),
                 } }
             }
-            @if !s.is_here { p.hush { (say!(v, "The console of its computer can drill it.", "请在它所在电脑的控制台上演练。")) } }
+            @if !s.is_here { p.hush { (say!(v, "The console of its computer can drill it.")) } }
             @else if s.is_stored {
-                (parts::post(v, &addresses::new_job(&s.id), html! { (say!(v, "Drill now", "立即演练")) span.unseen { " " (name(&s.name)) } }, true, &[("action", "drill")]))
+                (parts::post(v, &addresses::new_job(&s.id), html! { (say!(v, "Drill now")) span.unseen { " " (name(&s.name)) } }, true, &[("action", "drill")]))
             }
         }
     }
@@ -177,25 +169,22 @@ fn drill(v: &Visit, s: &DrillableSource) -> Markup {
 
 fn audits(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Markup {
     let every = |seconds: u32| match seconds {
-        0 => say!(v, "Never", "从不"),
-        DAY_S => say!(v, "Every day", "每天"),
-        _ => say!(v, "Every {span}", "每 {span}", span = v.span(seconds.into())),
+        0 => say!(v, "Never"),
+        DAY_S => say!(v, "Every day"),
+        _ => say!(v, "Every {span}", span = v.span(seconds.into())),
     };
     let select = |field: Field, name, days: &[u32], set: u32| {
         let options = days.iter().map(|days| ((days * DAY_S).to_string(), every(days * DAY_S))).collect();
         field.select(&with_stored(options, &set.to_string(), every(set)), &retry.value(name, set))
     };
-    let fault = retry.plain_fault(
-        "every_seconds",
-        say!(v, "Samples must come at least as often as whole readings.", "抽查不能比完整读取更少。"),
-    );
+    let fault = retry.plain_fault("every_seconds", say!(v, "Samples must come at least as often as whole readings."));
     html! {
         form.card method="post" action=(v.to("checks/audits")) {
             (retry.seen(&c.seen))
-            (select(Field::new("every_seconds", say!(v, "Read samples", "抽查")).fault(fault), "every_seconds", &[1, 7, 30], c.audits.every_s))
-            (select(Field::new("read", say!(v, "Read everything on disks and servers", "完整读取磁盘和服务器")), "read", &[7, 30, 180, 0], c.audits.read_s))
-            (select(Field::new("paid", say!(v, "Read everything in S3 buckets", "完整读取 S3 存储桶")), "paid", &[30, 180, 365, 0], c.audits.paid_read_s))
-            p { (say!(v, "The budget of a distant target stretches the times that you have not changed. The target's page shows the real ones.", "远程备份目标的预算会拉长您未更改过的周期。实际周期见该备份目标的页面。")) }
+            (select(Field::new("every_seconds", say!(v, "Read samples")).fault(fault), "every_seconds", &[1, 7, 30], c.audits.every_s))
+            (select(Field::new("read", say!(v, "Read everything on disks and servers")), "read", &[7, 30, 180, 0], c.audits.read_s))
+            (select(Field::new("paid", say!(v, "Read everything in S3 buckets")), "paid", &[30, 180, 365, 0], c.audits.paid_read_s))
+            p { (say!(v, "The budget of a distant target stretches the times that you have not changed. The target's page shows the real ones.")) }
             (retry::save(v))
         }
     }
@@ -206,7 +195,7 @@ pub fn examples() -> Vec<super::Example> {
     use zoneward_backup::health::check::CheckProgress;
 
     use super::Example;
-    fn draw(v: &Visit, verdict: Option<Option<ExaminationVerdict>>) -> Page {
+    fn draw(v: &Visit, verdict: Option<Option<CheckJobVerdict>>) -> Page {
         let progress = CheckProgress { done: (3 << 30).into(), total: (8 << 30).into(), ..Default::default() };
         let started_ms = v.now_ms - 600_000;
         let source = |is_here| DrillableSource {
@@ -217,7 +206,7 @@ pub fn examples() -> Vec<super::Example> {
             is_stored: is_here,
             is_here,
         };
-        let last = verdict.map(|verdict| Examination {
+        let last = verdict.map(|verdict| CheckJob {
             depth: CheckDepth::Everything,
             started_ms,
             progress: progress.into(),
@@ -226,10 +215,10 @@ pub fn examples() -> Vec<super::Example> {
         let drills = if last.is_none() { vec![source(true), source(false)] } else { Vec::new() };
         page(v, &ChecksView { last, drills, ..Default::default() }, &FormRetry::default())
     }
-    fn found(count: u64) -> Option<Option<ExaminationVerdict>> {
+    fn found(count: u64) -> Option<Option<CheckJobVerdict>> {
         let named = (0..count).map(|_| (Some("usb".into()), "the grace".into())).collect();
         let files = (0..count).map(|_| ("/srv/photos/lake.jpg".into(), true)).collect();
-        let found = ExaminationFindings {
+        let found = CheckJobFindings {
             bytes_read: 8 << 30,
             has_damage: count > 0,
             named,
@@ -238,7 +227,7 @@ pub fn examples() -> Vec<super::Example> {
             files_count: 9 * count,
             unrecorded: None,
         };
-        Some(Some(ExaminationVerdict::Checked(found)))
+        Some(Some(CheckJobVerdict::Checked(found)))
     }
     vec![
         Example { name: "checks-empty", draw: |v| draw(v, None) },

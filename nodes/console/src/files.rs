@@ -15,19 +15,20 @@ use std::time::Duration;
 use actix_web::get;
 use actix_web::web::{Data, ReqData};
 use maud::{Markup, html};
-use zoneward_consensus::names::SourceName;
 use zoneward_http::api::download::download;
 use zoneward_http::api::queries::files as queries;
 use zoneward_http::api::queries::files::{BrowseOptions, FileJobPending, FileView, FilesView};
 use zoneward_http::api::{Api, PAGE, Problem};
+use zoneward_model::sources::names::SourceName;
 use zoneward_ops::errors::typed;
-use zoneward_sources::shared::image::inside::InnerPath;
+use zoneward_sources::kinds::shared::image::inside::InnerPath;
 
-use super::form::{Fields, exact};
-use super::parts::{Tone, callout, command, english_sentence, moment_warnings, name};
-use super::signed_in::SignedIn;
 use super::visit::{PATIENCE, encoded};
-use super::{MenuEntry, Page, PageResult, Visit, addresses};
+use super::{MenuEntry, Page, PageResult, Visit};
+use crate::access::signed_in::SignedIn;
+use crate::widgets::addresses;
+use crate::widgets::form::{Fields, exact};
+use crate::widgets::parts::{StatusColor, callout, command, english_sentence, moment_warnings, name};
 
 #[cfg(test)]
 pub use self::examples::examples;
@@ -102,7 +103,7 @@ impl FilesQuery {
         }
     }
 
-    /// The folder is a stored image, or lies in one. No catalog knows the files there.
+    /// The folder is a stored image, or is in one. No catalog knows the files there.
     fn is_in_image(&self) -> bool {
         self.q.is_empty() && InnerPath::parse(self.at.as_bytes()).is_some()
     }
@@ -197,21 +198,21 @@ fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
     let waits = f.on.is_none() || f.reading.is_some();
     let top = html! {
         @if a.q.is_empty() && a.at != "/" { (crumbs(v, a)) }
-        @if !a.q.is_empty() { (super::parts::back(v, &a.folder("/").address(), say!(v, "All files", "全部文件"))) }
+        @if !a.q.is_empty() { (crate::widgets::parts::back(v, &a.folder("/").address(), say!(v, "All files"))) }
         div #heading .heading data-live[waits] { (heading(v, a, f)) }
         div #find data-live[f.on.is_none()] { @if f.on.is_some() { (search_field(v, a)) } }
     };
     let list = match (&f.on, f.reading) {
         (None, _) if f.backing_up && v.is_owner() => {
-            html! { p { a.button.quiet href=(v.to("activity")) { (say!(v, "Follow the backup", "查看备份进度")) } } }
+            html! { p { a.button.quiet href=(v.to("activity")) { (say!(v, "Follow the backup")) } } }
         }
-        (None, _) => html! { p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Overview", "回到概览")) } } },
+        (None, _) => html! { p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Overview")) } } },
         (_, Some(reading)) => being_read(v, reading),
         (Some(on), None) => {
             let above = html! {
                 (super::alarm::notices(v, &f.alarms))
                 @if v.is_owner() { @if let Some(id) = &f.database {
-                    p { a.button href=(v.to(format!("sources/{id}/load"))) { (say!(v, "Bring back a table or a database", "找回表或数据库")) } }
+                    p { a.button href=(v.to(format!("sources/{id}/load"))) { (say!(v, "Bring back a table or a database")) } }
                 } }
                 div.row.views { (moments(v, a, f)) (grid::other_view(v, a, f)) }
                 (continuous(v, a, f)) (closed(v, a, f, on.seq))
@@ -220,9 +221,9 @@ fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
         }
     };
     let title = match (a.q.as_str(), a.at.as_str()) {
-        ("", "/") => say!(v, "Files", "文件"),
+        ("", "/") => say!(v, "Files"),
         ("", at) => parted(at).1.to_owned(),
-        (q, _) => say!(v, "Search: {q}", "搜索：{q}"),
+        (q, _) => say!(v, "Search: {q}"),
     };
     let body = html! { (top) section #list data-live[waits] { (list) } (grid::viewer(v)) };
     Page::new(MenuEntry::Files, title, body).busy(f.reading.is_some() || f.counting || (waits && f.backing_up))
@@ -230,11 +231,11 @@ fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
 
 /// A search that is too long, or whose pattern has a mistake. The field keeps the text.
 fn unsearchable(v: &Visit, a: &FilesQuery, problem: &Problem) -> Page {
-    let first = say!(v, "This cannot be searched for", "无法按此内容查找");
-    let second = say!(v, "Type words of a name, or a pattern such as ", "请输入名称中的词，或输入模式，例如 ");
+    let first = say!(v, "This cannot be searched for");
+    let second = say!(v, "Type words of a name, or a pattern such as ");
     let body = html! {
-        (super::parts::back(v, "files", say!(v, "All files", "全部文件")))
-        (super::parts::heading(&first, html! { (second) (name("*.jpg")) }))
+        (crate::widgets::parts::back(v, "files", say!(v, "All files")))
+        (crate::widgets::parts::heading(&first, html! { (second) (name("*.jpg")) }))
         (search_field(v, a))
         @for e in &problem.errors { p.card { (english_sentence(v, &e.detail)) } }
     };
@@ -244,36 +245,36 @@ fn unsearchable(v: &Visit, a: &FilesQuery, problem: &Problem) -> Page {
 fn heading(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let Some(on) = &f.on else {
         return html! {
-            h1 { @if f.backing_up { (say!(v, "The first backup is running", "第一次备份正在进行")) } @else { (say!(v, "Nothing is backed up yet", "还没有任何备份")) } }
-            p { (say!(v, "Your files appear here as soon as a backup is stored.", "备份保存好之后，您的文件就会出现在这里。")) }
+            h1 { @if f.backing_up { (say!(v, "The first backup is running")) } @else { (say!(v, "Nothing is backed up yet")) } }
+            p { (say!(v, "Your files appear here as soon as a backup is stored.")) }
         };
     };
     let when = v.when(&on.started);
     let hits = f.items.len() as u64;
     html! {
         h1 { @match (a.q.as_str(), a.at.as_str()) {
-            ("", "/") => (say!(v, "Your files", "您的文件")),
+            ("", "/") => (say!(v, "Your files")),
             ("", at) => (name(parted(at).1)),
             (q, _) => {
-                @if f.reading.is_some() { (say!(v, "Looking for “", "正在查找“")) }
-                @else if f.more { (say!(v, "More than {hits} names match “", "超过 {hits} 个名称匹配“")) }
-                @else if hits == 0 { (say!(v, "No name matches “", "没有名称匹配“")) }
-                @else { (v.many(hits, "name matches", "names match", "个名称匹配")) (say!(v, " “", "“")) }
+                @if f.reading.is_some() { (say!(v, "Looking for “")) }
+                @else if f.more { (say!(v, "More than {hits} names match “")) }
+                @else if hits == 0 { (say!(v, "No name matches “")) }
+                @else { (v.many(hits, "name matches", "names match")) (say!(v, " “")) }
                 (name(q)) "”"
             },
         } }
         p { @match (a.deleted, f.later.is_none()) {
             _ if f.taken.iter().any(|taken| taken.moment) || (a.time.is_some() && f.reading.is_some()) => {
-                (say!(v, "At the moment of {time}.", "来自{time} 的时刻。", time = v.second(a.time.as_ref().unwrap_or(&on.started))))
-                @if f.taken.iter().any(|taken| !taken.moment) { (say!(v, " Sources that are not continuous show their last backup before it.", "未启用持续保护的备份源显示此前的最后一次备份。")) }
+                (say!(v, "At the moment of {time}.", time = v.second(a.time.as_ref().unwrap_or(&on.started))))
+                @if f.taken.iter().any(|taken| !taken.moment) { (say!(v, " Sources that are not continuous show their last backup before it.")) }
             },
-            _ if a.only_deleted => (say!(v, "Only the files that were deleted from this folder.", "只显示已从此文件夹删除的文件。")),
-            (true, _) if a.moments => (say!(v, "As last saved, with deleted files from all backups and from the moments between them.", "最近一次保存的状态，也包括所有备份以及备份之间各时刻中已删除的文件。")),
-            _ if a.moments => (say!(v, "As last saved: the newest backup, made {when}, and the changes that were recorded since.", "最近一次保存的状态：最新的备份（{when}），加上此后记录的更改。")),
-            _ if f.too_early => (say!(v, "No backup is that old. This is the oldest one, made {when}.", "没有那么早的备份。这是最早的一次（{when}）。")),
-            (true, _) => (say!(v, "In the backup of {when}, with deleted files from all earlier backups.", "来自{when} 的备份，也包括更早的备份中已删除的文件。")),
-            (false, true) => (say!(v, "In the newest backup, made {when}.", "来自最新的备份（{when}）。")),
-            (false, false) => (say!(v, "In the backup of {when}. There are newer ones.", "来自{when} 的备份，之后还有更新的备份。")),
+            _ if a.only_deleted => (say!(v, "Only the files that were deleted from this folder.")),
+            (true, _) if a.moments => (say!(v, "As last saved, with deleted files from all backups and from the moments between them.")),
+            _ if a.moments => (say!(v, "As last saved: the newest backup, made {when}, and the changes that were recorded since.")),
+            _ if f.too_early => (say!(v, "No backup is that old. This is the oldest one, made {when}.")),
+            (true, _) => (say!(v, "In the backup of {when}, with deleted files from all earlier backups.")),
+            (false, true) => (say!(v, "In the newest backup, made {when}.")),
+            (false, false) => (say!(v, "In the backup of {when}. There are newer ones.")),
         } }
     }
 }
@@ -282,8 +283,8 @@ fn crumbs(v: &Visit, a: &FilesQuery) -> Markup {
     let above = std::iter::successors(Some(parted(&a.at).0), |at| Some(parted(at).0)).take_while(|at| *at != "/");
     let above: Vec<&str> = above.take(CRUMBS_MAX + 1).collect();
     html! {
-        nav.back.crumbs aria-label=(say!(v, "Folders above", "上级文件夹")) {
-            a href=(v.to(a.folder("/").address())) { (say!(v, "All files", "全部文件")) }
+        nav.back.crumbs aria-label=(say!(v, "Folders above")) {
+            a href=(v.to(a.folder("/").address())) { (say!(v, "All files")) }
             @if above.len() > CRUMBS_MAX { span { "…" } }
             @for at in above.iter().take(CRUMBS_MAX).rev() { a href=(v.to(a.folder(at).address())) { (name(parted(at).1)) } }
         }
@@ -291,12 +292,12 @@ fn crumbs(v: &Visit, a: &FilesQuery) -> Markup {
 }
 
 fn search_field(v: &Visit, a: &FilesQuery) -> Markup {
-    let label = say!(v, "Find a file by its name", "按名称查找文件");
+    let label = say!(v, "Find a file by its name");
     html! {
         form.find role="search" action=(v.to("files")) {
             input type="search" name="q" value=(a.q) aria-label=(label) placeholder=(label) maxlength="80" autocapitalize="none" spellcheck="false";
             @if let Some(on) = a.chosen() { input type="hidden" name="on" value=(on); }
-            button.quiet { (say!(v, "Find", "查找")) }
+            button.quiet { (say!(v, "Find")) }
         }
     }
 }
@@ -304,36 +305,32 @@ fn search_field(v: &Visit, a: &FilesQuery) -> Markup {
 /// The ways to other moments, and to deleted files.
 fn moments(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let link = |to: FilesQuery, label: String| html! { a.button.quiet.small href=(v.to(to.address())) { (label) } };
-    let toggle = if a.deleted {
-        say!(v, "Hide deleted files", "隐藏已删除的文件")
-    } else {
-        say!(v, "Show deleted files", "显示已删除的文件")
-    };
+    let toggle = if a.deleted { say!(v, "Hide deleted files") } else { say!(v, "Show deleted files") };
     let started = f.on.as_ref().and_then(|on| on.started.parse::<jiff::Timestamp>().ok());
     let day = started.map(|at| at.to_zoned(v.time_zone.clone()).date().to_string());
     // A search without hits in this backup would go on in the earlier ones again.
     let may_toggle = !a.deleted || a.q.is_empty() || f.items.iter().any(|file| file.last_seen.is_none());
-    // The newest backup lies before the newest moment.
+    // The newest backup is before the newest moment.
     let earlier = if a.moments { &f.on } else { &f.earlier };
     let has_newer = f.later.is_some() || (a.on.is_some() && !f.continuous.is_empty());
     html! {
         @if a.time.is_some() {
-            div.row { (link(a.with_on(None), say!(v, "Newest", "最新"))) }
+            div.row { (link(a.with_on(None), say!(v, "Newest"))) }
         } @else if earlier.is_some() || has_newer {
             div.row.moments {
-                @if let Some(earlier) = earlier { (link(a.with_on(Some(earlier.seq)), say!(v, "‹ Earlier", "‹ 更早"))) }
-                @if let Some(later) = &f.later { (link(a.with_on(Some(later.seq)), say!(v, "Later ›", "更晚 ›"))) }
-                @if has_newer { (link(a.with_on(None), say!(v, "Newest", "最新"))) }
+                @if let Some(earlier) = earlier { (link(a.with_on(Some(earlier.seq)), say!(v, "‹ Earlier"))) }
+                @if let Some(later) = &f.later { (link(a.with_on(Some(later.seq)), say!(v, "Later ›"))) }
+                @if has_newer { (link(a.with_on(None), say!(v, "Newest"))) }
                 form.row action=(v.to("files")) {
                     @if a.q.is_empty() { input type="hidden" name="at" value=(a.at); } @else { input type="hidden" name="q" value=(a.q); }
                     @if a.deleted { input type="hidden" name="deleted"; }
-                    input.small type="date" name="day" value=[day] required aria-label=(say!(v, "Day", "日期"));
-                    button.quiet.small { (say!(v, "Go to this day", "转到这一天")) }
+                    input.small type="date" name="day" value=[day] required aria-label=(say!(v, "Day"));
+                    button.quiet.small { (say!(v, "Go to this day")) }
                 }
                 @if may_toggle && !a.is_in_image() { div.row {
                     @let is_folder = a.q.is_empty() && a.at != "/";
-                    @if is_folder && a.deleted && !a.only_deleted { (link(FilesQuery { deleted: true, only_deleted: true, ..a.clone() }, say!(v, "Only deleted files", "只看已删除的文件"))) }
-                    @if a.only_deleted { (link(FilesQuery { only_deleted: false, ..a.clone() }, say!(v, "Show the others too", "同时显示其他文件"))) }
+                    @if is_folder && a.deleted && !a.only_deleted { (link(FilesQuery { deleted: true, only_deleted: true, ..a.clone() }, say!(v, "Only deleted files"))) }
+                    @if a.only_deleted { (link(FilesQuery { only_deleted: false, ..a.clone() }, say!(v, "Show the others too"))) }
                     // Among hundreds of tiles, nobody finds the deleted ones.
                     @else { (link(FilesQuery { deleted: !a.deleted, only_deleted: is_folder && !f.items.is_empty() && grid::is_wanted(a, f), ..a.clone() }, toggle)) }
                 } }
@@ -348,8 +345,8 @@ fn continuous(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     html! {
         @for (id, source) in f.continuous.iter().take(CRUMBS_MAX) {
             p {
-                (name(source)) (say!(v, " is also recorded between backups. ", " 在两次备份之间也有记录。"))
-                a href=(v.to(addresses::moments(id) + &time)) { (say!(v, "Choose a moment", "选择时刻")) }
+                (name(source)) (say!(v, " is also recorded between backups. "))
+                a href=(v.to(addresses::moments(id) + &time)) { (say!(v, "Choose a moment")) }
             }
         }
         (moment_warnings(v, &f.taken, &f.doubts))
@@ -360,32 +357,33 @@ fn closed(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64) -> Markup {
     html! {
         @if !f.owner_only.is_empty() && a.q.is_empty() {
             @let first = match f.items.is_empty() {
-                true => say!(v, "Only the owner’s key opens these names", "只有所有者密钥才能查看这些文件名"),
-                false => say!(v, "Only the owner’s key opens these files", "只有所有者密钥才能打开这些文件"),
+                true => say!(v, "Only the owner’s key opens these names"),
+                false => say!(v, "Only the owner’s key opens these files"),
             };
-            (owner_only(v, first, &restore_command(seq, &a.at)))
+            (owner_only(v, first, restore_command(v, seq, &a.at)))
         } @else if !f.owner_only.is_empty() {
-            @let first = html! { (say!(v, "Not searched: ", "未搜索：")) (name(f.owner_only.join(", "))) };
+            @let first = html! { (say!(v, "Not searched: ")) (name(f.owner_only.join(", "))) };
             @let pattern = if a.q.contains(['*', '/']) { a.q.clone() } else { format!("*{}*", a.q) };
-            (owner_only(v, first, &format!("zoneward --with-owner-key find {}", typed(&pattern))))
+            (owner_only(v, first, command(v, t!("zoneward --with-owner-key find {}", typed(&pattern)))))
         }
     }
 }
 
-pub fn restore_command(seq: u64, path: &str) -> String {
-    format!("zoneward --with-owner-key restore {seq}:{} --to DIR", typed(path))
+pub fn restore_command(v: &Visit, seq: u64, path: &str) -> Markup {
+    html! {
+        (command(v, t!("zoneward --with-owner-key restore {seq}:{} --to DIR", typed(path))))
+        p.hush { (name("DIR")) (say!(v, " is the folder to restore into.")) }
+    }
 }
 
 /// Tells of a write-only source, with the command that opens it.
-pub fn owner_only(v: &Visit, first: impl maud::Render, typed: &str) -> Markup {
+pub fn owner_only(v: &Visit, first: impl maud::Render, command: Markup) -> Markup {
     callout(
-        Tone::Warn,
+        StatusColor::Warn,
         html! {
             p { strong { (first) } }
-            p { (say!(v, "The source is write-only, and the passphrase never goes through a browser. Type this on a device of the zone:",
-                "此备份源为只写模式，需要口令才能打开，而口令不会经过浏览器。请在区域内的任一设备上输入：")) }
-            (command(v, typed))
-            @if typed.ends_with(" DIR") { p.hush { (name("DIR")) (say!(v, " is the folder to restore into.", " 是存放恢复文件的文件夹。")) } }
+            p { (say!(v, "The source is write-only, and the passphrase never goes through a browser. Type this on a device of the zone:")) }
+            (command)
         },
     )
 }
@@ -393,10 +391,10 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, typed: &str) -> Markup {
 pub fn being_read(v: &Visit, reading: FileJobPending) -> Markup {
     html! {
         div.running {
-            span #reading { (say!(v, "The list of files is being read", "正在读取文件列表")) }
+            span #reading { (say!(v, "The list of files is being read")) }
             span.number { @if let Some(percent) = reading.percent { (percent) " %" } }
             progress max="100" value=[reading.percent] aria-labelledby="reading" {}
-            span.hush { (say!(v, "Only the first look takes this long. This page updates by itself.", "只有第一次查看需要这么久，页面会自动更新。")) }
+            span.hush { (say!(v, "Only the first look takes this long. This page updates by itself.")) }
             div {}
         }
     }

@@ -3,25 +3,26 @@
 use actix_web::web::{Data, ReqData};
 use actix_web::{get, post};
 use maud::{Markup, html};
-use zoneward_consensus::levels::LevelCause;
-use zoneward_http::api::queries::alarms::ruin::shared_source;
+use zoneward_http::api::queries::alarms::ransomware::shared_source;
 use zoneward_http::api::queries::overview::OverviewView;
 use zoneward_http::api::views::SourceView;
 use zoneward_http::api::{Api, actions, queries};
 use zoneward_http::console_auth::people::PersonRole;
-use zoneward_ops::troubles::{Headline, TroubleKind, TroubleView, sentences};
-use zoneward_ops::units::bytes;
-use zoneward_ops::words::{self, LevelKind};
+use zoneward_model::health::safety_rating::RatingCause;
+use zoneward_ops::health::issues::{Headline, HealthIssueKind, TroubleView, sentences};
+use zoneward_ops::i18n::{self, RatingKind};
+use zoneward_ops::text::units::bytes;
 
-use super::form::Fields;
-use super::parts::{Tone, callout, figure, gap, name, on_devices, post, sentence, state, verdict};
-use super::signed_in::SignedIn;
 use super::visit::encoded;
-use super::{MenuEntry, Page, PageResult, Visit, alarm, days, frame, pause, plain, to_do, work};
+use super::{MenuEntry, Page, PageResult, Visit, alarm, pause, plain_language, to_do};
+use crate::access::signed_in::SignedIn;
+use crate::widgets::form::Fields;
+use crate::widgets::parts::{StatusColor, callout, figure, gap, name, on_devices, post, sentence, state, verdict};
+use crate::widgets::{days, frame, work};
 
 /// Sources that Home lists. Setup has all.
 const SOURCES_MAX: usize = 12;
-/// A paid time that ends within so many days matters more than room.
+/// A paid time that ends within so many days matters more than space.
 const PAID_DAYS: i64 = 120;
 
 #[get("/")]
@@ -37,12 +38,12 @@ pub async fn home(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageResul
 
 #[post("/later")]
 pub async fn later(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
-    actions::later::put_off(&api, fields.text("key")).await?;
+    actions::snooze::put_off(&api, fields.text("key")).await?;
     Ok(v.redirect(""))
 }
 
 /// The finding of a level that the first line stands for.
-fn finding(o: &OverviewView) -> Option<&LevelCause> {
+fn finding(o: &OverviewView) -> Option<&RatingCause> {
     o.headline.reason(&o.reliability.cause, &o.availability.as_ref().unwrap_or(&o.reliability).cause)
 }
 
@@ -58,20 +59,20 @@ fn action(v: &Visit, o: &OverviewView) -> Markup {
     let Some(cured) = cured(o) else {
         let is_idle =
             o.can_back_up && o.running.is_empty() && !o.empty && o.availability.as_ref().is_none_or(|a| a.number < 5);
-        return html! { @if is_idle { (post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[])) } };
+        return html! { @if is_idle { (post(v, "backups", say!(v, "Back up now"), true, &[])) } };
     };
-    // No backup helps while none can be made. The button is then that of the trouble which hinders it.
+    // No backup helps while none can be made. The button is then that of the problem which hinders it.
     let first = o.to_do.iter().find(|t| Some(&t.key) == cured.trouble.hindered_by.as_ref()).unwrap_or(cured);
-    let details = || html! { a.button href=(v.to("safety")) { (say!(v, "See what to do", "查看处理方法")) } };
+    let details = || html! { a.button href=(v.to("safety")) { (say!(v, "See what to do")) } };
     html! { div.stack { (to_do::button(v, first, false).unwrap_or_else(details)) @if o.may_put_off { (to_do::later(v, first)) } } }
 }
 
 fn page(v: &Visit, o: &OverviewView) -> Page {
     let level = o.reliability.number;
-    let title = sentences::headline(v.lang, o.headline);
+    let title = v.shown(sentences::headline(o.headline));
     let second = html! {
         (reason(v, o)) (gap(v))
-        a.nowrap href=(v.to("safety")) { (say!(v, "Risk level {level} of 7", "风险第 {level} 级，共 7 级")) }
+        a.nowrap href=(v.to("safety")) { (say!(v, "Risk level {level} of 7")) }
     };
     let body = html! {
         (verdict(v, o.headline, second, action(v, o)))
@@ -96,36 +97,37 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
 fn search(v: &Visit) -> Markup {
     html! {
         form.find role="search" action=(v.to("files")) {
-            input name="q" type="search" required aria-label=(say!(v, "Find a file in all backups", "在所有备份中查找文件"))
-                placeholder=(say!(v, "Find a file, deleted ones too", "查找文件，已删除的也能找到"));
+            input name="q" type="search" required aria-label=(say!(v, "Find a file in all backups"))
+                placeholder=(say!(v, "Find a file, deleted ones too"));
             input type="hidden" name="deleted" value="1";
-            button { (say!(v, "Find", "查找")) }
+            button { (say!(v, "Find")) }
         }
     }
 }
 
-/// For members and viewers. Troubles name other people's files, so it has none. `o` has only their own sources and alarms.
+/// For members and viewers. Problems name other people's files, so it has none. `o` has only their own sources and
+/// alarms.
 fn family_page(v: &Visit, o: &OverviewView) -> Page {
     let second = match o.headline {
-        Headline::Level(..=2) => say!(v, "There is nothing for you to do.", "您无需做任何事。"),
-        _ => say!(v, "Tell the person who set up the backups.", "请告诉设置备份的人。"),
+        Headline::Level(..=2) => say!(v, "There is nothing for you to do."),
+        _ => say!(v, "Tell the person who set up the backups."),
     };
     let body = html! {
         (verdict(v, o.headline, second, html! {}))
         div #alarms .stack data-live { (alarm::notices(v, &o.alarms)) }
         div #find data-live { @if v.role == PersonRole::Member && !o.empty { (search(v)) } }
         section #days .days data-live {
-            @if let Some(at) = &o.last_backup { (days::strip(v, &o.days, false)) div { (say!(v, "Last backup: ", "上次备份：")) (v.moment(at)) } }
+            @if let Some(at) = &o.last_backup { (days::strip(v, &o.days, false)) div { (say!(v, "Last backup: ")) (v.moment(at)) } }
         }
         @if v.role == PersonRole::Member {
             section #sources data-live {
-                h2 { (say!(v, "Your folders", "您的文件夹")) }
-                @if o.sources.is_empty() { p.card { (say!(v, "No folder of yours is backed up. Ask the owner to add one.", "您还没有正在备份的文件夹。请让所有者为您添加。")) } }
+                h2 { (say!(v, "Your folders")) }
+                @if o.sources.is_empty() { p.card { (say!(v, "No folder of yours is backed up. Ask the owner to add one.")) } }
                 @else { (table(v, &o.sources)) }
             }
         }
     };
-    Page::new(MenuEntry::Home, sentences::headline(v.lang, o.headline), body)
+    Page::new(MenuEntry::Home, v.shown(sentences::headline(o.headline)), body)
 }
 
 /// The reason of the first line, unless a box below tells it.
@@ -135,15 +137,15 @@ fn why(v: &Visit, o: &OverviewView) -> Markup {
     };
     match cured(o) {
         Some(cause) if !cause.trouble.is_finding(finding) => {
-            let (what, advice) = plain::trouble(v, &cause.trouble);
-            let effect = o.effect.as_ref().map(|t| sentences::meanwhile(v.lang, &plain::trouble(v, t).0));
+            let (what, advice) = plain_language::trouble(&cause.trouble);
+            let effect = o.effect.as_ref().map(|t| sentences::meanwhile(&plain_language::trouble(t).0));
             html! {
                 (sentence(v, &what, cause.subject.name()))
                 @for text in advice.iter().chain(&effect) { (gap(v)) (sentence(v, text, "")) }
             }
         }
         None if o.to_do.iter().any(|t| t.trouble.is_finding(finding)) => html! {},
-        _ => match plain::cause(v, finding) {
+        _ => match plain_language::cause(finding) {
             Some(text) => sentence(v, &text, ""),
             None => to_do::reason(v, Some(finding)),
         },
@@ -154,15 +156,15 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
     html! {
         span #reason { (why(v, o)) }
         @if o.empty && !o.running.is_empty() {
-            (gap(v)) (say!(v, "The first backup is running.", "第一次备份正在进行。"))
+            (gap(v)) (say!(v, "The first backup is running."))
         } @else if o.empty && !o.can_back_up {
-            (gap(v)) (say!(v, "A backup needs a folder to read and a place to go.", "备份需要有文件夹可读，也需要有地方存放。"))
+            (gap(v)) (say!(v, "A backup needs a folder to read and a place to go."))
         } @else if o.no_sources {
-            (gap(v)) (say!(v, "Earlier backups can still be restored.", "以前的备份仍然可以恢复。"))
+            (gap(v)) (say!(v, "Earlier backups can still be restored."))
         } @else if !o.empty && !o.on_trust.is_empty() {
-            (gap(v)) (say!(v, "You said that this is somewhere else: ", "按您的设置视为在别处（未经核实）："))
+            (gap(v)) (say!(v, "You said that this is somewhere else: "))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
-            (say!(v, ".", "。"))
+            (say!(v, "."))
         }
     }
 }
@@ -170,11 +172,11 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
 /// The daemon has neither the 24 words nor a person's consent, so the buttons are the assistant's.
 fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
     html! {
-        h2 { (say!(v, "Not back yet", "尚未找回")) }
+        h2 { (say!(v, "Not back yet")) }
         div.card.stack {
-            ul.stack { @for row in rows { li { (sentence(v, &plain::said(v, &row.trouble).0, row.subject.name())) @if let Some(button) = to_do::button(v, row, true) { div { (button) } } } } }
-            p.hush { (say!(v, "The assistant in the menu of programs has this list with a button for each row.", "程序菜单里的助手有同一份清单，每一项都有按钮。")) }
-            div { a.button.quiet href=(v.to("safety")) { (say!(v, "See the command for each", "查看每一项的命令")) } }
+            ul.stack { @for row in rows { li { (sentence(v, plain_language::said(&row.trouble).0, row.subject.name())) @if let Some(button) = to_do::button(v, row, true) { div { (button) } } } } }
+            p.hush { (say!(v, "The assistant in the menu of programs has this list with a button for each row.")) }
+            div { a.button.quiet href=(v.to("safety")) { (say!(v, "See the command for each")) } }
         }
     }
 }
@@ -182,64 +184,60 @@ fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
 fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
     // Before the first backup, the first lines ask for a target too.
     let is_told = |t: &TroubleView| {
-        if matches!(t.trouble.kind, TroubleKind::SuddenChange { .. } | TroubleKind::MaybeOlder { .. }) {
+        if matches!(t.trouble.kind, HealthIssueKind::MassChange { .. } | HealthIssueKind::MaybeOlder { .. }) {
             return o.alarms.iter().any(|alarm| Some(&alarm.source) == t.subject_id.as_ref());
         }
         cured(o).is_some_and(|cured| {
-            cured.key == t.key || o.empty && t.trouble.kind == TroubleKind::Level(LevelCause::NoTargets)
+            cured.key == t.key || o.empty && t.trouble.kind == HealthIssueKind::Level(RatingCause::NoTargets)
         })
     };
     let is_availability_told = o.empty || matches!(o.headline, Headline::Stopped | Headline::Unreadable);
     html! {
         @if let (Some(level), false) = (&o.availability, is_availability_told) {
-            @let rung = words::rung(v.lang, LevelKind::Availability, level.number);
-            (callout(Tone::of_level(level.number), html! { p { strong { (sentence(v, rung.consequence, "")) } } }))
+            @let rung = i18n::rung(RatingKind::Availability, level.number);
+            (callout(StatusColor::of_level(level.number), html! { p { strong { (sentence(v, rung.consequence, "")) } } }))
         }
-        // An open alarm is shown also if it was put off, or if other things come first.
+        // An open alarm is shown also if it was deferred, or if other things come first.
         (alarm::notices(v, &o.alarms))
         @for trouble in o.to_do.iter().filter(|t| !is_told(t)) { (to_do::short(v, trouble, o.may_put_off)) }
         @if o.more_to_do > 0 {
-            @let more = v.many(o.more_to_do as u64, "more thing", "more things", "件事");
-            p.hush { a href=(v.to("safety")) { (say!(v, "{more} to look at", "另有 {more}需要查看")) } }
+            @let more = v.many(o.more_to_do as u64, "more thing", "more things");
+            p.hush { a href=(v.to("safety")) { (say!(v, "{more} to look at")) } }
         }
     }
 }
 
 fn figures(v: &Visit, o: &OverviewView) -> Markup {
-    let unknown = || html! { (say!(v, "Unknown", "未知")) };
+    let unknown = || html! { (say!(v, "Unknown")) };
     let b = &o.backlog;
     let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
     let (waiting, note) = match (b.files, b.unmeasured) {
-        _ if o.no_sources => (say!(v, "Every change", "所有改动"), say!(v, "no folder is chosen", "没有选择文件夹")),
-        (0, _) if b.never_stored > 0 => {
-            (v.many(b.never_stored, "folder", "folders", "个文件夹"), say!(v, "never backed up", "从未备份过"))
-        }
-        (0, 0) if b.since.is_none() => (say!(v, "None overdue", "没有积压"), String::new()),
-        (0, 0) => {
-            (say!(v, "None overdue", "没有积压"), say!(v, "only changes since {since}", "只有{since} 之后的改动"))
-        }
-        (0, _) => (say!(v, "Not measured", "尚未统计"), say!(v, "changes since {since}", "{since} 之后的改动")),
+        _ if o.no_sources => (say!(v, "Every change"), say!(v, "no folder is chosen")),
+        (0, _) if b.never_stored > 0 => (v.many(b.never_stored, "folder", "folders"), say!(v, "never backed up")),
+        (0, 0) if b.since.is_none() => (say!(v, "None overdue"), String::new()),
+        (0, 0) => (say!(v, "None overdue"), say!(v, "only changes since {since}")),
+        (0, _) => (say!(v, "Not measured"), say!(v, "changes since {since}")),
         (n, _) => {
-            let files = v.many(n, "file", "files", "个文件");
-            (bytes(b.bytes), say!(v, "{files} since {since}", "{files}，始于{since}"))
+            let files = v.many(n, "file", "files");
+            (bytes(b.bytes), say!(v, "{files} since {since}"))
         }
     };
     let last = o.last_backup.as_ref();
     html! {
         dl.figures {
-            (figure(say!(v, "Last backup", "上次备份"), last.map_or_else(unknown, |at| v.moment(at)), last.map(|at| v.ago(at)).unwrap_or_default()))
-            (figure(say!(v, "Not backed up yet", "尚未备份"), waiting, note))
+            (figure(say!(v, "Last backup"), last.map_or_else(unknown, |at| v.moment(at)), last.map(|at| v.ago(at)).unwrap_or_default()))
+            (figure(say!(v, "Not backed up yet"), waiting, note))
             @match (o.paid.as_ref().filter(|paid| paid.days <= PAID_DAYS || o.room.is_none()), &o.room) {
                 (Some(paid), _) => {
-                    @let left = if paid.days < 0 { say!(v, "Expired", "已到期") } else { v.many(paid.days.unsigned_abs(), "day", "days", "天") };
-                    @let note = html! { (name(&paid.target)) (say!(v, ", until {day}", "，到 {day}", day = v.day(&paid.until))) };
-                    (figure(say!(v, "Paid for", "已付费"), left, note))
+                    @let left = if paid.days < 0 { say!(v, "Expired") } else { v.many(paid.days.unsigned_abs(), "day", "days") };
+                    @let note = html! { (name(&paid.target)) (say!(v, ", until {day}", day = v.day(&paid.until))) };
+                    (figure(say!(v, "Paid for"), left, note))
                 }
                 (None, Some(room)) => {
-                    @let note = html! { (say!(v, "free on ", "最满的备份目标 ")) (name(&room.target)) (say!(v, ", the fullest target", " 的剩余空间")) };
-                    (figure(say!(v, "Room for backups", "备份空间"), bytes(room.free_bytes), note))
+                    @let note = html! { (say!(v, "free on ")) (name(&room.target)) (say!(v, ", the fullest target")) };
+                    (figure(say!(v, "Room for backups"), bytes(room.free_bytes), note))
                 }
-                (None, None) => (figure(say!(v, "Room for backups", "备份空间"), unknown(), say!(v, "no target reports its free room", "备份目标都没有告知容量"))),
+                (None, None) => (figure(say!(v, "Room for backups"), unknown(), say!(v, "no target reports its free room"))),
             }
         }
     }
@@ -247,10 +245,10 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
 
 fn sources(v: &Visit, all: &[SourceView]) -> Markup {
     html! {
-        h2 { (say!(v, "Things to back up", "要备份的内容")) a href=(v.to("setup")) { (say!(v, "Change", "更改")) } }
+        h2 { (say!(v, "Things to back up")) a href=(v.to("setup")) { (say!(v, "Change")) } }
         (table(v, all))
         @if all.len() > SOURCES_MAX {
-            p.hush { a href=(v.to("setup")) { (say!(v, "All {n} sources", "全部 {n} 个备份源", n = all.len())) } }
+            p.hush { a href=(v.to("setup")) { (say!(v, "All {n} sources", n = all.len())) } }
         }
     }
 }
@@ -259,10 +257,10 @@ fn table(v: &Visit, all: &[SourceView]) -> Markup {
     html! {
         table {
             thead { tr {
-                th scope="col" { (say!(v, "Source", "备份源")) }
-                th.wide scope="col" { (say!(v, "Last backup", "上次备份")) }
-                th.wide scope="col" { (say!(v, "Copies", "副本")) }
-                th scope="col" { (say!(v, "Size", "大小")) }
+                th scope="col" { (say!(v, "Source")) }
+                th.wide scope="col" { (say!(v, "Last backup")) }
+                th.wide scope="col" { (say!(v, "Copies")) }
+                th scope="col" { (say!(v, "Size")) }
             } }
             tbody { @for source in all.iter().take(SOURCES_MAX) { (row(v, source)) } }
         }
@@ -272,9 +270,9 @@ fn table(v: &Visit, all: &[SourceView]) -> Markup {
 fn row(v: &Visit, s: &SourceView) -> Markup {
     let last = html! {
         @match &s.last_success {
-            Some(at) if s.refused.is_some() => (state(Tone::Warn, v.moment(at))),
+            Some(at) if s.refused.is_some() => (state(StatusColor::Warn, v.moment(at))),
             Some(at) => (v.moment(at)),
-            None => (say!(v, "No backup yet", "尚未备份")),
+            None => (say!(v, "No backup yet")),
         }
     };
     html! {
@@ -286,7 +284,7 @@ fn row(v: &Visit, s: &SourceView) -> Markup {
                 span.hush.narrow { (last) }
             }
             td.wide.number { (last) }
-            td.wide.number { (say!(v, "{n} of {of}", "{n} / {of}", n = s.copies_present.unwrap_or(0), of = s.copies_wanted)) }
+            td.wide.number { (say!(v, "{n} of {of}", n = s.copies_present.unwrap_or(0), of = s.copies_wanted)) }
             td.number { @if let Some(len) = s.bytes { (bytes(len)) } @else { "–" } }
         }
     }

@@ -9,80 +9,61 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | `rights`, `signed_in` | which role may take which route; the browser behind a request |
-//! | `visit`, `time`, `addresses` | a request's language and time; the addresses of pages |
-//! | `parts`, `form`, `assets`, `frame` | the pieces of pages, their style and scripts, and the frame around them |
-//! | `failed`, `retry` | a failure as a page, or in a form that is shown again |
-//! | `work`, `days`, `disks` | parts that several pages show |
+//! | `access::rights`, `access::signed_in` | which role may take which route; the browser behind a request |
+//! | `visit`, `widgets::time`, `widgets::addresses` | a request's language and time; the addresses of pages |
+//! | `widgets::parts`, `widgets::form`, `widgets::assets`, `widgets::frame` | the pieces of pages, their style and scripts, and the frame around them |
+//! | `widgets::failures`, `widgets::retry` | a failure as a page, or in a form that is shown again |
+//! | `widgets::work`, `widgets::days`, `widgets::disks` | parts that several pages show |
 //! | `alarm`, `moments` | suspect backups; the covered times of a continuous source |
 //! | `files` + `restores` | finding and restoring files. They share the parts that list paths and put them back |
-//! | `plain`, `to_do`, `pause` | troubles in plain words, and the buttons that mend them |
+//! | `plain_language`, `to_do`, `pause` | problems in plain words, and the buttons that repair them |
 //! | `jobs`, `checks`, `activity` | work that runs or has run |
 //! | `home`, `safety`, `setup` | how the zone does, and its settings |
-//! | `language`, `live`, `login`, `audit_log`, `front` | the way of a request to its handler, and who did what |
-//! | `account`, `browsers`, `people`, `phones` | managing sign-ins |
+//! | `language`, `live`, `access::login`, `access::audit_log`, `middleware` | the way of a request to its handler, and who did what |
+//! | `access::account`, `access::browsers`, `access::people`, `access::phones` | managing sign-ins |
 //! | `recovery`, `assistant` | the pages that are also served without a daemon |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-/// A text in the visitor's language. Both are format strings, so a text that lacks a language does not compile.
+#[macro_use]
+extern crate zoneward_base;
+
+/// A message in the visitor's language, as a `String`. After the visit come the arguments of `t!`.
 macro_rules! say {
-    ($visit:expr, $en:literal, $zh:literal $(, $name:ident = $value:expr)* $(,)?) => {
-        match $visit.lang {
-            zoneward_ops::words::Lang::En => format!($en $(, $name = $value)*),
-            zoneward_ops::words::Lang::Zh => format!($zh $(, $name = $value)*),
-        }
-    };
+    ($visit:expr, $($arguments:tt)+) => { zoneward_ops::i18n::shown($visit.lang, t!($($arguments)+)) };
 }
 
-mod account;
+mod access;
 mod activity;
-mod addresses;
 mod alarm;
-mod assets;
 pub mod assistant;
-mod audit_log;
-mod browsers;
 mod checks;
-mod days;
-mod disks;
-mod failed;
 mod files;
-mod form;
-mod frame;
-mod front;
 mod home;
 mod jobs;
 mod language;
 mod live;
-mod login;
+mod middleware;
 mod moments;
-mod parts;
 mod pause;
-mod people;
-mod phones;
-mod plain;
+mod plain_language;
 mod recovery;
 mod restores;
-mod retry;
-mod rights;
 mod safety;
 mod setup;
-mod signed_in;
 #[cfg(test)]
 mod tests;
-mod time;
 mod to_do;
 mod visit;
-mod work;
+mod widgets;
 
 use actix_web::middleware::from_fn;
 use actix_web::web::{self, ServiceConfig};
 use actix_web::{HttpResponse, guard};
 use zoneward_http::api::{ForPage, Problem};
 
-use self::frame::{MenuEntry, Page};
 pub use self::recovery::server::RecoveryServer;
 use self::visit::Visit;
+use crate::widgets::frame::{MenuEntry, Page};
 
 /// A handler's response. A failure becomes a page of its own.
 type PageResult = Result<HttpResponse, Problem>;
@@ -90,20 +71,46 @@ type PageResult = Result<HttpResponse, Problem>;
 /// Takes all requests for pages, and no other. However a path is spelled, a cookie reaches no handler of the API.
 pub fn mount(config: &mut ServiceConfig) {
     let pages = web::scope("").guard(guard::fn_guard(|request| request.req_data().contains::<ForPage>()));
-    config.service(pages.configure(configure).default_service(web::to(front::nothing)).wrap(from_fn(front::front)));
+    config.service(
+        pages.configure(configure).default_service(web::to(middleware::nothing)).wrap(from_fn(middleware::front)),
+    );
 }
 
 /// Registers every page.
 fn configure(config: &mut ServiceConfig) {
-    config.service(assets::asset);
-    config.service((login::show, login::enter, language::chosen, live::listen, live::in_use));
-    config.service((browsers::show, browsers::set_password, browsers::remove_password));
-    config.service((browsers::lock, browsers::sign_out));
-    config.service((account::show, account::change, account::sign_out, audit_log::show)).configure(people::configure);
+    config.service(crate::widgets::assets::asset);
+    config.service((
+        crate::access::login::show,
+        crate::access::login::enter,
+        language::chosen,
+        live::listen,
+        live::in_use,
+    ));
+    config.service((
+        crate::access::browsers::show,
+        crate::access::browsers::set_password,
+        crate::access::browsers::remove_password,
+    ));
+    config.service((crate::access::browsers::lock, crate::access::browsers::sign_out));
+    config
+        .service((
+            crate::access::account::show,
+            crate::access::account::change,
+            crate::access::account::sign_out,
+            crate::access::audit_log::show,
+        ))
+        .configure(crate::access::people::configure);
     setup::configure(config);
     config.service((alarm::show, alarm::archive, alarm::that_was_me));
     config.service((moments::show, jobs::begin, jobs::show, jobs::stop));
-    config.service((checks::show, checks::act, checks::set_audits, phones::show, phones::let_in, phones::close));
+    config.service((
+        checks::show,
+        checks::act,
+        checks::set_audits,
+        crate::access::phones::show,
+        crate::access::phones::let_in,
+        crate::access::phones::close,
+    ));
     config.service(home::home).service(home::later).service(safety::safety).configure(activity::configure);
     config.service((files::files, files::content, files::versions::versions, recovery::show, recovery::sheet::show));
     config.service((
@@ -120,7 +127,8 @@ fn configure(config: &mut ServiceConfig) {
 /// One page in one state, drawn from made-up data.
 #[cfg(test)]
 struct Example {
-    /// The page and the state, as in `home-busy`. It names the screenshot. One that ends in `-member` or `-viewer` is drawn for that role.
+    /// The page and the state, as in `home-busy`. It names the screenshot. One that ends in `-member` or `-viewer` is
+    /// drawn for that role.
     name: &'static str,
     draw: fn(&Visit) -> Page,
 }
@@ -130,19 +138,19 @@ struct Example {
 fn examples() -> Vec<Example> {
     let all: [Vec<Example>; _] = [
         // One line for each page.
-        account::examples(),
+        crate::access::account::examples(),
         alarm::examples::all(),
-        browsers::examples(),
+        crate::access::browsers::examples(),
         assistant::examples(),
         checks::examples(),
-        phones::examples(),
-        audit_log::examples(),
-        people::examples(),
+        crate::access::phones::examples(),
+        crate::access::audit_log::examples(),
+        crate::access::people::examples(),
         home::examples::all(),
         safety::examples(),
         activity::examples::all(),
-        failed::examples(),
-        login::examples(),
+        crate::widgets::failures::examples(),
+        crate::access::login::examples(),
         setup::examples(),
         files::examples(),
         moments::examples(),

@@ -9,10 +9,10 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder, get, post};
 use futures_util::{StreamExt, stream};
 use zoneward_http::api::Api;
 use zoneward_http::api::actions::browsers::admit;
-use zoneward_http::console_auth::browsers::SignInStanding;
+use zoneward_http::console_auth::browsers::SignInStatus;
 use zoneward_http::console_auth::watchers::BrowserStream;
 
-use super::signed_in::{SignedIn, secrets};
+use crate::access::signed_in::{SignedIn, secrets};
 
 /// A page is told to look at most so often.
 const TICK: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ impl Feed {
             let woken = tokio::time::timeout(TICK, self.watcher.woken.notified()).await.is_ok();
             if self.api.is_stopping() {
                 return None;
-            } else if !matches!(admit(&self.api, &self.secrets, false), SignInStanding::In(_)) {
+            } else if !matches!(admit(&self.api, &self.secrets, false), SignInStatus::In(_)) {
                 return Some((OUT, None));
             } else if !self.api.console_auth.watchers.has(&self.watcher) {
                 return Some((LATER, None));

@@ -5,22 +5,23 @@ mod changes;
 use actix_web::get;
 use actix_web::web::{Data, Path, ReqData};
 use maud::{Markup, html};
-use zoneward_consensus::continuous::TimeSpan;
 use zoneward_http::api::Api;
 use zoneward_http::api::queries::covered::{CoveredView, covered};
+use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_ops::errors::convert::doubt_text;
 use zoneward_ops::errors::typed;
+use zoneward_ops::i18n::capital;
 use zoneward_ops::moments::coverage::in_seconds;
-use zoneward_ops::typed_time::parse_at;
-use zoneward_ops::units::utc_time;
-use zoneward_ops::words::capital;
+use zoneward_ops::text::time_input::parse_at;
+use zoneward_ops::text::units::utc_time;
 
-use super::form::{Field, Fields};
-use super::parts::{Tone, back, callout, command, english_sentence, name, state};
-use super::signed_in::SignedIn;
-use super::time::PointInTime;
 use super::visit::{PATIENCE, encoded};
-use super::{MenuEntry, Page, PageResult, Visit, addresses};
+use super::{MenuEntry, Page, PageResult, Visit};
+use crate::access::signed_in::SignedIn;
+use crate::widgets::addresses;
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::parts::{StatusColor, back, callout, command, english_sentence, name, state};
+use crate::widgets::time::PointInTime;
 
 /// The width of the line in its own units, and the number of its links.
 const WIDTH: u64 = 1200;
@@ -94,11 +95,10 @@ fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
         view.covered.iter().map(|span| TimeSpan { from_ms: span.from.ms(), until_ms: span.until.ms() }).collect();
     let time = (!asked.time.is_empty()).then(|| parse_at(&asked.time, v.now_ms, &v.time_zone)).transpose();
     let d = TimelineDrawing { v, asked, view, spans, chosen: time.clone().unwrap_or_default() };
-    let title = say!(v, "Go back in time", "回到过去的时刻");
+    let title = say!(v, "Go back in time");
     let hint = html! {
-        (say!(v, "Click the line, or type a time such as “yesterday 18:00” or “2h ago”. The time zone is ",
-            "点击时间线，或输入时间，例如“昨天 18:00”或“2小时前”。时区为 "))
-        (name(format!("UTC{}", v.zoned(v.now_ms).strftime("%:z")))) (say!(v, ".", "。"))
+        (say!(v, "Click the line, or type a time such as “yesterday 18:00” or “2h ago”. The time zone is "))
+        (name(format!("UTC{}", v.zoned(v.now_ms).strftime("%:z")))) (say!(v, "."))
     };
     // Each look asks the targets, so the page is live only until it has its answer.
     let waits = view.reading.is_some();
@@ -107,16 +107,16 @@ fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
         (back(v, &above, name(&view.name)))
         div #heading .heading data-live[waits] { h1 { (title) } p { (d.summary()) } }
         div #line .stack data-live[waits] {
-            @for why in view.doubts.iter().take(3) { (callout(Tone::Warn, html! { p { (english_sentence(v, &doubt_text(why))) } })) }
+            @for why in view.doubts.iter().take(3) { (callout(StatusColor::Warn, html! { p { (english_sentence(v, doubt_text(why))) } })) }
             (super::alarm::notices(v, view.alarm.as_slice()))
             (d.line())
             @if !waits { @if let Some(ms) = d.chosen { (d.choice(ms)) } }
         }
         section #changes data-live[waits] { @if !d.spans.is_empty() { (d.changes()) } }
         form.card action=(v.to(addresses::moments(&view.id))) {
-            (Field::new("time", say!(v, "Time", "时间")).hint(hint).fault(time.err().map(|why| english_sentence(v, &why))).input("text", &asked.time))
+            (Field::new("time", say!(v, "Time")).hint(hint).fault(time.err().map(|why| english_sentence(v, &why))).input("text", &asked.time))
             @for (name, value) in asked.range.fields() { input type="hidden" name=(name) value=(value); }
-            div { button.quiet[d.chosen.is_some()] { (say!(v, "Go to this time", "转到这个时间")) } }
+            div { button.quiet[d.chosen.is_some()] { (say!(v, "Go to this time")) } }
         }
         section #spans data-live[waits] { @if !d.spans.is_empty() { (d.table()) } }
     };
@@ -129,26 +129,13 @@ impl TimelineDrawing<'_> {
         let gaps = self.spans.len().saturating_sub(1) as u64;
         let ends = self.spans.first().zip(self.spans.last());
         match ends.map(|(first, last)| (v.when(&first.from_ms), v.when(&last.until_ms))) {
-            None if self.view.reading.is_some() => say!(
-                v,
-                "The targets are being asked. This page updates by itself.",
-                "正在查询备份目标，页面会自动更新。"
-            ),
-            None => say!(
-                v,
-                "No moment is recorded yet. Continuous protection begins after a backup.",
-                "还没有记录任何时刻。持续保护在一次备份之后开始。"
-            ),
-            Some((from, until)) if gaps == 0 => say!(
-                v,
-                "Every moment from {from} until {until} can be restored.",
-                "从{from} 到{until} 的每个时刻都可以恢复。"
-            ),
+            None if self.view.reading.is_some() => say!(v, "The targets are being asked. This page updates by itself."),
+            None => say!(v, "No moment is recorded yet. Continuous protection begins after a backup."),
+            Some((from, until)) if gaps == 0 => say!(v, "Every moment from {from} until {until} can be restored."),
             Some((from, until)) => say!(
                 v,
                 "Every moment from {from} until {until} can be restored, except for {gaps}.",
-                "从{from} 到{until}，除 {gaps}外，每个时刻都可以恢复。",
-                gaps = v.many(gaps, "gap", "gaps", "段空档")
+                gaps = v.many(gaps, "gap", "gaps")
             ),
         }
     }
@@ -183,9 +170,9 @@ impl TimelineDrawing<'_> {
         let gaps =
             spans.windows(2).map(|pair| (pair[0].until_ms, pair[1].from_ms)).filter(|gap| gap.1 > start && gap.0 < end);
         let ranges = [
-            (TimelineRange::LastHours(1), say!(v, "Last hour", "最近一小时")),
-            (TimelineRange::LastHours(24), say!(v, "Last day", "最近一天")),
-            (TimelineRange::All, say!(v, "All", "全部")),
+            (TimelineRange::LastHours(1), say!(v, "Last hour")),
+            (TimelineRange::LastHours(24), say!(v, "Last day")),
+            (TimelineRange::All, say!(v, "All")),
         ];
         html! {
             div.card.days.times {
@@ -209,8 +196,8 @@ impl TimelineDrawing<'_> {
                         }
                     }
                 }
-                p.hush { (v.moment(&start)) span { @if end < v.now_ms { (v.moment(&end)) } @else { (say!(v, "Now", "现在")) } } }
-                nav.row aria-label=(say!(v, "Length of the line", "时间线的范围")) { @for (range, label) in ranges {
+                p.hush { (v.moment(&start)) span { @if end < v.now_ms { (v.moment(&end)) } @else { (say!(v, "Now")) } } }
+                nav.row aria-label=(say!(v, "Length of the line")) { @for (range, label) in ranges {
                     a.button.quiet.small href=(self.to(self.chosen, range)) aria-current=[(range == self.asked.range).then_some("true")] { (label) }
                 } }
             }
@@ -227,31 +214,31 @@ impl TimelineDrawing<'_> {
             let before = self.spans.iter().rfind(|span| span.until_ms < ms).map(|span| in_seconds(*span).until_ms);
             let after = self.spans.iter().find(|span| span.from_ms > ms).map(|span| in_seconds(*span).from_ms);
             return callout(
-                Tone::Warn,
+                StatusColor::Warn,
                 html! {
-                    p { strong { (say!(v, "{when} is not covered", "{when} 未被覆盖")) } }
-                    @if let Some(ms) = before { p { (say!(v, "The nearest time before: ", "之前最近的时间：")) (self.link(ms)) } }
-                    @if let Some(ms) = after { p { (say!(v, "The nearest time after: ", "之后最近的时间：")) (self.link(ms)) } }
+                    p { strong { (say!(v, "{when} is not covered")) } }
+                    @if let Some(ms) = before { p { (say!(v, "The nearest time before: ")) (self.link(ms)) } }
+                    @if let Some(ms) = after { p { (say!(v, "The nearest time after: ")) (self.link(ms)) } }
                 },
             );
         }
         let good = self.view.alarm.as_ref().and_then(|alarm| alarm.last_good.as_ref());
         let is_suspect = good.is_some_and(|good| good.at.ms() < ms);
         callout(
-            if is_suspect { Tone::Warn } else { Tone::Good },
+            if is_suspect { StatusColor::Warn } else { StatusColor::Good },
             html! {
-                p { strong { (say!(v, "{when} can be restored", "{when} 可以恢复")) } }
-                @if is_suspect { p { (say!(v, "It lies after the last good time.", "它晚于最后完好的时间。")) } }
+                p { strong { (say!(v, "{when} can be restored")) } }
+                @if is_suspect { p { (say!(v, "It lies after the last good time.")) } }
                 @if self.view.kind == "folder" {
                     div.row {
-                        a.button href=(v.to(format!("files?at={}&on={}", encoded(source), encoded(&time)))) { (say!(v, "Choose files", "选择文件")) }
-                        a.button.quiet href=(v.to(addresses::new_restore(&time, source))) { (say!(v, "Restore the whole folder", "恢复整个文件夹")) }
+                        a.button href=(v.to(format!("files?at={}&on={}", encoded(source), encoded(&time)))) { (say!(v, "Choose files")) }
+                        a.button.quiet href=(v.to(addresses::new_restore(&time, source))) { (say!(v, "Restore the whole folder")) }
                     }
                 } @else if v.is_owner() {
-                    p { a.button href=(v.to(addresses::load(&self.view.id, &time))) { (say!(v, "Bring back a table or a database", "找回表或数据库")) } }
+                    p { a.button href=(v.to(addresses::load(&self.view.id, &time))) { (say!(v, "Bring back a table or a database")) } }
                 } @else {
-                    p { (say!(v, "This command starts a private copy of the server as it was then:", "此命令会按当时的状态启动该服务器的私有副本：")) }
-                    (command(v, &format!("zoneward start latest:{} /var/tmp/copy --at {time}", typed(source))))
+                    p { (say!(v, "This command starts a private copy of the server as it was then:")) }
+                    (command(v, t!("zoneward start latest:{} /var/tmp/copy --at {time}", typed(source))))
                 }
             },
         )
@@ -262,19 +249,19 @@ impl TimelineDrawing<'_> {
         let older = self.spans.len().saturating_sub(ROWS_MAX);
         let length = |from: u64, until: u64| v.span(until.saturating_sub(from).div_ceil(1000));
         html! {
-            h2 { (say!(v, "Covered times", "已覆盖的时间")) }
+            h2 { (say!(v, "Covered times")) }
             table {
-                thead { tr { th scope="col" { (say!(v, "From", "起")) } th scope="col" { (say!(v, "Until", "止")) } } }
+                thead { tr { th scope="col" { (say!(v, "From")) } th scope="col" { (say!(v, "Until")) } } }
                 tbody { @for (n, span) in self.spans.iter().enumerate().skip(older).rev() {
                     tr { td { (self.link(in_seconds(*span).from_ms)) } td { (self.link(in_seconds(*span).until_ms)) } }
                     @if let Some(before) = self.spans[..n].last() {
-                        tr { td colspan="2" { (state(Tone::Warn, say!(v, "A gap of {long}", "空档 {long}", long = length(before.until_ms, span.from_ms)))) } }
+                        tr { td colspan="2" { (state(StatusColor::Warn, say!(v, "A gap of {long}", long = length(before.until_ms, span.from_ms)))) } }
                     }
                 } }
             }
             @if older > 0 {
-                p.hush { (say!(v, "This command lists the older ones too:", "此命令还会列出更早的时间：")) }
-                (command(v, &format!("zoneward versions {}", typed(&self.view.name))))
+                p.hush { (say!(v, "This command lists the older ones too:")) }
+                (command(v, t!("zoneward versions {}", typed(&self.view.name))))
             }
         }
     }

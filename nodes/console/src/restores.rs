@@ -11,17 +11,17 @@ use zoneward_actors::roles::restorer::put_back::PutBackCall;
 use zoneward_http::api::queries::restores as queries;
 use zoneward_http::api::queries::restores::RestoreView;
 use zoneward_http::api::{Api, actions};
-use zoneward_ops::units::{bytes, count};
+use zoneward_ops::text::units::{bytes, count};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::RestoreId;
 
 use super::files::fitting;
-use super::form::Fields;
-use super::parts::{
-    ByteProgress, Tone, back, callout, english, hero, moment_warnings, name, on_devices, post as button, running,
-};
-use super::signed_in::SignedIn;
 use super::{MenuEntry, Page, PageResult, Visit};
+use crate::access::signed_in::SignedIn;
+use crate::widgets::form::Fields;
+use crate::widgets::parts::{
+    ByteProgress, StatusColor, back, callout, english, hero, moment_warnings, name, on_devices, post as button, running,
+};
 
 #[cfg(test)]
 pub use self::examples::examples;
@@ -57,7 +57,7 @@ pub async fn retry(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<Sign
         &api,
         RestoreId(std::array::from_fn(|i| hash.0[i])),
         &id,
-        zoneward_ops::Asker::Browser,
+        zoneward_ops::Caller::Browser,
     )
     .await?;
     Ok(v.redirect(format!("restores/{}", again.id)))
@@ -69,13 +69,13 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
     let action = match r.state {
         // Only its own device stops or repeats it.
         _ if r.elsewhere.is_some() => html! {},
-        "incomplete" if r.failed > 0 => again(say!(v, "Try the failed ones again", "重试失败的文件")),
-        "failed" => again(say!(v, "Try again", "重试")),
-        "stopped" => again(say!(v, "Restore the rest", "恢复其余文件")),
+        "incomplete" if r.failed > 0 => again(say!(v, "Try the failed ones again")),
+        "failed" => again(say!(v, "Try again")),
+        "stopped" => again(say!(v, "Restore the rest")),
         _ => html! {},
     };
     let body = html! {
-        @if v.is_owner() { (back(v, "activity", say!(v, "Activity", "动态"))) } @else { (back(v, "files", say!(v, "All files", "全部文件"))) }
+        @if v.is_owner() { (back(v, "activity", say!(v, "Activity"))) } @else { (back(v, "files", say!(v, "All files"))) }
         (hero(tone, tone.icon(), &first, second, action))
         div #alarms .stack data-live { (super::alarm::notices(v, &r.alarms)) }
         div #progress data-live { @if r.ended.is_none() { (progress(v, r)) } }
@@ -85,97 +85,76 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
     Page::new(if v.is_owner() { MenuEntry::Activity } else { MenuEntry::Files }, first, body).busy(r.ended.is_none())
 }
 
-fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
-    let files = |n| v.many(n, "file", "files", "个文件");
-    let may_close = say!(
-        v,
-        "You may close this page. The restore goes on, even after a restart.",
-        "您可以关闭此页面。恢复会继续进行，设备重启后也不例外。"
-    );
+fn summary(v: &Visit, r: &RestoreView) -> (StatusColor, String, Markup) {
+    let files = |n| v.many(n, "file", "files");
+    let may_close = say!(v, "You may close this page. The restore goes on, even after a restart.");
     let (tone, first, second) = match r.state {
-        _ if r.stopping => (
-            Tone::Plain,
-            say!(v, "The restore is stopping", "正在停止恢复"),
-            say!(v, "On a slow line that takes a moment.", "线路较慢时需要稍等片刻。"),
-        ),
-        "waiting" => (Tone::Plain, say!(v, "The restore begins soon", "恢复即将开始"), may_close),
-        "running" => (Tone::Plain, say!(v, "Your files are being restored", "正在恢复您的文件"), may_close),
-        "done" if r.in_place => (
-            Tone::Good,
-            say!(v, "Your files are back", "您的文件已恢复"),
-            say!(v, "They lie in their old place.", "它们已回到原来的位置。"),
-        ),
+        _ if r.stopping => {
+            (StatusColor::Plain, say!(v, "The restore is stopping"), say!(v, "On a slow line that takes a moment."))
+        }
+        "waiting" => (StatusColor::Plain, say!(v, "The restore begins soon"), may_close),
+        "running" => (StatusColor::Plain, say!(v, "Your files are being restored"), may_close),
+        "done" if r.in_place => {
+            (StatusColor::Good, say!(v, "Your files are back"), say!(v, "They lie in their old place."))
+        }
         "done" => {
             let files = files(r.total_files.unwrap_or(r.files + r.kept));
             let size = bytes(r.total_bytes);
-            (
-                Tone::Good,
-                say!(v, "Your files are back", "您的文件已恢复"),
-                say!(v, "{files}, {size}, in the folder below.", "共 {files}，{size}，位于下面的文件夹中。"),
-            )
+            (StatusColor::Good, say!(v, "Your files are back"), say!(v, "{files}, {size}, in the folder below."))
         }
         "incomplete" if r.failed == 0 => (
-            Tone::Warn,
-            say!(v, "Some restored files may be corrupt", "部分恢复的文件可能已损坏"),
-            say!(
-                v,
-                "They changed during their backup, and are listed below.",
-                "它们在备份期间发生了变化，详见下方列表。"
-            ),
+            StatusColor::Warn,
+            say!(v, "Some restored files may be corrupt"),
+            say!(v, "They changed during their backup, and are listed below."),
         ),
         "incomplete" => {
             let why = match (r.unreachable, r.damaged) {
                 (1.., _) => {
-                    say!(v, "A target was away. Connect it, and try again.", "有备份目标无法访问。请连接后重试。")
+                    say!(v, "A target was away. Connect it, and try again.")
                 }
                 (_, 1..) => say!(
                     v,
-                    "Some stored data is damaged or missing. If a target is away, connect it and try again. An older version may be whole.",
-                    "部分已存数据损坏或丢失。如有备份目标无法访问，请连接后重试。较早的版本也许还完好。"
+                    "Some stored data is damaged or missing. If a target is away, connect it and try again. An older version may be whole."
                 ),
-                _ => say!(v, "The reasons are listed below.", "原因见下方列表。"),
+                _ => say!(v, "The reasons are listed below."),
             };
             // A failed path may be a whole folder or source, so only the files that came back are counted.
             match r.files + r.kept {
-                0 => (Tone::Bad, say!(v, "The files did not come back", "文件未能恢复"), why),
+                0 => (StatusColor::Bad, say!(v, "The files did not come back"), why),
                 n => (
-                    Tone::Bad,
-                    say!(v, "Some files did not come back", "部分文件未能恢复"),
-                    say!(v, "{back} came back. {why}", "已恢复 {back}。{why}", back = files(n)),
+                    StatusColor::Bad,
+                    say!(v, "Some files did not come back"),
+                    say!(v, "{back} came back. {why}", back = files(n)),
                 ),
             }
         }
         "stopped" => (
-            Tone::Warn,
-            say!(v, "The restore was stopped", "恢复已停止"),
-            say!(v, "The files that it finished stay in the folder.", "已恢复的文件仍保留在文件夹中。"),
+            StatusColor::Warn,
+            say!(v, "The restore was stopped"),
+            say!(v, "The files that it finished stay in the folder."),
         ),
         _ => {
-            return (
-                Tone::Bad,
-                say!(v, "The restore failed", "恢复失败"),
-                english(v, r.why.as_deref().unwrap_or_default()),
-            );
+            return (StatusColor::Bad, say!(v, "The restore failed"), english(v, r.why.clone().unwrap_or_default()));
         }
     };
-    let is_suspect = tone == Tone::Good && !r.alarms.is_empty();
-    (if is_suspect { Tone::Warn } else { tone }, first, html! { (second) })
+    let is_suspect = tone == StatusColor::Good && !r.alarms.is_empty();
+    (if is_suspect { StatusColor::Warn } else { tone }, first, html! { (second) })
 }
 
 fn progress(v: &Visit, r: &RestoreView) -> Markup {
     let label = match (&r.waits_for, r.total_files) {
-        (Some(why), _) => html! { (say!(v, "Waiting: ", "等待中：")) (english(v, why)) },
+        (Some(why), _) => html! { (say!(v, "Waiting: ")) (english(v, why)) },
         (None, Some(total)) => {
-            html! { (say!(v, "{done} of {total}", "{done} / {total}", done = count(r.done_files), total = v.many(total, "file", "files", "个文件"))) }
+            html! { (say!(v, "{done} of {total}", done = count(r.done_files), total = v.many(total, "file", "files"))) }
         }
-        (None, None) => html! { (say!(v, "Restoring", "正在恢复")) },
+        (None, None) => html! { (say!(v, "Restoring")) },
     };
     let total = (r.state == "running" || r.total_files.is_some()).then_some(r.total_bytes);
     let figures =
         ByteProgress { done: r.done_bytes, total, bytes_per_second: r.bytes_per_second, seconds_left: r.seconds_left };
     let stop_it = html! {
         @if r.elsewhere.is_none() {
-            form method="post" action=(v.to(format!("restores/{}/stop", r.id))) { button.quiet.small disabled[r.stopping] { (say!(v, "Stop", "停止")) } }
+            form method="post" action=(v.to(format!("restores/{}/stop", r.id))) { button.quiet.small disabled[r.stopping] { (say!(v, "Stop")) } }
         }
     };
     running(v, "restoring", label, &figures, stop_it)
@@ -185,8 +164,8 @@ fn paths(v: &Visit, all: &[String]) -> Markup {
     html! {
         ul.paths {
             @for path in all.iter().take(PATHS_SHOWN) { li { (name(path)) } }
-            @if all.is_empty() { li { (say!(v, "Everything", "全部文件")) } }
-            @if all.len() > PATHS_SHOWN { li.hush { (say!(v, "and {n} more", "及另外 {n} 项", n = all.len() - PATHS_SHOWN)) } }
+            @if all.is_empty() { li { (say!(v, "Everything")) } }
+            @if all.len() > PATHS_SHOWN { li.hush { (say!(v, "and {n} more", n = all.len() - PATHS_SHOWN)) } }
         }
     }
 }
@@ -194,34 +173,34 @@ fn paths(v: &Visit, all: &[String]) -> Markup {
 fn facts(v: &Visit, r: &RestoreView) -> Markup {
     html! {
         div.card { dl.facts {
-            dt { (say!(v, "Into the folder", "恢复到")) } dd { strong { (name(&r.to)) } (on_devices(v, std::slice::from_ref(&r.device))) }
-            dt { (say!(v, "Chosen", "所选内容")) } dd { (paths(v, &r.paths)) }
+            dt { (say!(v, "Into the folder")) } dd { strong { (name(&r.to)) } (on_devices(v, std::slice::from_ref(&r.device))) }
+            dt { (say!(v, "Chosen")) } dd { (paths(v, &r.paths)) }
             @if let Some(at) = r.taken.iter().filter(|taken| taken.moment).map(|taken| &taken.at).max() {
-                dt { (say!(v, "From the moment", "所用时刻")) } dd { (zoneward_ops::words::capital(&v.second(at))) }
-            } @else if let Some(started) = &r.checkpoint_started { dt { (say!(v, "From the backup of", "所用备份")) } dd { (v.moment(started)) } }
-            dt { (say!(v, "Requested", "发起时间")) } dd { (v.moment(&r.asked)) }
-            @if let Some(ended) = &r.ended { dt { (say!(v, "Ended", "结束时间")) } dd { (v.moment(ended)) } }
+                dt { (say!(v, "From the moment")) } dd { (zoneward_ops::i18n::capital(&v.second(at))) }
+            } @else if let Some(started) = &r.checkpoint_started { dt { (say!(v, "From the backup of")) } dd { (v.moment(started)) } }
+            dt { (say!(v, "Requested")) } dd { (v.moment(&r.asked)) }
+            @if let Some(ended) = &r.ended { dt { (say!(v, "Ended")) } dd { (v.moment(ended)) } }
         } }
     }
 }
 
 /// Things that are not quite as they were stored.
 fn notes(v: &Visit, r: &RestoreView) -> Markup {
-    let files = |n| v.many(n, "file", "files", "个文件");
+    let files = |n| v.many(n, "file", "files");
     html! {
         @if r.warnings + r.withheld + r.put_aside_count > 0 {
-            (callout(Tone::Warn, html! {
+            (callout(StatusColor::Warn, html! {
                 @if r.warnings > 0 {
-                    p { (say!(v, "An owner or an attribute could not be set for {n}. The content is whole.", "有 {n}的所有者或属性无法设置，内容是完整的。", n = files(r.warnings))) }
+                    p { (say!(v, "An owner or an attribute could not be set for {n}. The content is whole.", n = files(r.warnings))) }
                 }
                 @if r.withheld > 0 {
-                    p { (say!(v, "Special rights were taken from {n} of another device.", "来自其他设备的 {n}已被去除特殊权限。", n = files(r.withheld))) }
+                    p { (say!(v, "Special rights were taken from {n} of another device.", n = files(r.withheld))) }
                 }
                 @if let Some(first) = r.put_aside.first() {
                     @if r.in_place {
-                        p { (say!(v, "What lay there is kept ({n}): see ", "原先在那里的内容（{n}）已另行保留，见 ", n = files(r.put_aside_count))) (name(&first.kept)) }
+                        p { (say!(v, "What lay there is kept ({n}): see ", n = files(r.put_aside_count))) (name(&first.kept)) }
                     } @else {
-                        p { (say!(v, "{n} stood in the way. Nothing is lost: see ", "有 {n}挡住了位置，已另行保留，见 ", n = files(r.put_aside_count))) (name(&first.kept)) }
+                        p { (say!(v, "{n} stood in the way. Nothing is lost: see ", n = files(r.put_aside_count))) (name(&first.kept)) }
                     }
                 }
             }))
@@ -237,13 +216,13 @@ fn failures(v: &Visit, r: &RestoreView) -> Markup {
     let torn = fitting(r.torn.iter().map(row), facts(v, r).0.len() + used + 2000);
     html! {
         @if !torn.is_empty() {
-            h2 { (say!(v, "Possibly corrupt", "可能已损坏的文件")) }
+            h2 { (say!(v, "Possibly corrupt")) }
             table { tbody { @for row in torn { (row) } } }
         }
         @if !rows.is_empty() {
-            h2 { (say!(v, "Not restored", "未能恢复的文件")) }
+            h2 { (say!(v, "Not restored")) }
             table { tbody { @for row in rows { (row) } } }
-            @if rest > 0 { p.hush { (say!(v, "and {n} more", "及另外 {n} 项", n = count(rest))) } }
+            @if rest > 0 { p.hush { (say!(v, "and {n} more", n = count(rest))) } }
         }
     }
 }

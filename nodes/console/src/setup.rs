@@ -5,15 +5,15 @@ mod device;
 #[cfg(test)]
 mod examples;
 mod growth;
-mod lines;
 pub mod load;
 pub mod mirrors;
 mod new_computer;
 mod new_source;
 mod new_target;
-mod notices;
+mod notifications;
 mod providers;
-mod rules;
+mod restore_options;
+mod retention;
 mod schedule;
 mod source;
 mod source_settings;
@@ -22,7 +22,7 @@ mod states;
 mod store;
 mod target;
 mod target_form;
-mod way_back;
+mod target_test;
 
 use actix_web::get;
 use actix_web::web::{Data, ServiceConfig};
@@ -30,19 +30,25 @@ use maud::{Markup, html};
 use zoneward_http::api::queries::setup::Setup;
 use zoneward_http::api::{Api, queries};
 use zoneward_ops::bucket_store::{DiskView, StoreDiskState, StoreView};
-use zoneward_ops::units::bytes;
+use zoneward_ops::text::units::bytes;
 
-use self::states::SetupStanding;
-use super::parts::{Tone, back, choice, heading, name, named, state};
+use self::states::SetupStatus;
 use super::{MenuEntry, Page, PageResult, Visit};
+use crate::widgets::parts::{StatusColor, back, choice, heading, name, named, state};
 
 #[cfg(test)]
 pub use self::examples::examples;
 
 pub fn configure(config: &mut ServiceConfig) {
     config.service(show).service((schedule::show, schedule::save, schedule::remove, speed::show, speed::save));
-    config.service((rules::show, rules::save, providers::show, providers::begin));
-    config.service((notices::show, notices::ask, notices::add, notices::test, notices::remove));
+    config.service((retention::show, retention::save, providers::show, providers::begin));
+    config.service((
+        notifications::show,
+        notifications::ask,
+        notifications::add,
+        notifications::test,
+        notifications::remove,
+    ));
     // `new` and `picture` come before the ids, which would match them too.
     config.service((new_computer::show, new_computer::add, applications::show, applications::add));
     config.service((load::show, mirrors::show));
@@ -60,7 +66,7 @@ async fn show(api: Data<Api>, v: Visit) -> PageResult {
 
 /// The link from a page of one entry to the lists.
 fn up(v: &Visit) -> Markup {
-    back(v, "setup", say!(v, "Setup", "设置"))
+    back(v, "setup", say!(v, "Setup"))
 }
 
 /// One entry of a list.
@@ -68,7 +74,7 @@ struct Row {
     page: String,
     name: String,
     note: Markup,
-    standing: SetupStanding,
+    standing: SetupStatus,
 }
 
 fn page(v: &Visit, setup: &Setup) -> Page {
@@ -82,69 +88,55 @@ fn page(v: &Visit, setup: &Setup) -> Page {
         |s: &StoreView| s.reliability.number > 3 || s.availability.number > 3 || s.disks.iter().any(is_away);
     let lacks_only_notices = setup.is_nobody_told && troubled.is_empty() && !sources.is_empty() && !targets.is_empty();
     let first = match (troubled.as_slice(), sources.is_empty(), targets.is_empty()) {
-        (_, true, _) => html! { (say!(v, "Choose what to back up", "请选择要备份的内容")) },
-        (_, _, true) => html! { (say!(v, "Backups need a place", "备份需要存放的地方")) },
+        (_, true, _) => html! { (say!(v, "Choose what to back up")) },
+        (_, _, true) => html! { (say!(v, "Backups need a place")) },
         ([], ..) if setup.store.as_ref().is_some_and(is_troubled) => {
-            html! { (say!(v, "The zone's own store needs a look", "区域自有存储需要查看")) }
+            html! { (say!(v, "The zone's own store needs a look")) }
         }
         ([], ..) if setup.is_nobody_told => {
-            html! { (say!(v, "Nobody is warned if backups fail", "备份失败时，没有人会收到通知")) }
+            html! { (say!(v, "Nobody is warned if backups fail")) }
         }
-        ([], ..) => html! { (say!(v, "Everything is set up", "一切已设置妥当")) },
-        ([one], ..) => named(say!(v, "@ needs a look", "@ 需要查看"), &[&one.name]),
-        (all, ..) => html! { (say!(v, "{n} things need a look", "有 {n} 项需要查看", n = all.len())) },
+        ([], ..) => html! { (say!(v, "Everything is set up")) },
+        ([one], ..) => named(say!(v, "@ needs a look"), &[&one.name]),
+        (all, ..) => html! { (say!(v, "{n} things need a look", n = all.len())) },
     };
-    let second = say!(
-        v,
-        "Devices read the sources, and keep encrypted copies on the targets.",
-        "设备读取备份源，并把加密的副本存放到备份目标上。"
-    );
-    let no_source = say!(
-        v,
-        "A source is a folder that is backed up: your documents, your photos, a whole user folder.",
-        "备份源就是要备份的文件夹：您的文档、照片，或整个用户文件夹。"
-    );
-    let no_target = say!(
-        v,
-        "Backups need a place: a USB disk, a NAS, or online storage.",
-        "备份需要存放的地方：USB 硬盘、NAS，或网上的存储。"
-    );
-    let one_device = say!(
-        v,
-        "This is the only device. With three, backups go on while any one of them is off or broken.",
-        "目前只有这一台设备。有三台设备时，任何一台关机或损坏，备份都能继续。"
-    );
+    let second = say!(v, "Devices read the sources, and keep encrypted copies on the targets.");
+    let no_source =
+        say!(v, "A source is a folder that is backed up: your documents, your photos, a whole user folder.");
+    let no_target = say!(v, "Backups need a place: a USB disk, a NAS, or online storage.");
+    let one_device =
+        say!(v, "This is the only device. With three, backups go on while any one of them is off or broken.");
     let body = html! {
         (heading(first, second))
         div #untold data-live {
             @if lacks_only_notices {
-                a.button href=(v.to("notices")) { (say!(v, "Set up warnings", "设置通知")) }
+                a.button href=(v.to("notices")) { (say!(v, "Set up warnings")) }
             }
         }
-        (list(v, "sources", [say!(v, "Sources", "备份源"), say!(v, "Add a source", "添加备份源")], sources.is_empty().then_some(no_source), sources))
-        (list(v, "targets", [say!(v, "Targets", "备份目标"), say!(v, "Add a target", "添加备份目标")], targets.is_empty().then_some(no_target), targets))
-        (list(v, "devices", [say!(v, "Devices", "设备"), say!(v, "Add a device", "添加设备")], (devices.len() < 2).then_some(one_device), devices))
+        (list(v, "sources", [say!(v, "Sources"), say!(v, "Add a source")], sources.is_empty().then_some(no_source), sources))
+        (list(v, "targets", [say!(v, "Targets"), say!(v, "Add a target")], targets.is_empty().then_some(no_target), targets))
+        (list(v, "devices", [say!(v, "Devices"), say!(v, "Add a device")], (devices.len() < 2).then_some(one_device), devices))
         (store::section(v, setup))
         (store::friends(v, setup))
         (schedule::list(v, setup))
         section #care data-live {
-            h2 { (say!(v, "Looking after the backups", "维护备份")) }
+            h2 { (say!(v, "Looking after the backups")) }
             ul.choices {
-                (choice(&v.to("rules"), say!(v, "Old backups", "旧备份"), rules::summary(v, setup.rules.as_ref())))
-                (choice(&v.to("notices"), say!(v, "Warnings", "通知"), say!(v, "Hear of trouble by mail or on your phone", "通过邮件或手机得知问题")))
-                (choice(&v.to("checks"), say!(v, "Checks", "检查"), say!(v, "Make sure that the backups can be read", "确认备份可以读取")))
-                (choice(&v.to("speed"), say!(v, "Speed limit", "限速"), speed::summary(v, &setup.limits)))
+                (choice(&v.to("rules"), say!(v, "Old backups"), retention::summary(v, setup.rules.as_ref())))
+                (choice(&v.to("notices"), say!(v, "Warnings"), say!(v, "Hear of trouble by mail or on your phone")))
+                (choice(&v.to("checks"), say!(v, "Checks"), say!(v, "Make sure that the backups can be read")))
+                (choice(&v.to("speed"), say!(v, "Speed limit"), speed::summary(v, &setup.limits)))
             }
         }
         section #browsers data-live {
-            h2 { (say!(v, "Signing in", "登录")) }
-            @if !setup.browsers.is_empty() { p { (say!(v, "Signed in: ", "已登录：")) (name(setup.browsers.join(" · "))) } }
-            p { a href=(v.to("browsers")) { (say!(v, "Browsers that are signed in, and the password", "已登录的浏览器和密码")) } }
-            p { a href=(v.to("phones")) { (say!(v, "Let a phone in", "允许手机登录")) } }
-            p { a href=(v.to("people")) { (say!(v, "People with their own sign-in, and who did what", "拥有自己账户的人员，以及操作记录")) } }
+            h2 { (say!(v, "Signing in")) }
+            @if !setup.browsers.is_empty() { p { (say!(v, "Signed in: ")) (name(setup.browsers.join(" · "))) } }
+            p { a href=(v.to("browsers")) { (say!(v, "Browsers that are signed in, and the password")) } }
+            p { a href=(v.to("phones")) { (say!(v, "Let a phone in")) } }
+            p { a href=(v.to("people")) { (say!(v, "People with their own sign-in, and who did what")) } }
         }
     };
-    Page::new(MenuEntry::Setup, say!(v, "Setup", "设置"), body)
+    Page::new(MenuEntry::Setup, say!(v, "Setup"), body)
 }
 
 /// `id` is also the folder of the entries' pages.
@@ -186,7 +178,7 @@ fn targets(v: &Visit, setup: &Setup) -> Vec<Row> {
     let row = |t: &zoneward_http::api::views::TargetView| Row {
         page: format!("targets/{}", t.id),
         name: t.name.clone(),
-        note: html! { (target::place(v, t)) " · " (say!(v, "holds {n}", "已存 {n}", n = bytes(t.used_bytes))) },
+        note: html! { (target::place(v, t)) " · " (say!(v, "holds {n}", n = bytes(t.used_bytes))) },
         standing: states::target(v, setup, t),
     };
     setup.targets.iter().map(row).collect()
@@ -194,20 +186,20 @@ fn targets(v: &Visit, setup: &Setup) -> Vec<Row> {
 
 fn devices(v: &Visit, setup: &Setup) -> Vec<Row> {
     let row = |n: &zoneward_http::api::views::NodeView| {
-        let sources = v.many(device::sources(setup, n).count() as u64, "source", "sources", "个备份源");
-        let note = html! { @if n.this { (say!(v, "This device", "本设备")) " · " } (sources) };
+        let sources = v.many(device::sources(setup, n).count() as u64, "source", "sources");
+        let note = html! { @if n.this { (say!(v, "This device")) " · " } (sources) };
         Row { page: format!("devices/{}", n.id), name: n.name.clone(), note, standing: states::device(v, setup, n) }
     };
     setup.nodes.iter().map(row).collect()
 }
 
-impl SetupStanding {
+impl SetupStatus {
     /// Its place in a list: the worst first.
     fn rank(&self) -> u8 {
         match self.tone {
-            Tone::Bad => 0,
-            Tone::Warn => 1,
-            Tone::Plain | Tone::Good => 2,
+            StatusColor::Bad => 0,
+            StatusColor::Warn => 1,
+            StatusColor::Plain | StatusColor::Good => 2,
         }
     }
 }

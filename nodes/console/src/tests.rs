@@ -1,4 +1,5 @@
-//! Every example is drawn in both languages. With `ZONEWARD_PAGES=FOLDER` they are written there, for the browser's tests.
+//! Every example is drawn in every language. With `ZONEWARD_PAGES=FOLDER` they are written there, for the browser's
+//! tests.
 
 mod sentences;
 pub mod views;
@@ -9,16 +10,18 @@ use std::path::PathBuf;
 
 use zoneward_http::api::queries::top::TopBar;
 use zoneward_http::console_auth::people::PersonRole;
-use zoneward_ops::words::Lang;
+use zoneward_ops::i18n::Lang;
 
-use super::{Visit, assets, examples, frame, rights};
+use super::{Visit, examples};
+use crate::access::rights;
+use crate::widgets::{assets, frame};
 
 /// The moment of all examples: 18 December 2026, 09:30 UTC.
 pub const NOW_MS: u64 = 1_797_586_200_000;
 
 /// A moment before that of the examples, as the structs of REST have it.
 pub fn hours_ago(hours: f64) -> String {
-    zoneward_ops::units::utc_time((NOW_MS as f64 - hours * 3_600_000.0) as u64)
+    zoneward_ops::text::units::utc_time((NOW_MS as f64 - hours * 3_600_000.0) as u64)
 }
 
 pub fn visit(lang: Lang) -> Visit {
@@ -38,13 +41,14 @@ pub fn visit(lang: Lang) -> Visit {
 fn every_example_is_a_small_page_with_one_heading_and_relative_addresses() {
     let mut files: Vec<_> = assets::all().iter().map(|asset| (asset.address(), asset.text.to_owned())).collect();
     for example in examples() {
-        for (lang, code) in [(Lang::En, "en"), (Lang::Zh, "zh")] {
+        for &lang in Lang::ALL {
             let role = match example.name.rsplit('-').next() {
                 Some("member") => PersonRole::Member,
                 Some("viewer") => PersonRole::Viewer,
                 _ => PersonRole::Owner,
             };
-            let (v, name) = (Visit { role, ..visit(lang) }, format!("{}.{code}.html", example.name));
+            let v = Visit { role, ..visit(lang) };
+            let name = format!("{}.{}.html", example.name, lang.code());
             let page = (example.draw)(&v);
             let level = match example.name {
                 "home-empty" | "home-no-sources" | "files-empty" | "setup-empty" | "recovery-empty"
@@ -97,7 +101,7 @@ pub fn sources() -> Vec<(PathBuf, String)> {
 #[test]
 fn pages_change_the_zone_only_through_act() {
     for (path, text) in sources() {
-        assert!(!text.contains(concat!("zoneward_consensus", "::command")), "{}", path.display());
+        assert!(!text.contains(concat!("zoneward_model", "::commands")), "{}", path.display());
     }
 }
 

@@ -10,16 +10,18 @@ use actix_web::http::header::LOCATION;
 use actix_web::{FromRequest, HttpMessage, HttpRequest, HttpResponse};
 use jiff::tz::TimeZone;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use zoneward_base::message::Text;
 use zoneward_http::console_auth::people::PersonRole;
-use zoneward_ops::words::Lang;
-use zoneward_zone::clock::now_ms;
+use zoneward_ops::i18n::{self, Lang};
+use zoneward_ops::text::units::plural;
+use zoneward_zone::util::clock::now_ms;
 
-use super::signed_in::{SignedIn, cookies};
+use crate::access::signed_in::{SignedIn, cookies};
 
 /// How long a page waits for its list, before it says that this is being read.
 pub const PATIENCE: Duration = Duration::from_millis(1000);
 /// The cookie that keeps the language that was last chosen.
-const LANG_COOKIE: &str = "zoneward-lang";
+pub const LANG_COOKIE: &str = "zoneward-lang";
 
 /// Everything about a request that a page is drawn by.
 #[derive(Clone, Debug)]
@@ -81,12 +83,14 @@ impl Visit {
         HttpResponse::SeeOther().insert_header((LOCATION, self.to(page))).finish()
     }
 
-    /// A number of things: `2 files`, `2 个文件`. `zh` begins with its measure word.
-    pub fn many(&self, n: u64, one: &str, several: &str, zh: &str) -> String {
-        match self.lang {
-            Lang::En => zoneward_ops::units::plural(n, one, several),
-            Lang::Zh => format!("{} {zh}", zoneward_ops::units::count(n)),
-        }
+    /// A message in the visitor's language, with its commands as the visitor types them.
+    pub fn shown(&self, text: impl Into<Text>) -> String {
+        i18n::shown(self.lang, text)
+    }
+
+    /// A number of things: `2 files`.
+    pub fn many(&self, n: u64, one: &'static str, several: &'static str) -> String {
+        self.shown(plural(n, one, several))
     }
 }
 

@@ -1,55 +1,25 @@
 //! The REST API of a node, under `/api/v1`: HTTP/1.1 on the loopback interface, and over TLS if that is asked for.
 //! The same servers carry the console's pages.
 //!
-//! A request passes [`front`] (host, headers, token, limits, and every failure as a problem), then [`envelope`], then its
-//! handler. [`mod@document`] is the one list of handlers: what is not in it is not served, and what is served is described.
-//! Rules and examples: `docs/dev/api.md`.
+//! A request passes [`crate::api::protocol::middleware`] (host, headers, token, limits, and every failure as a
+//! problem), then [`protocol::envelope`], then its handler. [`protocol::openapi`] is the one list of handlers:
+//! what is not in it is not served, and what is served is described. Rules and examples: `docs/dev/api.md`.
 
 pub mod actions;
-mod activity;
-mod alarms;
-mod asker;
-mod backups;
-mod browsers;
 pub mod changes;
-pub mod connection;
 mod difference;
-mod document;
 pub mod download;
-mod envelope;
 mod events;
 pub mod file_jobs;
-mod files;
-mod front;
-mod jobs;
-mod keep;
-pub mod levels;
-mod live;
 mod metrics;
-mod names;
-mod nodes;
-mod noticed;
-mod page;
-mod pause;
 mod pictures;
-mod problem;
+pub mod protocol;
 pub mod queries;
-mod rate;
-mod reads;
-mod recovery;
-mod reply;
-mod restores;
-pub mod schedules;
-mod serve;
+mod registry;
+pub mod routes;
 pub mod share;
-mod sources;
+mod source_warnings;
 pub mod steps;
-mod store;
-mod stream;
-mod targets;
-mod times;
-mod tls;
-mod troubles;
 pub mod views;
 pub mod waits;
 mod watch;
@@ -60,15 +30,16 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use zoneward_actors::node::RunningNode;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_ops::NodeReports;
 
+pub use crate::api::protocol::middleware::{ForPage, names_no_host, problem_of};
+pub use crate::api::protocol::openapi::document;
+pub use crate::api::protocol::problem::{PROBLEM, Problem, ProblemBody};
+pub use crate::api::protocol::serve::{ApiServer, Listener, Listeners, bind, bind_tls, start_small};
+pub use crate::api::protocol::tls::OverTls;
 use crate::console_auth::ConsoleAuth;
-pub use document::document;
-pub use front::{ForPage, names_no_host, problem_of};
-pub use problem::{PROBLEM, Problem, ProblemBody};
-pub use serve::{ApiServer, Listener, Listeners, bind, bind_tls, start_small};
-pub use tls::OverTls;
 
 /// Bytes of a body.
 pub const BODY_LEN_MAX: usize = 1 << 20;
@@ -89,28 +60,25 @@ const WATCHED_AGE: Duration = Duration::from_millis(2500);
 pub struct Api {
     pub node: Arc<RunningNode>,
     pub console_auth: Arc<ConsoleAuth>,
-    /// The path of the home. No response shows it.
+    /// The path of the state directory. No response shows it.
     home: PathBuf,
     reports: Mutex<Option<(Instant, NodeReports)>>,
     /// Held while the nodes are asked for their reports.
     asking: Mutex<()>,
-    past: zoneward_ops::activity_log::ActivityLog,
+    past: zoneward_ops::health::activity_log::ActivityLog,
     pub marks: watch::Marks,
-    rates: rate::Rates,
-    failures: rate::Failures,
-    times: times::Times,
+    rates: crate::api::protocol::rate_limit::Rates,
+    failures: crate::api::protocol::rate_limit::Failures,
+    times: crate::api::protocol::request_times::Times,
     tally: metrics::tally::Tally,
     events: Arc<events::Events>,
-    levels: levels::Kept,
+    levels: crate::api::routes::safety_rating::Kept,
     file_jobs: file_jobs::FileJobs,
     downloads: download::Downloads,
     pictures: pictures::Pictures,
-    jobs: actions::jobs::Jobs,
-    noticed: noticed::Noticed,
-    counts: queries::estimate::Counts,
-    checks: actions::checks::Checks,
+    jobs: registry::JobRegistry,
+    noticed: source_warnings::SourceWarnings,
     drafts: actions::drafts::Drafts,
-    examinations: actions::examinations::Examinations,
 }
 
 /// A handler's response, or the reason why the request was not served.
@@ -121,26 +89,23 @@ impl Api {
         Self {
             node,
             console_auth,
-            past: zoneward_ops::activity_log::ActivityLog::new(&home),
+            past: zoneward_ops::health::activity_log::ActivityLog::new(&home),
             home,
             asking: Mutex::default(),
             marks: watch::Marks::default(),
             reports: Mutex::default(),
-            rates: rate::Rates::default(),
-            failures: rate::Failures::default(),
-            times: times::Times::default(),
+            rates: crate::api::protocol::rate_limit::Rates::default(),
+            failures: crate::api::protocol::rate_limit::Failures::default(),
+            times: crate::api::protocol::request_times::Times::default(),
             tally: metrics::tally::Tally::default(),
             events: Arc::default(),
-            levels: levels::Kept::default(),
+            levels: crate::api::routes::safety_rating::Kept::default(),
             file_jobs: file_jobs::FileJobs::default(),
             downloads: download::Downloads::default(),
-            noticed: noticed::Noticed::default(),
+            noticed: source_warnings::SourceWarnings::default(),
             pictures: Default::default(),
             jobs: Default::default(),
-            counts: Default::default(),
-            checks: Default::default(),
             drafts: Default::default(),
-            examinations: Default::default(),
         }
     }
 
@@ -194,11 +159,15 @@ impl Api {
         })
     }
 
-    /// Free text without the place of the home.
-    fn outside(&self, text: &str) -> String {
+    /// A message without the place of the state directory.
+    fn outside(&self, text: &Text) -> Text {
+        text.map_plain(&|plain| self.without_state_dir(plain))
+    }
+
+    fn without_state_dir(&self, plain: &str) -> String {
         match self.home.to_str() {
-            Some(home) if home.len() > 1 => text.replace(home, "(home)"),
-            _ => text.to_owned(),
+            Some(home) if home.len() > 1 => plain.replace(home, "(home)"),
+            _ => plain.to_owned(),
         }
     }
 }

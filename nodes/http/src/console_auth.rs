@@ -1,7 +1,8 @@
 //! Authentication for the console: a browser that reaches its port must prove who it is before it sees any backup.
 //!
 //! A browser signs in with a one-use code of `zoneward ui` or with a password, and gets a cookie. [`ConsoleAuth`] holds
-//! the codes, the sign-ins, the people and the limits on guessing. Sign-ins and people are saved in a file of the home.
+//! the codes, the sign-ins, the people and the limits on guessing. Sign-ins and people are saved in a file of the state
+//! directory.
 //!
 //! Nothing here is part of the zone's state, which any device can change. Of each code, cookie and password only a hash
 //! is kept. The caller passes the time of each request, so the rules can be tested without a clock.
@@ -10,7 +11,7 @@ pub mod audit_log;
 pub mod browsers;
 pub mod certificate;
 pub mod codes;
-mod guesses;
+mod login_throttle;
 pub mod password;
 pub mod people;
 pub mod watchers;
@@ -31,7 +32,7 @@ use zoneward_zone::home::{HomeFile, files};
 use self::audit_log::AuditLog;
 use self::browsers::Browsers;
 use self::codes::SignInCodes;
-use self::guesses::Guesses;
+use self::login_throttle::Guesses;
 use self::watchers::BrowserStreams;
 
 /// An idle browser is locked after this part of a day: 15 minutes.
@@ -105,7 +106,7 @@ pub struct ConsoleAuth {
     guesses: Mutex<BTreeMap<LoginAccount, Guesses>>,
 }
 
-/// Makes a code in a home that has no daemon yet. The next one to start accepts it.
+/// Makes a code in a state directory that has no daemon yet. The next one to start accepts it.
 pub fn leave_code(home: &Path, now_ms: u64) -> io::Result<String> {
     let mut codes = SignInCodes::default();
     let code = codes.make(now_ms);
@@ -118,12 +119,12 @@ pub fn stored(home: &Path) -> io::Result<Browsers> {
     Ok(HomeFile::<Browsers>::of(&files::CONSOLE, home).load()?.unwrap_or_default())
 }
 
-/// Saves them in a home that has no daemon.
+/// Saves them in a state directory that has no daemon.
 pub fn store(home: &Path, browsers: &Browsers) -> io::Result<()> {
     Ok(HomeFile::of(&files::CONSOLE, home).store(browsers)?)
 }
 
-/// [`ConsoleAuth::inherit`] in a home that has no daemon.
+/// [`ConsoleAuth::inherit`] in a state directory that has no daemon.
 pub fn inherit(home: &Path, lost: serde_json::Value) -> io::Result<Vec<String>> {
     let mut browsers = stored(home)?;
     let names = browsers.inherit(serde_json::from_value(lost)?)?;
@@ -140,7 +141,8 @@ fn take_left_code(home: &Path) -> io::Result<SignInCodes> {
 }
 
 impl ConsoleAuth {
-    /// Only the daemon that holds the home opens it. A damaged file must not stop the backups: it lets nobody in.
+    /// Only the daemon that holds the state directory opens it. A damaged file must not stop the backups: it lets
+    /// nobody in.
     pub fn open(home: &Path, node: NodeId, day_ms: u64) -> Self {
         let file = HomeFile::of(&files::CONSOLE, home);
         let mut browsers: Browsers = match file.load().map_err(io::Error::from) {
@@ -230,7 +232,7 @@ impl ConsoleAuth {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use super::browsers::{BrowserLabel, SignInStanding};
+    use super::browsers::{BrowserLabel, SignInStatus};
     use super::*;
 
     fn home() -> tempfile::TempDir {
@@ -244,7 +246,7 @@ mod tests {
     }
 
     fn is_in(console_auth: &ConsoleAuth, secret: &str) -> bool {
-        matches!(console_auth.browsers().admit([secret], 1, false), SignInStanding::In(_))
+        matches!(console_auth.browsers().admit([secret], 1, false), SignInStatus::In(_))
     }
 
     #[test]

@@ -11,6 +11,9 @@
 //! | `api` | the REST API, and the queries and actions that it shares with the console |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+#[macro_use]
+extern crate zoneward_base;
+
 pub mod api;
 pub mod console_auth;
 pub mod qr;

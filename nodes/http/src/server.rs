@@ -1,6 +1,6 @@
 //! Starts and stops HTTP servers. No caller could act on a failure to stop, so it is logged.
 
-mod lasting;
+mod idle_servers;
 
 use std::io;
 use std::thread::JoinHandle;
@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use actix_web::dev::{Server, ServerHandle};
 use tracing::{error, warn};
 
-pub use self::lasting::{ListeningSocket, ServerLimits, serve};
+pub use self::idle_servers::{ListeningSocket, ServerLimits, serve};
 
 /// Waits for a thread to end. `None` if it panicked.
 pub fn join<T>(thread: JoinHandle<T>) -> Option<T> {
@@ -47,7 +47,7 @@ pub(crate) fn start(
         Ok(handle) => Ok(RunningServer(handle, Some(thread))),
         Err(_) => match thread.join() {
             Ok(Err(e)) => Err(e),
-            _ => Err(io::Error::other("the server ended at once")),
+            _ => Err(io::Error::other(t!("the server ended at once"))),
         },
     }
 }

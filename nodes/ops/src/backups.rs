@@ -15,17 +15,18 @@ mod watch;
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::roles::scheduler::turns::fit_of;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::turns::DeviceFitness;
+use zoneward_actors::roles::scheduler::backup_queue::fit_of;
+use zoneward_base::message::Text;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::backup_queue::DeviceFitness;
+use zoneward_model::records::{Checkpoint, State};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::errors::ZoneError;
 
 pub use self::begin::{BeginBackup, begin, companions};
 pub use self::run::{BackupResult, run, wait_for};
-pub use self::stop::{StopSelection, stop, waiting_for_room};
+pub use self::stop::{StopSelection, stop, waiting_for_space};
 pub use self::waiting::WaitingSources;
 pub use self::watch::{BackupWatch, Observer};
 use crate::OpContext;
@@ -48,7 +49,7 @@ pub fn all_sources(state: &State) -> Vec<SourceId> {
 /// Refuses to read this device's sources while a rollback has changed only a part of them.
 pub fn refuse_in_maintenance(state: &State, me: NodeId) -> Result<(), Failure> {
     let Some((node, maintenance)) = state.in_maintenance().find(|(node, _)| *node == me) else { return Ok(()) };
-    Err(in_maintenance(format!("{}: {} is under way", node_name(state, node), maintenance.reason)))
+    Err(in_maintenance(t!("{}: {} is under way", node_name(state, node), maintenance.reason)))
 }
 
 /// The name of a node, or its id if the state lacks it.
@@ -60,10 +61,10 @@ fn node_name(state: &State, id: NodeId) -> String {
 }
 
 /// Names a running checkpoint, and its devices.
-pub fn being_made(state: &State, checkpoint: &Checkpoint) -> String {
+pub fn being_made(state: &State, checkpoint: &Checkpoint) -> Text {
     let devices = state.devices_in(checkpoint);
-    let on = if devices.is_empty() { String::new() } else { format!(" on {}", devices.join(", ")) };
-    format!("backup {} is being made{on}", checkpoint.seq)
+    let on = if devices.is_empty() { Text::default() } else { t!(" on {}", Text::join(devices.iter(), ", ")) };
+    t!("backup {} is being made{on}", checkpoint.seq)
 }
 
 /// The failure of a command whose daemon went away.

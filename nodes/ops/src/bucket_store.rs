@@ -13,24 +13,24 @@ use std::time::{Duration, Instant};
 use zoneward_actors::services::garage::StoreCensus;
 use zoneward_actors::services::garage::engine::GarageError;
 use zoneward_actors::services::garage::engine::program::{GarageProgram, TESTED};
-use zoneward_consensus::bucket_store::{BucketStore, StoreChange};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::log::chain;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
+use zoneward_model::records::bucket_store::{BucketStore, StoreChange};
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::chain;
 
 pub use self::buckets::{add_bucket, remove_bucket, set_copies, write_key};
 pub use self::disks::{DiskChangePlan, DiskRequest, Forecast, NewDisk, free_device};
 pub use self::view::{BucketView, DiskView, StoreDiskState, StoreLevel, StoreView};
 use crate::errors::{Failure, exit, table};
-use crate::troubles::{Severity, Trouble, TroubleKind, garage_trouble, sentences};
-use crate::units::count;
-use crate::words::Lang;
+use crate::health::issues::{HealthIssue, HealthIssueKind, Severity, garage_issue, sentences};
+use crate::text::units::count;
 use crate::{OpContext, OpOutcome};
 
 /// The pause between two looks at the devices.
 const LOOK: Duration = Duration::from_millis(250);
-/// A trouble that lasts so long ends a wait. An engine that starts again takes less.
+/// A problem that lasts so long ends a wait. An engine that starts again takes less.
 const HINDRANCE: Duration = Duration::from_secs(30);
 /// The pause between two lines of progress.
 const SAY_EVERY: Duration = Duration::from_secs(5);
@@ -38,9 +38,7 @@ const SAY_EVERY: Duration = Duration::from_secs(5);
 /// The link to whoever waits for an operation.
 pub struct StoreObserver<'a> {
     pub stop: Arc<AtomicBool>,
-    pub say: &'a dyn Fn(String),
-    /// For the texts of troubles, which the catalog does not translate.
-    pub lang: Lang,
+    pub say: &'a dyn Fn(Text),
 }
 
 impl From<GarageError> for Failure {
@@ -52,7 +50,7 @@ impl From<GarageError> for Failure {
     }
 }
 
-fn refused(what: impl Into<String>) -> Failure {
+fn refused(what: impl Into<Text>) -> Failure {
     Failure::new(table::STORE_REFUSED, what)
 }
 
@@ -68,30 +66,30 @@ fn change(cx: &OpContext, change: StoreChange) -> Result<Arc<State>, Failure> {
     cx.propose(Command::Store { change })
 }
 
-/// The trouble of this device, if it has no Garage that can be used.
-pub fn garage_lack(device: String) -> Option<Trouble> {
-    GarageProgram::find().err().map(|unfit| garage_trouble(device, unfit))
+/// The problem of this device, if it has no Garage that can be used.
+pub fn garage_lack(device: String) -> Option<HealthIssue> {
+    GarageProgram::find().err().map(|unfit| garage_issue(device, unfit))
 }
 
 /// Fails unless this device can run the store.
 fn require_garage() -> Result<(), Failure> {
     let Err(unfit) = GarageProgram::find() else { return Ok(()) };
     let what = match &unfit.found {
-        None => format!("the store needs the program garage, release {TESTED}"),
-        Some(found) => format!("the store needs garage {TESTED}, and this device has release {found}"),
+        None => t!("the store needs the program garage, release {TESTED}"),
+        Some(found) => t!("the store needs garage {TESTED}, and this device has release {found}"),
     };
-    Err(garage_trouble(String::new(), unfit)
+    Err(garage_issue(String::new(), unfit)
         .commands()
         .into_iter()
         .fold(Failure::new(table::GARAGE_UNFIT, what), Failure::help))
 }
 
-/// The end of a wait for the store, with the trouble that caused it.
-fn not_whole(trouble: &Trouble, lang: Lang, me: &str) -> Failure {
-    let is_lost = matches!(trouble.kind, TroubleKind::StoreObjectsLost { .. });
+/// The end of a wait for the store, with the problem that caused it.
+fn not_whole(issue: &HealthIssue, me: &str) -> Failure {
+    let is_lost = matches!(issue.kind, HealthIssueKind::StoreObjectsLost { .. });
     let kind = if is_lost { table::STORE_NOT_WHOLE.with_exit(exit::DAMAGE) } else { table::STORE_NOT_WHOLE };
-    let failure = Failure::new(kind, "the store is not whole").why(sentences::text(lang, trouble));
-    sentences::commands(lang, trouble, me).into_iter().take(1).fold(failure, Failure::help)
+    let failure = Failure::new(kind, "the store is not whole").why(sentences::text(issue));
+    sentences::commands(issue, me).into_iter().take(1).fold(failure, Failure::help)
 }
 
 pub fn init(cx: &OpContext, copies: u8) -> Result<OpOutcome<()>, Failure> {
@@ -126,7 +124,7 @@ pub fn settle(cx: &OpContext, watch: &StoreObserver) -> Result<(), Failure> {
     wait(cx, watch, is_settled)
 }
 
-/// Fails when objects are lost, or when a trouble lasts that keeps the store from its goal.
+/// Fails when objects are lost, or when a problem lasts that keeps the store from its goal.
 fn wait(
     cx: &OpContext,
     watch: &StoreObserver,
@@ -145,23 +143,23 @@ fn wait(
         if is_reached(store, &found) {
             return Ok(());
         }
-        let troubles = crate::troubles::of_store(&state, &reports, &found, now_ms());
-        let hinders = |t: &&Trouble| {
+        let troubles = crate::health::issues::of_store(&state, &reports, &found, now_ms());
+        let hinders = |t: &&HealthIssue| {
             t.severity > Severity::Info
                 && !matches!(
                     t.kind,
-                    TroubleKind::StoreFull { .. }
-                        | TroubleKind::BucketUnsaved { .. }
-                        | TroubleKind::BucketEmptied { .. }
+                    HealthIssueKind::StoreFull { .. }
+                        | HealthIssueKind::BucketUnsaved { .. }
+                        | HealthIssueKind::BucketEmptied { .. }
                 )
         };
-        let mending = found.running.values().filter(|report| report.unfetched.is_empty());
-        let blocks: u64 = mending.map(|report| report.missing_blocks).sum();
+        let repair_state = found.running.values().filter(|report| report.unfetched.is_empty());
+        let blocks: u64 = repair_state.map(|report| report.missing_blocks).sum();
         match troubles.iter().find(hinders) {
             Some(t)
                 if !found.lost.is_empty() || store.lacks() > 0 || (blocks == 0 && unhindered.elapsed() > HINDRANCE) =>
             {
-                return Err(not_whole(t, watch.lang, &me));
+                return Err(not_whole(t, &me));
             }
             Some(_) => {}
             None => unhindered = Instant::now(),
@@ -169,7 +167,7 @@ fn wait(
         if said.elapsed() > SAY_EVERY {
             let checked = found.counted.len();
             let all = store.staying().count();
-            (watch.say)(format!("devices checked: {checked} of {all}; blocks to fetch: {}", count(blocks)));
+            (watch.say)(t!("devices checked: {checked} of {all}; blocks to fetch: {}", count(blocks)));
             said = Instant::now();
         }
         std::thread::sleep(LOOK);

@@ -1,4 +1,4 @@
-//! The surroundings of an operation: the zone's authority, the home, the nodes' reports, and who asks.
+//! The surroundings of an operation: the zone's authority, the state directory, the nodes' reports, and who asks.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,15 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use zoneward_actors::node::{NodeReport, RunningNode};
-use zoneward_actors::roles::scheduler::turns::{self, ProposalResults};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::gate::{AwaitedWork, WorkRequest};
-use zoneward_consensus::model::State;
+use zoneward_actors::roles::scheduler::backup_queue::{self, ProposalResults};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::gate::{AwaitedWork, WorkRequest};
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{Digest, NodeId, TargetId};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::HomeError;
-use zoneward_zone::home::consent::Consent;
-use zoneward_zone::rehearsal::Rehearsal;
+use zoneward_zone::home::allowlist::Consent;
+use zoneward_zone::state::dry_run::DryRunDepth;
 use zoneward_zone::{Authority, Zone};
 
 use crate::errors::{Failure, table};
@@ -23,10 +24,10 @@ use crate::errors::{Failure, table};
 /// Each node's own report.
 pub type NodeReports = Arc<BTreeMap<NodeId, NodeReport>>;
 
-/// Who asks for a change. A token's scopes hold in the whole zone, but the files and the network of one device open only
-/// to those whom somebody on that device let in (decision 0101).
+/// Who asks for a change. A token's scopes hold in the whole zone, but the files and the network of one device open
+/// only to those whom somebody on that device let in (decision 0101).
 #[derive(Clone, Copy, Debug)]
-pub enum Asker {
+pub enum Caller {
     /// A command that was typed on this device.
     Typed,
     /// A browser that is signed in to this device's console.
@@ -35,7 +36,7 @@ pub enum Asker {
     Token(Option<Digest>),
 }
 
-impl Asker {
+impl Caller {
     /// Whether a source that they name counts as typed on this device.
     pub fn is_of_this_device(self, consent: Consent<'_>) -> Result<bool, HomeError> {
         match self {
@@ -49,7 +50,7 @@ impl Asker {
 #[derive(Debug)]
 pub struct OpOutcome<T> {
     pub value: T,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Text>,
 }
 
 impl<T> OpOutcome<T> {
@@ -57,21 +58,21 @@ impl<T> OpOutcome<T> {
         Self::with_warnings(value, Vec::new())
     }
 
-    pub fn with_warnings(value: T, warnings: Vec<String>) -> Self {
+    pub fn with_warnings(value: T, warnings: Vec<Text>) -> Self {
         Self { value, warnings }
     }
 }
 
 /// The way to the zone's authority.
 enum Access<'a> {
-    /// A command's handle: on the home's own store, or on the daemon that serves the home.
+    /// A command's handle: on the state directory's own store, or on the daemon that serves the state directory.
     Zone(RefCell<&'a mut Zone>),
     /// The running node itself. It may be a witness, which has no handle.
     Node(&'a Arc<RunningNode>),
 }
 
 pub struct OpContext<'a> {
-    pub asker: Asker,
+    pub asker: Caller,
     access: Access<'a>,
     me: NodeId,
     home: PathBuf,
@@ -79,18 +80,19 @@ pub struct OpContext<'a> {
 }
 
 impl<'a> OpContext<'a> {
-    /// The context of a typed command. `reports` asks the home's daemon, and returns `None` if there is none.
+    /// The context of a typed command. `reports` asks the state directory's daemon, and returns `None` if there is
+    /// none.
     pub fn of_zone(zone: &'a mut Zone, reports: impl Fn() -> Option<NodeReports> + 'a) -> Self {
         let me = zone.node();
         let home = zone.home.dir().to_owned();
-        Self { asker: Asker::Typed, access: Access::Zone(RefCell::new(zone)), me, home, reports: Box::new(reports) }
+        Self { asker: Caller::Typed, access: Access::Zone(RefCell::new(zone)), me, home, reports: Box::new(reports) }
     }
 
     /// The context of a request to a running node.
     pub fn of_node(
         node: &'a Arc<RunningNode>,
         home: &Path,
-        asker: Asker,
+        asker: Caller,
         reports: impl Fn() -> NodeReports + 'a,
     ) -> Self {
         let reports = Box::new(move || Some(reports()));
@@ -100,9 +102,13 @@ impl<'a> OpContext<'a> {
     /// Refuses a token that was not made on this device with `--setup` (decision 0101).
     pub fn require_setup(&self) -> Result<(), Failure> {
         match self.asker {
-            Asker::Typed | Asker::Browser => Ok(()),
-            Asker::Token(Some(hash)) if zoneward_sources::allowed::is_allowed_for_setup(&self.home, hash)? => Ok(()),
-            Asker::Token(_) => Err(Failure::new(table::SETUP_TOKEN_NEEDED, "the token may not set up this device")
+            Caller::Typed | Caller::Browser => Ok(()),
+            Caller::Token(Some(hash))
+                if zoneward_sources::consent::allowed::is_allowed_for_setup(&self.home, hash)? =>
+            {
+                Ok(())
+            }
+            Caller::Token(_) => Err(Failure::new(table::SETUP_TOKEN_NEEDED, "the token may not set up this device")
                 .why("no scope alone opens a device's folders, or lets it call a new server")
                 .help("on this device: zoneward token create --setup, with the scope that the request needs")),
         }
@@ -163,7 +169,7 @@ impl<'a> OpContext<'a> {
     }
 
     /// Set if the state is a copy that will be dropped. Nothing else may be changed then.
-    pub fn rehearsal(&self) -> Option<Rehearsal> {
+    pub fn rehearsal(&self) -> Option<DryRunDepth> {
         match &self.access {
             Access::Zone(zone) => zone.borrow().rehearsal(),
             Access::Node(_) => None,
@@ -206,15 +212,15 @@ impl<'a> OpContext<'a> {
         })
     }
 
-    /// Proposes commands by [`turns::propose_all`].
+    /// Proposes commands by [`backup_queue::propose_all`].
     pub fn propose_all(&self, commands: Vec<Command>) -> Result<ProposalResults, Failure> {
         Ok(match &self.access {
-            Access::Zone(zone) => turns::propose_all(commands, |command| zone.borrow_mut().propose(command))?,
+            Access::Zone(zone) => backup_queue::propose_all(commands, |command| zone.borrow_mut().propose(command))?,
             Access::Node(node) => {
                 for command in &commands {
                     node.ask_for_work_of(command);
                 }
-                node.with_majority(|node| turns::propose_all(commands, |c| node.propose(c)))?
+                node.with_majority(|node| backup_queue::propose_all(commands, |c| node.propose(c)))?
             }
         })
     }
@@ -258,7 +264,7 @@ impl<'a> OpContext<'a> {
 }
 
 /// Hears what a long operation has to say while it runs.
-pub trait Voice {
-    fn say(&self, line: &str);
-    fn warn(&self, line: &str);
+pub trait Reporter {
+    fn say(&self, line: &Text);
+    fn warn(&self, line: &Text);
 }

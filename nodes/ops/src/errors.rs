@@ -6,10 +6,11 @@ pub mod table;
 
 use std::fmt;
 
+use zoneward_base::message::Text;
+
 pub(crate) use self::fault::as_conflict;
 pub use self::fault::{RefusedField, RequestFault};
-use crate::advice::AdviceDevice;
-use crate::escape::one_line;
+use crate::text::escape::on_one_line;
 
 /// Exit codes (`docs/cli.md`). Any other code is a failure; codes may be added.
 pub mod exit {
@@ -58,25 +59,15 @@ pub struct Failure {
     /// Stable number, searchable: `ZW-1001`.
     pub code: u16,
     pub exit: i32,
-    pub what: String,
-    pub why: Option<String>,
-    pub help: Option<String>,
-    /// Where the commands of the help are typed.
-    pub device: AdviceDevice,
+    pub what: Text,
+    pub why: Option<Text>,
+    pub help: Option<Text>,
     pub fault: Option<Box<RequestFault>>,
 }
 
 impl Failure {
-    pub fn new(kind: FailureKind, what: impl Into<String>) -> Self {
-        Self {
-            code: kind.number,
-            exit: kind.exit,
-            what: what.into(),
-            why: None,
-            help: None,
-            device: AdviceDevice::This,
-            fault: None,
-        }
+    pub fn new(kind: FailureKind, what: impl Into<Text>) -> Self {
+        Self { code: kind.number, exit: kind.exit, what: what.into(), why: None, help: None, fault: None }
     }
 
     /// Whether the failure has this kind's number.
@@ -84,29 +75,29 @@ impl Failure {
         self.code == kind.number
     }
 
-    pub fn why(mut self, why: impl Into<String>) -> Self {
+    pub fn why(mut self, why: impl Into<Text>) -> Self {
         self.why = Some(why.into());
         self
     }
 
-    pub fn help(self, help: impl Into<String>) -> Self {
-        Self { help: Some(help.into()), device: AdviceDevice::This, ..self }
+    pub fn help(self, help: impl Into<Text>) -> Self {
+        Self { help: Some(help.into()), ..self }
     }
 
     /// Help with a command that is typed on another device.
-    pub fn help_elsewhere(self, help: impl Into<String>) -> Self {
-        Self { device: AdviceDevice::Other, ..self.help(help) }
+    pub fn help_elsewhere(self, help: impl Into<Text>) -> Self {
+        self.help(help.into().elsewhere())
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error[ZW-{}] {}", self.code, one_line(&self.what))?;
+        t!("error[ZW-{}] {}", self.code, on_one_line(&self.what)).fmt(f)?;
         if let Some(why) = &self.why {
-            write!(f, "\n  because: {}", one_line(why))?;
+            t!("\n  because: {}", on_one_line(why)).fmt(f)?;
         }
         if let Some(help) = &self.help {
-            write!(f, "\n  help: {}", one_line(help))?;
+            t!("\n  help: {}", on_one_line(help)).fmt(f)?;
         }
         Ok(())
     }
@@ -114,4 +105,4 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-pub use zoneward_zone::paths::typed;
+pub use zoneward_zone::util::paths::typed;

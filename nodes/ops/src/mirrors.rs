@@ -3,13 +3,13 @@
 //! Each operation is about this device's own folder, so only those who may set this device up call them, and the
 //! daemon's [`MirrorKeeper`].
 
-mod keeper;
 mod last_moment;
 mod moves;
+mod portability;
 mod program;
+mod ransomware_check;
+mod service;
 mod setup;
-mod suspect;
-mod travel;
 mod update;
 mod view;
 
@@ -19,26 +19,26 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::WHY_LEN_MAX;
-use zoneward_consensus::mirrors::{MirrorChange, MirrorFolder};
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::WHY_LEN_MAX;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::mirrors::{MirrorChange, MirrorFolder};
 use zoneward_restore::mirror::MirrorError;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::restore::RestoreProgress;
 use zoneward_zone::home::HomeError;
-use zoneward_zone::log::chain;
-use zoneward_zone::path_warnings::shorten;
+use zoneward_zone::util::log::chain;
 
-pub use self::keeper::MirrorKeeper;
 pub use self::moves::{MovedSource, Takeover, switch, takeover};
+pub use self::ransomware_check::SuspectFiles;
+pub use self::service::MirrorKeeper;
 pub use self::setup::{AddMirror, SettingsChange, add, inherit, refuse_target, remove, set};
-pub use self::suspect::SuspectFiles;
 pub use self::update::{divergence, rejoin, update};
 pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_heard, status_lines};
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::units::show_path;
+use crate::text::units::show_path;
 
 /// The pause between two looks at a lock or at the state.
 const LOOK: Duration = Duration::from_millis(50);
@@ -47,7 +47,7 @@ const LOOK: Duration = Duration::from_millis(50);
 pub struct MirrorObserver<'a> {
     pub progress: &'a RestoreProgress,
     /// Gets a line for each step that may take long.
-    pub say: &'a dyn Fn(String),
+    pub say: &'a dyn Fn(Text),
 }
 
 impl MirrorObserver<'_> {
@@ -68,7 +68,7 @@ impl MirrorObserver<'_> {
             }
             looks += 1;
             if looks == 40 {
-                (self.say)("waiting for other work on this folder".into());
+                (self.say)(t!("waiting for other work on this folder"));
             }
             self.pause()?;
         }
@@ -88,16 +88,12 @@ impl From<MirrorError> for Failure {
     }
 }
 
-fn refused(what: impl Into<String>) -> Failure {
+fn refused(what: impl Into<Text>) -> Failure {
     Failure::new(table::MIRROR_REFUSED, what)
 }
 
 fn require_folder(path: &Path) -> Result<(), Failure> {
-    if path.is_dir() {
-        Ok(())
-    } else {
-        Err(refused(format!("{} is missing: is the right disk mounted?", path.display())))
-    }
+    if path.is_dir() { Ok(()) } else { Err(refused(t!("{} is missing: is the right disk mounted?", path.display()))) }
 }
 
 pub(crate) fn path_of(folder: &MirrorFolder) -> &Path {
@@ -106,21 +102,21 @@ pub(crate) fn path_of(folder: &MirrorFolder) -> &Path {
 
 /// A source as a word of a command that is typed on its device.
 fn word(path: &[u8]) -> String {
-    crate::words::next::path(path)
+    crate::i18n::next_commands::path(path)
 }
 
 fn known(state: &State, id: SourceId) -> Result<&Source, Failure> {
-    state.sources.get(&id).ok_or_else(|| crate::source_paths::no_source(&id.to_string()))
+    state.sources.get(&id).ok_or_else(|| crate::paths::source_paths::no_source(&id.to_string()))
 }
 
 /// The mirror of a source on this device. The failure says what the device has instead.
 fn own_mirror<'s>(state: &State, source: &'s Source, me: NodeId) -> Result<&'s MirrorFolder, Failure> {
     source.mirror_on(me).ok_or_else(|| match source.mirrors.folders.get(&me) {
-        _ if source.is_live_on(me) => refused(format!("{} is live on this device", show_path(&source.path))),
-        Some(folder) => refused(format!("another device has taken over from {}", show_path(&folder.path)))
-            .help(format!("zoneward mirror rejoin {}", word(&folder.path))),
-        None => refused(format!("this device has no mirror of {}", show_path(&source.path)))
-            .help(format!("zoneward mirror add {} --to DIR", word(&state.full_name(source)))),
+        _ if source.is_live_on(me) => refused(t!("{} is live on this device", show_path(&source.path))),
+        Some(folder) => refused(t!("another device has taken over from {}", show_path(&folder.path)))
+            .help(t!("zoneward mirror rejoin {}", word(&folder.path))),
+        None => refused(t!("this device has no mirror of {}", show_path(&source.path)))
+            .help(t!("zoneward mirror add {} --to DIR", word(&state.full_name(source)))),
     })
 }
 
@@ -129,7 +125,7 @@ fn change(cx: &OpContext, source: SourceId, change: MirrorChange) -> Result<std:
 }
 
 /// A failure as the state keeps it.
-fn in_brief(failure: &Failure) -> String {
-    let text = failure.why.as_ref().map_or_else(|| failure.what.clone(), |why| format!("{}: {why}", failure.what));
-    shorten(text, WHY_LEN_MAX - 4)
+fn in_brief(failure: &Failure) -> Text {
+    let text = failure.why.as_ref().map_or_else(|| failure.what.clone(), |why| t!("{}: {why}", failure.what));
+    text.shortened(WHY_LEN_MAX - 4)
 }

@@ -2,22 +2,23 @@
 //! mean a checkpoint.
 //!
 //! This file decides which state a request means. It also words the state that was taken of each source, because that
-//! may be older than the time that was asked for, or have ruined or missing files.
+//! may be older than the time that was asked for, or have corrupted or missing files.
 
 pub mod changes;
 pub mod coverage;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_restore::moment::TakenState;
 use zoneward_sectors::ids::NodeId;
-use zoneward_zone::paths::absolute;
+use zoneward_zone::util::paths::absolute;
 
 use crate::errors::{Failure, table, typed};
-use crate::typed_time::exact;
-use crate::units::{count, show_path, utc_time};
-pub use zoneward_restore::when::RestoreTime;
+use crate::text::time_input::exact;
+use crate::text::units::{count, show_path, utc_time};
+pub use zoneward_restore::planning::point_in_time::RestoreTime;
 
 /// The state that a checkpoint's name means, alone or with a time.
 pub fn when(state: &State, checkpoint: &str, at_ms: Option<u64>) -> Result<RestoreTime, Failure> {
@@ -47,7 +48,7 @@ pub struct TakenView {
     pub moment: bool,
     #[serde(skip)]
     pub is_emptied: bool,
-    /// Files of that backup that look ruined in the moment, if they are enough for an alarm.
+    /// Files of that backup that look corrupted in the moment, if they are enough for an alarm.
     pub ruined: u64,
     #[serde(skip)]
     pub is_stray: bool,
@@ -86,35 +87,34 @@ impl TakenView {
         all
     }
 
-    pub fn text(&self, when: RestoreTime) -> String {
+    pub fn text(&self, when: RestoreTime) -> Text {
         let Self { source, local, checkpoint, .. } = self;
         match (self.moment, when) {
-            (true, _) if self.is_emptied => format!(
+            (true, _) if self.is_emptied => t!(
                 "{source} is taken at {local}, after most files of backup {checkpoint} were deleted or moved. For an earlier moment, add --at TIME"
             ),
             (true, RestoreTime::Newest) => {
-                format!("{source} is taken at its newest moment, {local}. For an earlier one, add --at TIME")
+                t!("{source} is taken at its newest moment, {local}. For an earlier one, add --at TIME")
             }
-            (true, _) => format!("{source} is taken as it was at {local}"),
-            (false, _) => format!("{source} is taken from backup {checkpoint}, as it was at {local}"),
+            (true, _) => t!("{source} is taken as it was at {local}"),
+            (false, _) => t!("{source} is taken from backup {checkpoint}, as it was at {local}"),
         }
     }
 
-    pub fn warnings(&self) -> impl Iterator<Item = String> {
+    pub fn warnings(&self) -> impl Iterator<Item = Text> {
         let source = &self.source;
-        let late = self.late.iter().map(|path| format!("this moment lacks the last change of {path}"));
+        let late = self.late.iter().map(|path| t!("this moment lacks the last change of {path}"));
         let mut all = Vec::new();
         if self.is_stray {
-            let stray =
-                format!("this moment of {source} is from its former device. Another one had taken over by then");
+            let stray = t!("this moment of {source} is from its former device. Another one had taken over by then");
             all.push(stray);
         }
         if self.ruined > 0 {
-            all.push(format!(
+            all.push(t!(
                 "this moment of {source} has files that look ruined, as by ransomware: {}",
                 count(self.ruined)
             ));
-            all.push(format!("to get their good versions: zoneward undo {}", typed(source)));
+            all.push(t!("to get their good versions: zoneward undo {}", typed(source)));
         }
         all.into_iter().chain(late)
     }

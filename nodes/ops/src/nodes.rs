@@ -1,13 +1,14 @@
 //! Renames nodes, notes their houses, and changes whether they take work.
 
+pub mod leaving;
+pub mod quorum;
 pub mod roster;
-pub mod votes;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::edit_check::of_node;
-use zoneward_consensus::hosts::is_site_domain;
-use zoneward_consensus::model::{Standing, State};
-use zoneward_consensus::roster::RosterRole;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::edit_conflicts::of_node;
+use zoneward_model::membership::roster::RosterRole;
+use zoneward_model::planning::failure_domains::is_site_domain;
+use zoneward_model::records::{MemberState, State};
 use zoneward_sectors::ids::{Digest, NodeId};
 
 use crate::errors::{Failure, table};
@@ -19,7 +20,7 @@ use crate::{OpContext, OpOutcome};
 pub struct ChangeNode {
     pub node: NodeId,
     pub name: Option<String>,
-    pub standing: Option<Standing>,
+    pub standing: Option<MemberState>,
     /// The house in which it stands. An empty one, or `site`, is the zone's site.
     pub domain: Option<String>,
     /// The node's settings as the asker saw them.
@@ -29,7 +30,7 @@ pub struct ChangeNode {
 pub fn change(cx: &OpContext, request: ChangeNode) -> Result<OpOutcome<()>, Failure> {
     let ChangeNode { node, name, standing, domain, mut seen } = request;
     let standing = standing.map(|asked| fitting_standing(&cx.state(), node, asked)).transpose()?;
-    if standing.is_some_and(|asked| asked != Standing::Faulty) {
+    if standing.is_some_and(|asked| asked != MemberState::Faulty) {
         refuse_given_up(cx, node)?;
     }
     let moved = domain.map(|domain| domain_command(cx, node, domain.trim())).transpose()?.flatten();
@@ -52,11 +53,11 @@ fn domain_command(cx: &OpContext, node: NodeId, domain: &str) -> Result<Option<C
     Ok(Some(Command::SetNodeDomain { node, domain }))
 }
 
-fn fitting_standing(state: &State, node: NodeId, asked: Standing) -> Result<Standing, Failure> {
+fn fitting_standing(state: &State, node: NodeId, asked: MemberState) -> Result<MemberState, Failure> {
     refuse_witness(state, node)?;
     // A witness that was marked as broken comes back as a witness.
-    Ok(if asked == Standing::Member && state.role(node) == Some(RosterRole::Witness) {
-        Standing::Witness
+    Ok(if asked == MemberState::Member && state.role(node) == Some(RosterRole::Witness) {
+        MemberState::Witness
     } else {
         asked
     })
@@ -65,13 +66,13 @@ fn fitting_standing(state: &State, node: NodeId, asked: Standing) -> Result<Stan
 /// Refuses to wait for a node again that `recover-quorum` gave up. It is never heard again.
 fn refuse_given_up(cx: &OpContext, node: NodeId) -> Result<(), Failure> {
     let state = cx.state();
-    let Some(broken) = state.nodes.get(&node).filter(|n| n.standing == Standing::Faulty && n.wipe.is_none()) else {
+    let Some(broken) = state.nodes.get(&node).filter(|n| n.standing == MemberState::Faulty && n.wipe.is_none()) else {
         return Ok(());
     };
     if !cx.has_given_up(node)? {
         return Ok(());
     }
-    let what = format!("{} was given up, and the zone never listens to it again", broken.name);
+    let what = t!("{} was given up, and the zone never listens to it again", broken.name);
     Err(Failure::new(table::NODE_GIVEN_UP, what.clone())
         .help("let it join again with an empty home: zoneward node invite, then zoneward node replace OLD NEW")
         .conflict(what))
@@ -79,7 +80,7 @@ fn refuse_given_up(cx: &OpContext, node: NodeId) -> Result<(), Failure> {
 
 /// Refuses a change that makes sense only for a node that holds work.
 pub fn refuse_witness(state: &State, node: NodeId) -> Result<(), Failure> {
-    if state.nodes.get(&node).is_some_and(|n| n.standing == Standing::Witness) {
+    if state.nodes.get(&node).is_some_and(|n| n.standing == MemberState::Witness) {
         let what = "a witness holds no work";
         return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, what)
             .help("zoneward node remove takes it out")
@@ -89,7 +90,7 @@ pub fn refuse_witness(state: &State, node: NodeId) -> Result<(), Failure> {
 }
 
 /// Sets the standing as a step of removing, replacing or wiping a node. Unlike [`change`], this takes a witness too.
-pub fn set_standing(cx: &OpContext, node: NodeId, standing: Standing) -> Result<(), Failure> {
+pub fn set_standing(cx: &OpContext, node: NodeId, standing: MemberState) -> Result<(), Failure> {
     cx.propose(Command::SetNode { node, name: None, standing: Some(standing) }).map(drop)
 }
 

@@ -10,27 +10,30 @@ mod selection;
 
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::parts::RemainingFiles;
+use zoneward_base::message::Text;
+use zoneward_model::sources::partial_backups::RemainingFiles;
 use zoneward_restore::history::{History, SourceOrder};
+use zoneward_restore::planning::in_place;
+use zoneward_restore::safeguards::destination;
 use zoneward_restore::{
-    DryRunSink, ForeseenFindings, GroupStage, HeldSource, RestoreOptions, RestoreRequest, destination,
-    foresee_checkpoint, in_place, restore_by_source, sources_of,
+    DryRunReport, DryRunSink, GroupStage, HeldSource, RestoreOptions, RestoreRequest, predict_checkpoint,
+    restore_by_source, sources_of,
 };
-use zoneward_sectors::entry::EntryKind;
 use zoneward_sectors::extract::ExtractError;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport};
-use zoneward_sources::bucket::restore::{BucketRestore, KeyPreview, restore as restore_bucket};
+use zoneward_sectors::tree::entry::EntryKind;
+use zoneward_sources::kinds::bucket::restore::{BucketRestore, KeyPreview, restore as restore_bucket};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within as within;
+use zoneward_zone::util::paths::is_within as within;
 
 pub use self::selection::{FileSelection, missing};
-use crate::Voice;
+use crate::Reporter;
 use crate::errors::{Failure, exit, table};
-use crate::stored_names::{absolute, listed, name, one_name};
-use crate::units::{bytes, plural, show_path};
-use crate::words::next;
+use crate::i18n::next_commands;
+use crate::paths::stored_names::{absolute, listed, name, one_name};
+use crate::text::units::{bytes, plural, show_path};
 
 /// A restore that was checked, and can be run or previewed.
 pub struct CheckedRestore {
@@ -63,7 +66,7 @@ impl CheckedRestore {
         selection: FileSelection,
         place: RestorePlace<'_>,
         options: RestoreOptions,
-        voice: &dyn Voice,
+        voice: &dyn Reporter,
     ) -> Result<Self, Failure> {
         let mut plan = Self { checkpoint, selection, to: None, base: None, options, buckets: Vec::new() };
         plan.warn_of_parts(zone, voice);
@@ -82,7 +85,7 @@ impl CheckedRestore {
         Ok(plan)
     }
 
-    pub(crate) fn warn_of_parts(&self, zone: &Zone, voice: &dyn Voice) {
+    pub(crate) fn warn_of_parts(&self, zone: &Zone, voice: &dyn Reporter) {
         for (held, rest) in zoneward_restore::parts_among(zone, self.checkpoint, self.selection.paths()) {
             voice.warn(&only_part(&show_path(&held.name), rest));
         }
@@ -101,7 +104,7 @@ impl CheckedRestore {
             within: self.selection.paths(),
             wanted: &|path, is_dir| self.selection.wants(path, is_dir),
             options: self.options,
-            threads: crate::machine::threads(),
+            threads: crate::process::machine::threads(),
         })
     }
 
@@ -111,7 +114,7 @@ impl CheckedRestore {
         zone: &Zone,
         progress: &RestoreProgress,
         each: &mut DryRunSink<'_>,
-    ) -> Result<ForeseenFindings, Failure> {
+    ) -> Result<DryRunReport, Failure> {
         if let Some((_, source)) = self.to().and_then(destination::obstacle) {
             let what = "make the directory to restore to";
             let why = match source.kind() {
@@ -120,7 +123,7 @@ impl CheckedRestore {
             };
             return Err(ZoneError::from(RestoreError::from(why)).into());
         }
-        self.with_request(|request| foresee_checkpoint(zone, request, progress, each)).map_err(not_restored)
+        self.with_request(|request| predict_checkpoint(zone, request, progress, each)).map_err(not_restored)
     }
 
     /// Restores the files. The report is filled also if that fails. `reached` is called as each group of sources
@@ -160,9 +163,9 @@ impl CheckedRestore {
 }
 
 /// The warning for a source of which a backup is only a part.
-pub fn only_part(name: &str, rest: RemainingFiles) -> String {
+pub fn only_part(name: &str, rest: RemainingFiles) -> Text {
     let files = plural(rest.files, "file", "files");
-    format!("this backup holds only a part of {name}: it lacks {files} with {}", bytes(rest.bytes))
+    t!("this backup holds only a part of {name}: it lacks {files} with {}", bytes(rest.bytes))
 }
 
 /// The exit code of a restore that ran to its end.
@@ -214,7 +217,7 @@ fn buckets(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<V
 /// Names the sources of other devices that a restore in place leaves out. Refuses if nothing else is there, or if the
 /// files of two devices would go to one place.
 fn check_devices(
-    voice: &dyn Voice,
+    voice: &dyn Reporter,
     zone: &Zone,
     checkpoint: CheckpointId,
     selection: &FileSelection,
@@ -234,9 +237,9 @@ fn check_devices(
         let is_remote =
             |held: &HeldSource| zone.state().source_ever(held.source).is_some_and(|source| source.is_remote());
         let text = if choice.workloads.iter().all(is_remote) {
-            format!("Zoneward never writes to these. Restore them with --to DIR: {names}")
+            t!("Zoneward never writes to these. Restore them with --to DIR: {names}")
         } else {
-            format!("these are no folders, and need zoneward restore with --into or --to: {names}")
+            t!("these are no folders, and need zoneward restore with --into or --to: {names}")
         };
         if choice.workloads.iter().any(is_named) {
             return Err(Failure::new(table::WORKLOAD_UNFIT, text));
@@ -260,24 +263,24 @@ fn check_devices(
     let left = listed(choice.left.iter().map(|h| &h.name));
     if choice.taken.is_empty() {
         return Err(Failure::new(table::DEVICE_NEEDED, "the backup holds no source of this device")
-            .help(format!("restore with --to DIR, or name the sources to bring here: {left}")));
+            .help(t!("restore with --to DIR, or name the sources to bring here: {left}")));
     }
-    voice.say(&format!("sources of other devices are restored in place only if you name them: {left}"));
+    voice.say(&t!("sources of other devices are restored in place only if you name them: {left}"));
     Ok(())
 }
 
 /// Translates a restore's error. A disk that is not mounted gets help that fits a restore.
 fn not_restored(e: ZoneError) -> Failure {
     match e {
-        ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, e.to_string())
+        ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, Text::of(&e))
             .help("mount it, or confirm that this is right: --allow-other-disk; nothing was changed"),
         e => e.into(),
     }
 }
 
-pub(crate) fn only_by_itself(bucket: &HeldSource) -> String {
-    format!(
+pub(crate) fn only_by_itself(bucket: &HeldSource) -> Text {
+    t!(
         "a bucket is restored in place only by itself: zoneward restore latest {} --in-place",
-        next::path(&bucket.name)
+        next_commands::path(&bucket.name)
     )
 }

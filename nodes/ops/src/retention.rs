@@ -1,43 +1,43 @@
-//! Backups only grow unless some are given up, and a backup that was given up by mistake may have been the only one.
+//! Backups only grow unless some are abandoned, and a backup that was abandoned by mistake may have been the only one.
 //!
-//! So deletion has three stages. A checkpoint is *forgotten*, by hand or by the zone's rules. During a *grace* period
-//! it can be taken back. After that, a *prune* frees its room. The operations here check such a request, word its
-//! warnings, and propose the commands; the state machine has the last word.
+//! So deletion has three stages. A checkpoint is *forgotten*, by hand or by the zone's retention policy. During a
+//! *grace period* period it can be taken back. After that, a *prune* frees its space. The operations here check such a
+//! request, word its warnings, and propose the commands; the state machine has the last word.
 //!
-//! One stolen device must not be able to erase the history. So a request that shortens the grace needs the owner's
-//! signature, and rules that keep less wait for it (decision 0391).
+//! One stolen device must not be able to erase the history. So a request that shortens the grace period needs the
+//! owner's signature, and rules that keep less wait for it (decision 0391).
 
 mod forget;
-pub mod former;
 pub mod freed;
-mod halves;
 mod numbers;
+mod older_half;
 mod owner;
+mod policy;
+pub mod previous_policy;
 pub mod prune;
-pub mod room;
-mod rules;
+pub mod space;
 mod tags;
 pub mod unreferenced;
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::retention_rules::{RetentionRules, over};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{Checkpoint, State};
+use zoneward_model::retention::retention_policy::{RetentionPolicy, over};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use crate::OpContext;
 use crate::errors::Failure;
-use crate::notices::changes::{self, ChangeKind};
+use crate::notifications::alerts::changes::{self, ChangeKind};
 pub use forget::{ForgetPlan, ForgetRequest, ForgetSelection, can_forget, forget, plan, undelete};
 pub use numbers::{find, find_where, numbers};
 pub use owner::{OwnerKeyPrompt, excuse, owner_word};
-pub use rules::{SetRetention, set};
+pub use policy::{SetRetention, set};
 pub use tags::{TagChange, check_new_tags, check_tags, tag, tag_as_owner, that_was_me};
 
 /// The rules that `init` offers.
-pub fn standard() -> RetentionRules {
-    RetentionRules { last: 10, daily: 7, weekly: 5, monthly: 12, ..RetentionRules::default() }
+pub fn standard() -> RetentionPolicy {
+    RetentionPolicy { last: 10, daily: 7, weekly: 5, monthly: 12, ..RetentionPolicy::default() }
 }
 
 /// The command line that gives a zone the [`standard`] rules.
@@ -56,7 +56,8 @@ fn in_grace(state: &State) -> Vec<CheckpointId> {
     forgotten.map(|c| c.id).filter(|id| !over.contains(id)).collect()
 }
 
-/// Brings the zone's credited time up to date, because graces and waits begin at it. A daemon does that by itself.
+/// Brings the zone's trusted time up to date, because grace periods and waits begin at it. A daemon does that by
+/// itself.
 fn credit_time(cx: &OpContext) -> Result<(), Failure> {
     if cx.has_workers() { Ok(()) } else { cx.with_zone(zoneward_backup::work::foreground::credit_time) }
 }

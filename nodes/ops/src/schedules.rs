@@ -6,22 +6,23 @@ pub mod settings;
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
+use zoneward_actors::roles::scheduler::backup_queue::fit_of;
 use zoneward_actors::roles::scheduler::calendar::{self, ScheduleStatus};
-use zoneward_actors::roles::scheduler::turns::fit_of;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::NAME_LEN_MAX;
-use zoneward_consensus::model::{CheckpointKind, Source, Standing, State};
-use zoneward_consensus::policy::{DailyWindow, Schedule};
-use zoneward_consensus::turns::{DeviceFitness, OFF_MS};
-use zoneward_consensus::workloads::DrillSchedule;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::NAME_LEN_MAX;
+use zoneward_model::planning::backup_queue::{DeviceFitness, OFF_MS};
+use zoneward_model::records::policy::{DailyWindow, Schedule};
+use zoneward_model::records::{CheckpointKind, MemberState, Source, State};
+use zoneward_model::sources::workloads::DrillSchedule;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::errors::{Failure, table, typed};
-use crate::notices::changes::{self, ChangeKind};
-use crate::source_paths::no_source;
-use crate::units::show_path;
-use crate::window::{parse_window, show_window};
+use crate::notifications::alerts::changes::{self, ChangeKind};
+use crate::paths::source_paths::no_source;
+use crate::text::units::show_path;
+use crate::text::window::{parse_window, show_window};
 use crate::{OpContext, OpOutcome};
 
 /// Minutes that a schedule waits for idle nodes at most: a week.
@@ -65,12 +66,12 @@ pub fn set(cx: &OpContext, request: SetSchedule) -> Result<OpOutcome<Option<Sche
         .values()
         .filter(|s| schedule.covers(s))
         .filter_map(|s| Some((helper.filter(|id| !s.is_on(*id))?, s)));
-    let steps: Vec<String> = foreign
+    let steps: Vec<Text> = foreign
         .map(|(id, s)| {
-            format!(
+            t!(
                 "{} drills only what is allowed there: zoneward source allow {}",
                 state.label(id),
-                crate::words::next::path(&s.path)
+                crate::i18n::next_commands::path(&s.path)
             )
         })
         .collect();
@@ -82,7 +83,7 @@ pub fn set(cx: &OpContext, request: SetSchedule) -> Result<OpOutcome<Option<Sche
     let mut warnings = old.as_ref().map(|old| dropped_sources(&state, &name, old)).unwrap_or_default();
     warnings.extend(steps);
     if stays_paused {
-        warnings.push(format!("schedule {name} is still paused: zoneward schedule set {} --resume", typed(&name)));
+        warnings.push(t!("schedule {name} is still paused: zoneward schedule set {} --resume", typed(&name)));
     }
     Ok(OpOutcome::with_warnings(old, warnings))
 }
@@ -95,7 +96,8 @@ pub fn remove(cx: &OpContext, name: &str, seen: Option<Digest>) -> Result<OpOutc
     Ok(OpOutcome::with_warnings((), dropped_sources(&state, name, &old)))
 }
 
-/// Has the channels told if a schedule may make fewer backups than it did. One that runs once a year is as good as paused.
+/// Has the channels told if a schedule may make fewer backups than it did. One that runs once a year is as good as
+/// paused.
 fn tell(cx: &OpContext, state: &State, name: &str, old: &Schedule) {
     if !old.makes_backups() {
         return;
@@ -111,7 +113,7 @@ fn tell(cx: &OpContext, state: &State, name: &str, old: &Schedule) {
 
 fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Failure> {
     state.policy.schedules.get(name).ok_or_else(|| {
-        Failure::new(table::NO_SUCH_SCHEDULE, format!("no schedule is called {name:?}"))
+        Failure::new(table::NO_SUCH_SCHEDULE, t!("no schedule is called {name:?}"))
             .help("zoneward schedule ls lists them")
             .missing("no schedule has this name")
     })
@@ -119,7 +121,7 @@ fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Failure> {
 
 pub fn check_name(name: &str) -> Result<(), Failure> {
     if name.len() > NAME_LEN_MAX || name.chars().any(char::is_control) {
-        let detail = format!("at most {NAME_LEN_MAX} bytes without control characters");
+        let detail = t!("at most {NAME_LEN_MAX} bytes without control characters");
         return Err(Failure::out_of_range("the name").at("name", detail));
     }
     Ok(())
@@ -155,7 +157,7 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
     };
     let idle_wait_min = request.idle_wait_min.unwrap_or(old.idle_wait_min);
     if idle_wait_min > IDLE_WAIT_MAX {
-        return Err(Failure::out_of_range("the time to wait").at("/idle_wait_minutes", format!("0 … {IDLE_WAIT_MAX}")));
+        return Err(Failure::out_of_range("the time to wait").at("/idle_wait_minutes", t!("0 … {IDLE_WAIT_MAX}")));
     }
     if let Some((i, id)) = request.sources.iter().flatten().enumerate().find(|(_, id)| !state.sources.contains_key(id))
     {
@@ -163,7 +165,7 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
     }
     let node = request.drill_node.unwrap_or(old.drill.and_then(|plan| plan.node));
     let drill = request.drills.unwrap_or(old.drill.is_some()).then_some(DrillSchedule { node });
-    let can_drill = |id| drill.is_some() && state.nodes.get(&id).is_some_and(|n| n.standing != Standing::Witness);
+    let can_drill = |id| drill.is_some() && state.nodes.get(&id).is_some_and(|n| n.standing != MemberState::Witness);
     if request.drill_node.flatten().is_some_and(|id| !can_drill(id)) {
         let what = "only a schedule of drills names a device, and that must be no witness";
         return Err(Failure::new(table::WORKLOAD_UNFIT, what).at("/drill/node", what));
@@ -181,7 +183,7 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
         ..old
     };
     if let Some(source) = schedule.sources.iter().filter_map(|id| state.sources.get(id)).find(|s| !schedule.covers(s)) {
-        let what = format!("a schedule of this kind can do nothing with {}", show_path(&source.path));
+        let what = t!("a schedule of this kind can do nothing with {}", show_path(&source.path));
         return Err(Failure::new(table::WORKLOAD_UNFIT, &what).at("/sources", what));
     }
     if !calendar::meets_window(&schedule, now_ms()) {
@@ -189,7 +191,7 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
         let window = window.map_or_else(String::new, show_window);
         return Err(Failure::new(
             table::SCHEDULE_OUTSIDE_WINDOW,
-            format!("the cron line {cron:?} never falls into {window}"),
+            t!("the cron line {cron:?} never falls into {window}"),
         )
         .why("the schedule may begin only between these hours")
         .help("change --cron or --window; --window any removes the window")
@@ -199,9 +201,9 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
 }
 
 fn check_cron(cron: &str, time_zone: Option<&str>) -> Result<(), Failure> {
-    let unusable = |field: &str, why: String| {
+    let unusable = |field: &str, why: Text| {
         let line = time_zone.map_or_else(String::new, |z| format!(" in {z}"));
-        Failure::new(table::BAD_CRON, format!("the cron line {cron:?}{line} cannot be used"))
+        Failure::new(table::BAD_CRON, t!("the cron line {cron:?}{line} cannot be used"))
             .why(why.clone())
             .help("minute hour day month weekday, for example '30 2 * * *' for half past two each night")
             .at(field, why)
@@ -217,16 +219,16 @@ fn window_at(text: &str, field: &str) -> Result<DailyWindow, Failure> {
 }
 
 /// Warns of the sources that a schedule had and has no longer.
-fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<String> {
+fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<Text> {
     let has = |s: &Schedule, source: &Source| s.drill.is_none() && s.covers(source);
     let new = state.policy.schedules.get(name);
     let mut warnings = Vec::new();
     for source in state.sources.values().filter(|x| has(old, x) && !new.is_some_and(|new| has(new, x))) {
         let path = show_path(&state.full_name(source));
         if !state.policy.schedules.values().any(|s| s.backs_up(source)) {
-            warnings.push(format!("{path} has left schedule {name}, and no other one backs it up"));
+            warnings.push(t!("{path} has left schedule {name}, and no other one backs it up"));
         } else if new.is_some() {
-            warnings.push(format!("{path} has left schedule {name}"));
+            warnings.push(t!("{path} has left schedule {name}"));
         }
     }
     warnings
@@ -245,13 +247,13 @@ pub fn stands(state: &State, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> 
 }
 
 /// The fields `state`, `at` (in ms) and `why` of a schedule in JSON.
-pub fn state_fields(stands: Option<&ScheduleStatus>) -> (&'static str, Option<u64>, Option<String>) {
+pub fn state_fields(stands: Option<&ScheduleStatus>) -> (&'static str, Option<u64>, Option<Text>) {
     match stands {
         Some(ScheduleStatus::Paused) | None => ("paused", None, None),
         Some(ScheduleStatus::Next(at)) => ("next", Some(*at), None),
         Some(ScheduleStatus::Waits(at, wait)) => {
             let word = serde_json::to_value(wait).ok().and_then(|v| v.as_str().map(str::to_owned));
-            ("waits", Some(*at), word)
+            ("waits", Some(*at), word.map(Text::plain))
         }
         Some(ScheduleStatus::Begins(_)) => ("begins", None, None),
         Some(ScheduleStatus::Unreadable(why)) => ("unreadable", None, Some(why.clone())),

@@ -16,7 +16,7 @@ pub mod remote;
 mod settings;
 mod workload;
 
-use zoneward_consensus::model::{Source, State};
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::SourceId;
 
 pub use self::add::{AddSource, IfKnown, SharedPath, SourceReaders, add};
@@ -25,7 +25,7 @@ pub use self::choice::earlier_copies;
 pub use self::settings::{PatternChange, ReadChange, SourceSettings};
 pub use self::workload::has_parts;
 use crate::errors::Failure;
-use crate::source_paths::no_source;
+use crate::paths::source_paths::no_source;
 
 fn known(state: &State, id: SourceId) -> Result<&Source, Failure> {
     state.sources.get(&id).ok_or_else(|| no_source(&id.to_string()))

@@ -1,7 +1,6 @@
 //! The operations on targets, and the rules for their names and domains.
 
 mod add;
-pub mod alone;
 pub mod audits;
 pub mod balance;
 mod change;
@@ -12,9 +11,11 @@ pub mod disks;
 pub mod folder;
 pub mod place;
 pub mod probe;
+pub mod restorable;
 
-use zoneward_consensus::limits::NAME_LEN_MAX;
-use zoneward_consensus::model::{State, TargetRecord};
+use zoneward_base::message::Text;
+use zoneward_model::limits::NAME_LEN_MAX;
+use zoneward_model::records::{State, TargetRecord};
 use zoneward_sectors::ids::TargetId;
 
 use crate::errors::{Failure, table};
@@ -31,7 +32,7 @@ pub(crate) fn known(state: &State, id: TargetId) -> Result<&TargetRecord, Failur
 }
 
 fn unknown(name: &str) -> Failure {
-    Failure::new(table::NO_SUCH_TARGET, format!("no target is called {name:?}"))
+    Failure::new(table::NO_SUCH_TARGET, t!("no target is called {name:?}"))
         .help("zoneward target ls lists them")
         .missing("no target has this id")
 }
@@ -41,7 +42,7 @@ fn check_name(state: &State, name: &str) -> Result<(), Failure> {
     let plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
     if !name.chars().all(plain) || !name.starts_with(char::is_alphanumeric) || name.len() > 64 {
         let rule = "begin with a letter or digit, then use letters, digits, -, _ or .; at most 64 bytes";
-        return Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is not a valid name for a target"))
+        return Err(Failure::new(table::BAD_TARGET_NAME, t!("{name:?} is not a valid name for a target"))
             .help(rule)
             .at("/name", rule));
     }
@@ -63,10 +64,10 @@ pub(crate) fn check_domain(domain: &str) -> Result<(), Failure> {
     if domain.len() <= NAME_LEN_MAX && !domain.chars().any(char::is_control) {
         return Ok(());
     }
-    let rule = format!("at most {NAME_LEN_MAX} bytes without control characters");
+    let rule = t!("at most {NAME_LEN_MAX} bytes without control characters");
     Err(Failure::new(table::BAD_COMMAND_LINE, "the value of --domain cannot be used").help(&rule).at("/domain", rule))
 }
 
-pub fn unusable_credentials(why: &str) -> Failure {
+pub fn unusable_credentials(why: &Text) -> Failure {
     Failure::new(table::CREDENTIALS_UNUSABLE, "the credentials cannot be used").why(why).at("/credentials", why)
 }

@@ -13,23 +13,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use zoneward_backup::health::drill::{self, DrillChooser, DrillResult};
-use zoneward_consensus::model::{Source, State};
-use zoneward_restore::destination::{self, DestinationKind};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
+use zoneward_restore::safeguards::destination::{self, DestinationKind};
 use zoneward_restore::sources_of;
 use zoneward_restore::stored_files::CheckpointFiles;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::RestoreProgress;
-use zoneward_sources::revival::{LoadRequest, Revival, RevivalError, WithWarnings, split};
-use zoneward_sources::shared::scratch::Scratch;
-use zoneward_sources::{ReadingDevice, allowed, require_allowed};
+use zoneward_sources::consent::allowed;
+use zoneward_sources::kinds::shared::scratch::Scratch;
+use zoneward_sources::workload_restore::{LoadRequest, WithWarnings, WorkloadRestore, WorkloadRestoreError, split};
+use zoneward_sources::{ReadingDevice, require_allowed};
 use zoneward_zone::Zone;
 
 use crate::errors::{Failure, table};
-use crate::source_paths::no_source;
-use crate::units::{local_time, show_path};
-use crate::{Asker, OpContext, OpOutcome};
-pub use zoneward_sources::revival::DroppableDatabases;
-pub use zoneward_sources::revival::{ONLY_DISKS, RestoredWorkload, RunningCopy};
+use crate::paths::source_paths::no_source;
+use crate::text::units::{local_time, show_path};
+use crate::{Caller, OpContext, OpOutcome};
+pub use zoneward_sources::workload_restore::DroppableDatabases;
+pub use zoneward_sources::workload_restore::{ONLY_DISKS, RestoredWorkload, RunningCopy};
 
 /// The progress of long work, and the flag that ends it.
 #[derive(Clone, Debug, Default)]
@@ -59,37 +61,37 @@ pub struct RestoreInto<'a> {
     pub room: DroppableDatabases,
 }
 
-fn unfit(what: &str) -> Failure {
+fn unfit(what: &'static str) -> Failure {
     Failure::new(table::WORKLOAD_UNFIT, what)
 }
 
 /// Finds the workload `stored` in a checkpoint, runs `work` on it, and turns its error into a [`Failure`].
-pub(crate) fn revive<T>(
+pub(crate) fn restore_workload<T>(
     zone: &Zone,
     checkpoint: CheckpointId,
     stored: &str,
     watch: &WorkloadProgress,
-    work: impl FnOnce(&Revival<'_>) -> Result<WithWarnings<T>, RevivalError>,
+    work: impl FnOnce(&WorkloadRestore<'_>) -> Result<WithWarnings<T>, WorkloadRestoreError>,
 ) -> Result<OpOutcome<T>, Failure> {
     let name = split(stored).map_or("", |(_, name, _)| name);
     let found = sources_of(zone, checkpoint).into_iter().find(|held| held.path == name.as_bytes());
     let checkpoint = zone.state().checkpoints.get(&checkpoint);
     let held = checkpoint.zip(found.and_then(|held| zone.state().source_ever(held.source)));
-    let done = work(&Revival { zone, stored, held, read: &watch.read, progress: &watch.files });
+    let done = work(&WorkloadRestore { zone, stored, held, read: &watch.read, progress: &watch.files });
     done.map(|(value, warnings)| OpOutcome::with_warnings(value, warnings)).map_err(|e| match e {
-        RevivalError::Unfit { what, help } => Failure { help: help.map(Into::into), ..unfit(what) },
-        RevivalError::NotHeld => {
-            Failure::new(table::NO_SUCH_PATH, format!("backup {} holds no {name}", checkpoint.map_or(0, |c| c.seq)))
+        WorkloadRestoreError::Unfit { what, help } => Failure { help: help.map(Into::into), ..unfit(what) },
+        WorkloadRestoreError::NotHeld => {
+            Failure::new(table::NO_SUCH_PATH, t!("backup {} holds no {name}", checkpoint.map_or(0, |c| c.seq)))
                 .help("zoneward checkpoints lists them")
         }
-        RevivalError::NoServer(server) => {
-            Failure::new(table::NO_SUCH_SOURCE, format!("{server} is no source of this device"))
+        WorkloadRestoreError::NoServer(server) => {
+            Failure::new(table::NO_SUCH_SOURCE, t!("{server} is no source of this device"))
                 .help("--into names a server by its source. To add one: zoneward source add KIND://NAME --from ADDRESS")
         }
-        RevivalError::Rejected(e) => Failure::from(e).help(
+        WorkloadRestoreError::Rejected(e) => Failure::from(e).help(
             "if the dump is the cause, zoneward start runs a copy of all that loads, and --to gives the dump as files",
         ),
-        RevivalError::Zone(e) => e.into(),
+        WorkloadRestoreError::Zone(e) => e.into(),
     })
 }
 
@@ -101,25 +103,25 @@ fn require_consent(
     watch: &WorkloadProgress,
 ) -> Result<(), Failure> {
     cx.require_setup()?;
-    if matches!(cx.asker, Asker::Typed) {
+    if matches!(cx.asker, Caller::Typed) {
         return Ok(());
     }
-    let check = |revival: &Revival<'_>| -> Result<WithWarnings<()>, RevivalError> {
-        let (_, source) = revival.held.ok_or(RevivalError::NotHeld)?;
+    let check = |revival: &WorkloadRestore<'_>| -> Result<WithWarnings<()>, WorkloadRestoreError> {
+        let (_, source) = revival.held.ok_or(WorkloadRestoreError::NotHeld)?;
         require_allowed(ReadingDevice::of(revival.zone), source, allowed::WorkloadUse::Drill)?;
         Ok(((), Vec::new()))
     };
-    cx.read_zone(|zone| revive(zone, checkpoint, stored, watch, check))?;
+    cx.read_zone(|zone| restore_workload(zone, checkpoint, stored, watch, check))?;
     Ok(())
 }
 
 /// The warning before another device's database is loaded into a live server here.
 pub fn load_warning(zone: &Zone, checkpoint: CheckpointId, stored: &str) -> Option<&'static str> {
-    let is_foreign = |revival: &Revival<'_>| {
+    let is_foreign = |revival: &WorkloadRestore<'_>| {
         let is_database = revival.held.is_some_and(|(_, source)| source.is_database());
         Ok((is_database && !revival.is_own(), Vec::new()))
     };
-    let is_foreign = revive(zone, checkpoint, stored, &WorkloadProgress::default(), is_foreign).ok()?.value;
+    let is_foreign = restore_workload(zone, checkpoint, stored, &WorkloadProgress::default(), is_foreign).ok()?.value;
     if !is_foreign {
         return None;
     }
@@ -140,8 +142,9 @@ pub fn restore_into(
         cx.read_zone(|zone| Ok(destination::check(ReadingDevice::of(zone), into.as_ref(), DestinationKind::Any)?))?;
     }
     cx.read_zone(|zone| {
-        revive(zone, checkpoint, stored, watch, |revival| {
-            let files = &CheckpointFiles { zone: revival.zone, checkpoint, threads: crate::machine::threads() };
+        restore_workload(zone, checkpoint, stored, watch, |revival| {
+            let files =
+                &CheckpointFiles { zone: revival.zone, checkpoint, threads: crate::process::machine::threads() };
             revival.restore_into(&LoadRequest { into, table, as_stored, overwrite, room, files })
         })
     })
@@ -157,7 +160,7 @@ pub fn start(
 ) -> Result<OpOutcome<RunningCopy>, Failure> {
     require_consent(cx, checkpoint, stored, watch)?;
     cx.read_zone(|zone| Ok(destination::check(ReadingDevice::of(zone), dir, DestinationKind::Folder)?))?;
-    cx.read_zone(|zone| revive(zone, checkpoint, stored, watch, |revival| revival.start(dir)))
+    cx.read_zone(|zone| restore_workload(zone, checkpoint, stored, watch, |revival| revival.start(dir)))
 }
 
 /// Starts a stored server under a user of its own, in a temporary folder whose disk must keep its reserve. Drop the
@@ -172,7 +175,9 @@ pub fn start_temporary(
     let scratch = Scratch::new(cx.me()).map_err(|e| e.of(stored.as_bytes()))?;
     let (started, danger) = scratch.watched(&watch.files.stop, |stop| {
         let watch = WorkloadProgress { read: watch.read.clone(), ..WorkloadProgress::new(stop.clone()) };
-        cx.read_zone(|zone| revive(zone, checkpoint, stored, &watch, |revival| revival.start_temporary(&scratch)))
+        cx.read_zone(|zone| {
+            restore_workload(zone, checkpoint, stored, &watch, |revival| revival.start_temporary(&scratch))
+        })
     });
     match (started, danger) {
         (Ok(running), _) => Ok((running, scratch)),
@@ -215,7 +220,7 @@ pub fn drill(
         return Err(unfit("a disk has no drill")
             .help("zoneward check --read-data reads all of it, and zoneward start serves it"));
     }
-    let none = || Failure::new(table::NO_SUCH_PATH, format!("{} has no backup yet", show_path(&source.path)));
+    let none = || Failure::new(table::NO_SUCH_PATH, t!("{} has no backup yet", show_path(&source.path)));
     let checkpoint = drill::newest_of(&state, source).ok_or_else(none)?;
     let finding = cx.read_zone(|zone| {
         Ok(drill::drill(zone, checkpoint, source, chooser, watch.read.clone(), &watch.files.stop)?)
@@ -223,7 +228,7 @@ pub fn drill(
     // A drill matters most when devices are lost, so it needs no majority.
     let mut warnings = Vec::new();
     if let Err(failure) = cx.propose(drill::record(checkpoint, source, &finding)) {
-        warnings.push(format!("the drill is not recorded: {}", failure.what));
+        warnings.push(t!("the drill is not recorded: {}", failure.what));
     }
     Ok(OpOutcome::with_warnings((checkpoint.seq, finding), warnings))
 }
@@ -247,7 +252,7 @@ pub struct DrillView {
 impl DrillView {
     pub fn of(state: &State, source: &Source) -> Option<Self> {
         let last = source.drill.as_ref()?;
-        let time = crate::units::utc_time;
+        let time = crate::text::units::utc_time;
         let device = state.label(last.node);
         let passed = last.failure.is_none();
         Some(Self { time: time(last.at_ms), device, checkpoint: last.seq, passed, proven: last.proven_ms.map(time) })
@@ -256,12 +261,12 @@ impl DrillView {
 
 /// Says of each database and machine when it was last proven, and offers drills to a database whose owner has not
 /// chosen.
-pub fn proof_lines(state: &State) -> Vec<String> {
+pub fn proof_lines(state: &State) -> Vec<Text> {
     let mut lines = Vec::new();
     for source in state.sources.values().filter(|s| s.takes_drills()) {
         let name = show_path(&source.path);
         if let Some(ms) = source.drill.as_ref().and_then(|last| last.proven_ms) {
-            lines.push(format!("{name} was last proven by a drill on {}", local_time(ms)));
+            lines.push(t!("{name} was last proven by a drill on {}", local_time(ms)));
         }
         lines.extend(proof_advice(state, source));
     }
@@ -269,18 +274,18 @@ pub fn proof_lines(state: &State) -> Vec<String> {
 }
 
 /// The commands that would prove a source by a drill, now or each week.
-pub fn proof_advice(state: &State, source: &Source) -> Vec<String> {
+pub fn proof_advice(state: &State, source: &Source) -> Vec<Text> {
     let name = show_path(&source.path);
-    let word = crate::words::next::path(&source.path);
+    let word = crate::i18n::next_commands::path(&source.path);
     let mut lines = Vec::new();
     let is_proven = source.drill.as_ref().is_some_and(|last| last.proven_ms.is_some());
     if source.takes_drills() && !is_proven && drill::newest_of(state, source).is_some() {
         let words = if source.write_only { format!("{word} --with-owner-key") } else { word.clone() };
-        lines.push(format!("{name} is stored, not yet proven: zoneward check --drill {words}"));
+        lines.push(t!("{name} is stored, not yet proven: zoneward check --drill {words}"));
     }
     let is_undecided = source.drills.is_on.is_none();
     if is_undecided && state.may_drill_unasked(source) {
-        lines.push(format!("to have {name} drilled each week: zoneward source set {word} --auto-drill"));
+        lines.push(t!("to have {name} drilled each week: zoneward source set {word} --auto-drill"));
     }
     lines
 }

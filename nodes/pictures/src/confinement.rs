@@ -1,6 +1,7 @@
 //! Takes a process's rights before it parses a picture. It must have one thread.
 //!
-//! Kernels differ, and only root can become another user. So each fence is tried, and one that keeps the home closed must stand.
+//! Kernels differ, and only root can become another user. So each fence is tried, and one that keeps the state
+//! directory closed must stand.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -106,7 +107,7 @@ fn fence_converter(user: Option<u32>, program: &Path) -> Result<()> {
 
 fn require(is_confined: bool) -> Result<()> {
     if !is_confined {
-        return Err("this kernel cannot confine a decoder, unless the daemon runs as root".into());
+        return Err(t!("this kernel cannot confine a decoder, unless the daemon runs as root").into());
     }
     Ok(())
 }

@@ -1,6 +1,9 @@
-//! Makes small JPEG files of stored pictures. Anybody may have chosen their bytes, so the daemon never decodes one: it starts
-//! itself as a [`child`], which gives up its rights before it reads its input (decision 0360).
+//! Makes small JPEG files of stored pictures. Anybody may have chosen their bytes, so the daemon never decodes one: it
+//! starts itself as a [`child`], which gives up its rights before it reads its input (decision 0360).
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+
+#[macro_use]
+extern crate zoneward_base;
 
 mod confinement;
 mod decode;
@@ -51,7 +54,8 @@ pub enum PictureJob<'a> {
     Decode,
     /// The same, for the PNG of a converter.
     DecodeConverted,
-    /// It prints the PNG that the program at this path makes. The input lacks the bytes of the file that lie in the `gap`.
+    /// It prints the PNG that the program at this path makes. The input lacks the bytes of the file that are in the
+    /// `gap`.
     Convert { converter: Converter, program: &'a Path, gap: Range<u64> },
 }
 

@@ -1,27 +1,28 @@
 //! The help as it is shown. The program has about fifty commands, and some have thirty options, so a plain list hides
 //! what a newcomer needs.
 //!
-//! The main help has [`groups`], and a command's `-h` is a [`summary`]. A command's `--help` is complete, as clap lays it
-//! out. clap has its headings in English only, and breaks lines only at spaces. So the Chinese one is the English one
-//! without line breaks, translated line by line and then wrapped.
+//! The main help has [`groups`], and a command's `-h` is a [`summary`]. A command's `--help` is complete, as clap lays
+//! it out. In other languages it is [`complete`]. Each text of the tree of commands is looked up in the catalog as a
+//! whole, and its commands never get `sudo`.
 
+mod complete;
 pub(super) mod groups;
+pub(crate) mod mistakes;
 mod summary;
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::os::fd::AsFd;
 
+use clap::builder::StyledStr;
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory};
-use unicode_width::UnicodeWidthStr;
-use zoneward_ops::words::{Lang, translated};
+use zoneward_base::message::{Form, Text};
+use zoneward_ops::i18n::{Lang, translated};
 
 use super::Cli;
 use crate::columns::{page_width, wrap};
 
-/// The indent of a text that stands below its option, as in clap's long help.
-const BELOW: &str = "          ";
 /// The usual terminal. One of its 24 lines is the next prompt.
 const SCREEN_WIDTH: usize = 80;
 const SCREEN_LINES: usize = 23;
@@ -50,8 +51,8 @@ pub(crate) fn text(args: &[OsString], lang: Lang, width: usize) -> Option<String
         Some(groups::lines(&tree, page, is_short).join("\n"))
     } else if is_short {
         Some(summary::lines(command, page).join("\n"))
-    } else if lang == Lang::Zh {
-        in_chinese(args, width)
+    } else if lang != Lang::En {
+        Some(complete::lines(command, HelpPage { lang, width }).join("\n"))
     } else {
         None
     }
@@ -65,6 +66,17 @@ fn with_names_as_help(command: Command, words: &str) -> Command {
     command.mut_subcommands(inner).override_help(words.to_owned())
 }
 
+/// A text of the tree of commands.
+fn words(english: Option<&StyledStr>) -> Text {
+    let template = english.map(ToString::to_string).unwrap_or_default();
+    Form::Template { template: template.into(), arguments: Vec::new() }.into()
+}
+
+/// clap gives a command's usage only together with its English title.
+fn usage(titled: &str) -> Text {
+    t!("Usage: {}", titled.trim_start_matches("Usage:").trim_start())
+}
+
 /// The language and the columns of a help.
 #[derive(Clone, Copy)]
 struct HelpPage {
@@ -73,8 +85,8 @@ struct HelpPage {
 }
 
 impl HelpPage {
-    fn local(self, english: &str) -> String {
-        translated(self.lang, english).into_owned()
+    fn local(self, text: impl Into<Text>) -> String {
+        translated(self.lang, text)
     }
 
     /// The text begins behind the label, and its further lines are indented as far.
@@ -83,35 +95,16 @@ impl HelpPage {
     }
 
     /// Names in a row, behind a label that is still to be translated.
-    fn names(self, indent: &str, label: &str, names: &[String]) -> Vec<String> {
-        let gap = if self.lang == Lang::Zh { "" } else { " " };
-        self.row(&format!("{indent}{}{gap}", self.local(label)), &names.join(", "))
+    fn names(self, label: &'static str, names: &[String]) -> Vec<String> {
+        let label = self.local(label);
+        // A wide colon brings its own space.
+        let gap = if label.ends_with('：') { "" } else { " " };
+        self.row(&format!("{label}{gap}"), &names.join(", "))
     }
 
     fn head(self, command: &Command) -> Vec<String> {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        let usage = command.clone().render_usage().to_string();
-        [self.row("", &self.local(&about)), vec![String::new()], self.row("", &self.local(&usage))].concat()
+        let about = self.local(words(command.get_about()));
+        let usage = self.local(usage(&command.clone().render_usage().to_string()));
+        [self.row("", &about), vec![String::new()], self.row("", &usage)].concat()
     }
-}
-
-fn in_chinese(args: &[OsString], width: usize) -> Option<String> {
-    let english = Cli::command().term_width(0).try_get_matches_from(args).err()?.to_string();
-    Some(english.lines().map(|line| line_in_chinese(line, width)).collect::<Vec<_>>().join("\n"))
-}
-
-fn line_in_chinese(line: &str, width: usize) -> String {
-    let (label, text) = line.split_at(text_start(line));
-    let text = translated(Lang::Zh, text);
-    if label.width() > width / 2 && !text.is_empty() {
-        return format!("{}\n{}", label.trim_end(), wrap(BELOW, &text, width));
-    }
-    wrap(label, &text, width)
-}
-
-/// The offset of a line's text: behind the indent, and behind the command, option or value that the text describes.
-fn text_start(line: &str) -> usize {
-    let rest = line.trim_start();
-    let gap = if rest.starts_with("- ") { ": " } else { "  " };
-    line.len() - rest.split_once(gap).map_or(rest, |(_, text)| text.trim_start()).len()
 }

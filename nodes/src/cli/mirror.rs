@@ -80,7 +80,7 @@ pub enum MirrorCommand {
 #[derive(Debug, Args)]
 pub struct MirrorSettingsArgs {
     /// Number of older versions that stay beside the mirror [in a new mirror: 2]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=30))]
+    #[arg(long, value_name = "N", value_parser = super::between::<u8>(0, 30))]
     pub keep: Option<u8>,
     /// Command that starts the source's program when this folder is live. '' removes the command
     #[arg(long, value_name = "CMD")]

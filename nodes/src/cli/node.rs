@@ -32,7 +32,7 @@ pub struct InviteArgs {
     #[arg(long = "as", value_name = "DEVICE", conflicts_with = "witness")]
     pub replaces: Option<String>,
     /// Minutes until the code expires
-    #[arg(long, value_name = "MIN", default_value_t = 60, value_parser = clap::value_parser!(u16).range(1..=10_080))]
+    #[arg(long, value_name = "MIN", default_value_t = 60, value_parser = super::between::<u16>(1, 10_080))]
     pub ttl_minutes: u16,
     /// Invite a witness: a device that votes and holds no data
     #[arg(long)]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use zoneward_ops::channels::{ChatService, MailTls};
+use zoneward_ops::notifications::channels::{ChatService, MailTls};
 
 #[derive(Debug, Args)]
 pub struct NotifyArgs {

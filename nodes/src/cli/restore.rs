@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::EXPERTS;
+
 #[derive(Debug, Args)]
 pub struct CheckpointsArgs {
     /// Show only the newest N
@@ -25,7 +27,7 @@ pub struct CheckpointsArgs {
 pub struct AtArg {
     /// Go back to this time, as in '2026-12-17 21:04:30', 'yesterday 18:00' or '2h ago'. A date means the end of that
     /// day. A source that is not continuous gives its last backup before it
-    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::typed_time::parse)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::time_input::parse)]
     pub at: Option<u64>,
 }
 
@@ -38,7 +40,8 @@ pub struct MomentsArg {
 
 #[derive(Debug, Args)]
 pub struct LsArgs {
-    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it. A path alone is in
+    /// the newest backup
     #[arg(default_value = "latest")]
     pub checkpoint: OsString,
     /// Absolute path to list, with everything below it [default: everything]
@@ -84,7 +87,8 @@ pub struct DiffArgs {
 
 #[derive(Debug, Args)]
 pub struct CatArgs {
-    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it. A path alone is in
+    /// the newest backup
     pub checkpoint: OsString,
     /// Absolute path of the file, unless it is given as CP:PATH
     pub path: Option<PathBuf>,
@@ -133,10 +137,10 @@ pub struct RestoreArgs {
     pub delete: bool,
     /// Restore to the system's disk what was on another disk, although that one is not mounted. Without this, the
     /// restore is refused
-    #[arg(long, requires = "in_place")]
+    #[arg(long, help_heading = EXPERTS, requires = "in_place")]
     pub allow_other_disk: bool,
     /// Keep set-uid bits, capabilities and device files in the files of other devices too
-    #[arg(long)]
+    #[arg(long, help_heading = EXPERTS)]
     pub as_stored: bool,
     /// Match all users and groups by name, also those of services and containers [default: only personal accounts]
     #[arg(long)]
@@ -224,7 +228,7 @@ pub struct RecoverArgs {
     pub finish: bool,
     /// File with the owner's key, or with the text from the third sheet of the recovery kit. Use it if no target has a
     /// whole key file [default: the target's]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, help_heading = EXPERTS, value_name = "FILE")]
     pub key: Option<PathBuf>,
     /// Zone to recover: the beginning of its folder's name in zones/. Use it if your keys open several zones on the
     /// target
@@ -237,26 +241,26 @@ pub struct RecoverArgs {
     #[arg(long = "as", value_name = "DEVICE")]
     pub replaces: Option<String>,
     /// Newest head code that you noted from the details of `zoneward status`. An older state or another history is refused
-    #[arg(long, value_name = "CODE", value_parser = super::values::lower)]
+    #[arg(long, help_heading = EXPERTS, value_name = "CODE", value_parser = super::values::lower)]
     pub head: Option<String>,
     /// Take the state that this target shows, whatever other targets show
-    #[arg(long)]
+    #[arg(long, help_heading = EXPERTS)]
     pub only_this_target: bool,
     /// Leave out the backups that a device made without the others. Use this if a thief had such a device
-    #[arg(long)]
+    #[arg(long, help_heading = EXPERTS)]
     pub no_side: bool,
     /// Bring back only the zone's state. Use this to look around before you restore files
-    #[arg(long, conflicts_with_all = ["to", "in_place"])]
+    #[arg(long, help_heading = EXPERTS, conflicts_with_all = ["to", "in_place"])]
     pub state_only: bool,
     /// Take the files straight from the sectors, and make no home. Use this if the zone's system data is destroyed
-    #[arg(long, requires_all = ["target", "to"], conflicts_with_all = ["in_place", "state_only", "list", "only", "checkpoint", "head"])]
+    #[arg(long, help_heading = EXPERTS, requires_all = ["target", "to"], conflicts_with_all = ["in_place", "state_only", "list", "only", "checkpoint", "head"])]
     pub salvage: bool,
     /// List the deleted backups that a target server or a locked bucket still keeps, or restore one with --to. Neither
     /// the target nor this home is changed
-    #[arg(long, conflicts_with_all = NOT_WITH_KEPT)]
+    #[arg(long, help_heading = EXPERTS, conflicts_with_all = NOT_WITH_KEPT)]
     pub kept: bool,
     /// With --kept: take the target as it was at this time, as in 'yesterday 18:00' or '2h ago'
-    #[arg(long, value_name = "TIME", requires = "kept", conflicts_with_all = NOT_WITH_KEPT, value_parser = zoneward_ops::typed_time::parse)]
+    #[arg(long, value_name = "TIME", requires = "kept", conflicts_with_all = NOT_WITH_KEPT, value_parser = zoneward_ops::text::time_input::parse)]
     pub at: Option<u64>,
     /// Backup to restore: latest, its number, its id or the beginning of its id
     #[arg(long, value_name = "CP", default_value = "latest", value_parser = super::values::lower)]
@@ -265,7 +269,7 @@ pub struct RecoverArgs {
     #[arg(long)]
     pub verify: bool,
     /// Keep set-uid bits, capabilities and device files in the files of other devices too
-    #[arg(long)]
+    #[arg(long, help_heading = EXPERTS)]
     pub as_stored: bool,
     /// Match all users and groups by name, also those of services and containers [default: only personal accounts]
     #[arg(long)]

@@ -66,7 +66,7 @@ pub struct ScheduleArgs {
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
     /// Minutes to wait at most until the devices are idle [in a new schedule: 0]
-    #[arg(long, value_name = "MIN", value_parser = clap::value_parser!(u32).range(0..=10_080))]
+    #[arg(long, value_name = "MIN", value_parser = super::between::<u32>(0, 10_080))]
     pub idle_wait: Option<u32>,
     /// Pause the schedule until --resume
     #[arg(long, conflicts_with = "resume")]
@@ -85,10 +85,10 @@ pub struct ConditionArgs {
     #[arg(long, value_name = "skip|run")]
     pub metered: Option<PermitArg>,
     /// Percent of its cores that other programs may use while a device counts as idle [initially: 50]
-    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<0>)]
+    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::text::units::parse_whole_percent::<0>)]
     pub idle_load: Option<u8>,
     /// Percent of the time that programs may wait for disks while a device counts as idle [initially: 20]
-    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<0>)]
+    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::text::units::parse_whole_percent::<0>)]
     pub idle_io: Option<u8>,
 }
 
@@ -96,17 +96,17 @@ pub struct ConditionArgs {
 #[derive(Debug, Args)]
 pub struct AuditArgs {
     /// Time in which a part of each copy (16 random MiB) is checked once, as in 7d or 12h [initially: 7d]
-    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time)]
     pub every: Option<u32>,
     /// Time in which each copy is read once in full. Use never to turn this off [initially: 30d]
-    #[arg(long, value_name = "TIME|never", value_parser = zoneward_ops::units::parse_time_or_never)]
+    #[arg(long, value_name = "TIME|never", value_parser = zoneward_ops::text::units::parse_time_or_never)]
     pub read_all: Option<u32>,
     /// Time in which each copy on an s3:// target is read once in full. Reading there often costs money. Use never to
     /// turn this off [initially: 180d]
-    #[arg(long, value_name = "TIME|never", value_parser = zoneward_ops::units::parse_time_or_never)]
+    #[arg(long, value_name = "TIME|never", value_parser = zoneward_ops::text::units::parse_time_or_never)]
     pub read_all_s3: Option<u32>,
     /// Time after which a copy counts as lost if its target did not answer three times [initially: 24h]
-    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time)]
     pub silence: Option<u32>,
     /// Go back to the initial times. The default budget of a distant target stretches those, and none that you have set
     #[arg(long)]
@@ -119,13 +119,13 @@ pub struct LimitArgs {
     #[arg(long, value_name = "FROM-TO", required_unless_present = "clear")]
     pub window: Option<String>,
     /// Bytes per second that each device may send to targets, as in 5MiB
-    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
+    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::text::units::parse_rate)]
     pub upload: Option<u64>,
     /// Bytes per second that each device may read from targets, also for restores
-    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
+    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::text::units::parse_rate)]
     pub download: Option<u64>,
     /// Percent of its cores that each device may use for the work
-    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<1>)]
+    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::text::units::parse_whole_percent::<1>)]
     pub cpu: Option<u8>,
     /// Remove all limits
     #[arg(long, conflicts_with_all = ["window", "upload", "download", "cpu"])]

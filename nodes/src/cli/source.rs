@@ -86,10 +86,10 @@ pub enum Preset {
 #[derive(Debug, Default, Args)]
 pub struct SourceArgs {
     /// Priority from -50 to 50. Sources with a higher one are backed up first [default: unchanged; 0 for a new source]
-    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = clap::value_parser!(i32).range(-50..=50))]
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = super::between::<i32>(-50, 50))]
     pub priority: Option<i32>,
     /// Number of copies, from 1 to 3 [default: unchanged; by priority for a new source]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=3))]
+    #[arg(long, value_name = "N", value_parser = super::between::<u8>(1, 3))]
     pub copies: Option<u8>,
     /// Target that may hold the source (repeatable). Older choices are removed. `all` allows each one [initially: all]
     #[arg(long, value_name = "NAME")]
@@ -115,7 +115,7 @@ pub struct SourceArgs {
     #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub auto_drill: Option<bool>,
     /// Warn if no backup finds a new or changed file for this long, as in 7d. `never` ends it
-    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time_or_never)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time_or_never)]
     pub expect_every: Option<u32>,
     #[command(flatten)]
     pub reading: ReadingArgs,
@@ -181,12 +181,12 @@ pub struct ReadingArgs {
     #[arg(long, value_name = "CMD")]
     pub after: Option<String>,
     /// Seconds that each command may take, a dump may be silent, and containers may be stopped [initially: 600]
-    #[arg(long, value_name = "S", value_parser = clap::value_parser!(u32).range(1..=i64::from(zoneward_consensus::limits::HOOK_S_MAX)))]
+    #[arg(long, value_name = "S", value_parser = super::between::<u32>(1, i64::from(zoneward_model::limits::HOOK_S_MAX)))]
     pub hook_limit: Option<u32>,
     /// Read the source from a snapshot: btrfs, zfs, lvm, or command for one of your own. auto takes btrfs or ZFS where
     /// it can. reflink clones each file. off reads the live files [initially: auto]
-    #[arg(long, value_name = "KIND", value_parser = zoneward_ops::units::parse_snapshot)]
-    pub snapshot: Option<zoneward_consensus::reading::SnapshotKind>,
+    #[arg(long, value_name = "KIND", value_parser = zoneward_ops::text::units::parse_snapshot)]
+    pub snapshot: Option<zoneward_model::sources::consistency::SnapshotKind>,
     /// Command that makes a snapshot and prints the path to read. Use it with --snapshot command
     #[arg(long, value_name = "CMD")]
     pub snapshot_command: Option<String>,

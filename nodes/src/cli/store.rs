@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use zoneward_ops::units::parse_size;
+use zoneward_ops::text::units::parse_size;
 
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
@@ -13,7 +13,7 @@ pub enum StoreCommand {
     /// Give the zone a store. It starts when as many devices have a disk as copies are wanted
     Init {
         /// Copies of each object, each on a device of its own
-        #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=3))]
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = super::between::<u8>(1, 3))]
         copies: u8,
     },
     /// Add, replace and remove this device's disks of the store
@@ -31,7 +31,7 @@ pub enum StoreCommand {
     /// Change the number of copies, by way of a new store and a restore. Changes nothing without --apply
     Set {
         /// Copies of each object, each on a device of its own
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=3))]
+        #[arg(long, value_name = "N", value_parser = super::between::<u8>(1, 3))]
         copies: u8,
         /// Give up the present store
         #[arg(long)]

@@ -1,10 +1,12 @@
-//! `target`: where backups lie, and the server that others' backups lie on.
+//! `target`: where backups lie, and the server that others' backups are on.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use zoneward_consensus::terms::Price;
-use zoneward_ops::terms::TermInput;
+use zoneward_model::health::quotas::Price;
+use zoneward_ops::health::quotas::TermInput;
+
+use super::EXPERTS;
 
 #[derive(Debug, Subcommand)]
 pub enum TargetCommand {
@@ -58,7 +60,7 @@ pub enum TargetCommand {
         /// Name of the target
         target: String,
         /// Amount of data to write and read
-        #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = zoneward_ops::units::parse_rate)]
+        #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = zoneward_ops::text::units::parse_rate)]
         size: u64,
     },
     /// Copy all data of a target to other targets, and store nothing new on it. Use this before you remove it
@@ -109,13 +111,13 @@ pub struct SetTargetArgs {
     #[arg(long)]
     pub domain: Option<String>,
     /// Price: 4.99EUR/month, or 5.49EUR/TiB/month for the space in use. '' removes it
-    #[arg(long, value_name = "PRICE", value_parser = zoneward_ops::terms::parse_price)]
+    #[arg(long, value_name = "PRICE", value_parser = zoneward_ops::health::quotas::parse_price)]
     pub price: Option<TermInput<Price>>,
     /// Day until which the target is paid for, as in 2027-03-01. '' removes it
-    #[arg(long, value_name = "DATE", value_parser = zoneward_ops::terms::parse_day)]
+    #[arg(long, value_name = "DATE", value_parser = zoneward_ops::health::quotas::parse_day)]
     pub paid_until: Option<TermInput<u64>>,
     /// Space that this zone may use there, as in 2TiB. '' removes the limit
-    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::terms::parse_quota)]
+    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::health::quotas::parse_quota)]
     pub quota: Option<TermInput<u64>>,
     /// Amount that audits may download from there in a month, as in 20GiB. '' brings back the default for a distant
     /// target: a twelfth of its data, and at least 1GiB
@@ -128,7 +130,7 @@ pub struct SetTargetArgs {
     #[arg(long, value_name = "DIR", requires = "in_return")]
     pub data: Option<PathBuf>,
     /// This disk is used in turns with others, and you swap them so often, as in 7d. '' removes it
-    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::terms::parse_swap)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::health::quotas::parse_swap)]
     pub swap_every: Option<TermInput<u32>>,
     /// Keep parity beside new sectors in this folder, so that they survive bad blocks. It takes 3.4 % more room. `=no` ends
     /// it [initially: yes]
@@ -148,16 +150,16 @@ pub struct ServeArgs {
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
     /// Days for which deleted sectors are kept. No token can shorten this
-    #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(0..=3650))]
+    #[arg(long, value_name = "N", default_value_t = 7, value_parser = super::between::<u32>(0, 3650))]
     pub lock_days: u32,
     /// Largest sector class that the server accepts
-    #[arg(long, value_name = "SIZE", default_value = "64GiB", value_parser = zoneward_ops::units::parse_class)]
+    #[arg(long, help_heading = EXPERTS, value_name = "SIZE", default_value = "64GiB", value_parser = zoneward_ops::text::units::parse_class)]
     pub largest: u8,
     /// Tell zones that every sector takes the space of its whole class
-    #[arg(long)]
+    #[arg(long, help_heading = EXPERTS)]
     pub fixed: bool,
     /// Price of a GiB per month, as in 'EUR 0.004'. Zones see it. Nothing is billed
-    #[arg(long, value_name = "PRICE", value_parser = zoneward_ops::units::parse_price)]
+    #[arg(long, value_name = "PRICE", value_parser = zoneward_ops::text::units::parse_price)]
     pub price: Option<zoneward_targets::protocol::OfferedPrice>,
     /// File with your own certificate chain (PEM) [default: one that is made at the first start]
     #[arg(long, value_name = "FILE", requires = "key")]
@@ -166,11 +168,11 @@ pub struct ServeArgs {
     #[arg(long, value_name = "FILE", requires = "certificate")]
     pub key: Option<PathBuf>,
     /// Bytes per second that the server reads to check its data
-    #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = zoneward_ops::units::parse_rate)]
+    #[arg(long, help_heading = EXPERTS, value_name = "SIZE", default_value = "128MiB", value_parser = zoneward_ops::text::units::parse_rate)]
     pub scrub_rate: u64,
     /// Send a notice when an account has stored nothing for so many days. `notify add --data DIR` says to whom
     /// [default: 3]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=366))]
+    #[arg(long, value_name = "N", value_parser = super::between::<u32>(1, 366))]
     pub silent_days: Option<u32>,
 }
 
@@ -185,13 +187,13 @@ pub enum TargetTokenCommand {
         #[arg(long, value_name = "NAME")]
         account: String,
         /// Space for the account, as in 500GiB [default: unchanged; the whole disk for a new account]
-        #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
+        #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::text::units::parse_rate)]
         quota: Option<u64>,
         /// Role of the token: writer, auditor or marker (repeatable) [default: all three]
         #[arg(long, value_name = "ROLE", value_parser = zoneward_targets::protocol::TokenRole::parse)]
         role: Vec<zoneward_targets::protocol::TokenRole>,
         /// Days until the token expires [default: never]
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=36_500))]
+        #[arg(long, value_name = "N", value_parser = super::between::<u32>(1, 36_500))]
         days: Option<u32>,
         /// Number of zone folders that the account may create [default: unchanged; 16 for a new account]
         #[arg(long, value_name = "N")]

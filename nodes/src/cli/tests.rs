@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::{CommandFactory, Parser};
 use unicode_width::UnicodeWidthStr;
-use zoneward_ops::words::Lang;
-use zoneward_ops::words::catalog::{FILES, entries};
+use zoneward_ops::i18n::Lang;
 
 use super::help::groups::{GROUPS, Group};
 use super::{Cli, CliCommand, LogLevel, SourceCommand};
@@ -76,14 +75,33 @@ fn help_texts() -> BTreeSet<String> {
     all
 }
 
+/// A difference means that clap has changed the facts of an error, or only its wording.
 #[test]
-fn every_help_text_has_its_chinese_and_every_entry_its_text() {
-    let (_, file) = FILES.into_iter().find(|(name, _)| *name == "help.txt").unwrap();
-    let known: BTreeSet<_> = entries(file).map(|entry| entry.unwrap().english.to_owned()).collect();
-    let texts = help_texts();
-    let is_frame = |english: &&String| english.ends_with(':') || english.contains("{}");
-    let (lacking, stale) = (&texts - &known, known.difference(&texts).filter(|e| !is_frame(e)).collect::<Vec<_>>());
-    assert!(lacking.is_empty() && stale.is_empty(), "words/catalog/help.txt: add {lacking:#?}, remove {stale:#?}");
+fn a_mistake_that_is_described_for_translation_says_what_clap_says() {
+    for line in [
+        "statos",
+        "re",
+        "status --jsno",
+        "status --json=x",
+        "backup -x",
+        "restore",
+        "restore latest --to",
+        "restore latest --to x --overwrite alway",
+        "restore latest --to x --to y",
+        "recover --to x --in-place",
+        "recover --finish --to x --only y",
+        "node --quiet",
+        "--apply forget",
+        "backup --copies x",
+        "backup --copies=",
+        "backup --copies 9",
+        "backup --copies 99999999999999999999999",
+        "init --sector-min 3MiB",
+    ] {
+        let error = Cli::try_parse_from(["zoneward"].into_iter().chain(line.split(' '))).unwrap_err();
+        let ours = super::help::mistakes::describe(&error).unwrap().to_string();
+        assert_eq!(format!("error: {ours}\n"), error.render().to_string());
+    }
 }
 
 #[ignore = "slow"]
@@ -203,7 +221,8 @@ fn global_options_stand_under_their_own_heading_after_the_others() {
             let Some(long) = a.get_long() else { continue };
             let place = if a.is_global_set() { global } else { own };
             assert!(options(place).contains(&format!("--{long}")), "{words:?}: --{long}");
-            assert_eq!(a.get_help_heading(), a.is_global_set().then_some("Global options"), "{words:?}: --{long}");
+            let heading = a.get_help_heading().filter(|heading| *heading != super::EXPERTS);
+            assert_eq!(heading, a.is_global_set().then_some("Global options"), "{words:?}: --{long}");
         }
     }
 }

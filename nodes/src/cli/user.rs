@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use zoneward_base::message::Text;
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
@@ -50,10 +51,10 @@ pub struct UserArgs {
 #[derive(Debug, Default, Args)]
 pub struct RightsArgs {
     /// Highest priority that the user's sources may have [initially: 0]
-    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = clap::value_parser!(i32).range(-50..=50))]
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = super::between::<i32>(-50, 50))]
     pub max_priority: Option<i32>,
     /// Highest number of copies that the user's sources may have [initially: 3]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=3))]
+    #[arg(long, value_name = "N", value_parser = super::between::<u8>(1, 3))]
     pub max_copies: Option<u8>,
     /// Space for the user's sources, as in 500GiB, or any. Imports must fit, backups need not [initially: any]
     #[arg(long, value_name = "SIZE", value_parser = parse_quota)]
@@ -64,11 +65,11 @@ pub struct RightsArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota(pub Option<u64>);
 
-fn parse_quota(text: &str) -> Result<Quota, String> {
+fn parse_quota(text: &str) -> Result<Quota, Text> {
     if text.eq_ignore_ascii_case("any") {
         return Ok(Quota(None));
     }
-    zoneward_ops::units::parse_size(text).map(|n| Quota(Some(n)))
+    zoneward_ops::text::units::parse_size(text).map(|n| Quota(Some(n)))
 }
 
 #[derive(Debug, Args)]

@@ -1,5 +1,5 @@
-//! People write `INFO`, `Latest` and `SMB://` as other programs taught them. So a value that is a word of the program is
-//! taken in any letter case. Names, paths, patterns and tags are the person's own, and stay as they are typed.
+//! People write `INFO`, `Latest` and `SMB://` as other programs taught them. So a value that is a word of the program
+//! is taken in any letter case. Names, paths, patterns and tags are the person's own, and stay as they are typed.
 //!
 //! The rules are applied to the whole tree of commands, so a new option needs no attribute.
 
@@ -12,8 +12,9 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStringValueParser, PathBufValueParser, TypedValueParser};
 use clap::{Arg, ArgMatches, Command};
-use zoneward_ops::stored_names::lower_scheme;
-use zoneward_targets::given_file::{PipeId, pipe_of};
+use zoneward_base::message::Text;
+use zoneward_ops::paths::stored_names::lower_scheme;
+use zoneward_targets::input_file::{PipeId, pipe_of};
 
 pub(super) fn command_in_any_case(command: Command) -> Command {
     command.mut_args(arg_in_any_case).mut_subcommands(command_in_any_case)
@@ -41,18 +42,18 @@ pub(super) fn lower(text: &str) -> Result<String, Infallible> {
 
 /// Reads the name or the address of a source, where that is a text.
 pub(super) fn source(text: &str) -> Result<String, Infallible> {
-    if let Some(uri) = zoneward_sources::vm::URIS.iter().find(|uri| uri.eq_ignore_ascii_case(text)) {
+    if let Some(uri) = zoneward_sources::kinds::vm::URIS.iter().find(|uri| uri.eq_ignore_ascii_case(text)) {
         return Ok((*uri).to_owned());
     }
     Ok(String::from_utf8_lossy(&lower_scheme(text.as_bytes())).into_owned())
 }
 
-pub(super) fn zone_alias(text: &str) -> Result<zoneward_sectors::ids::ZoneAlias, String> {
-    text.to_ascii_lowercase().parse().map_err(|e: zoneward_sectors::ids::IdError| e.to_string())
+pub(super) fn zone_alias(text: &str) -> Result<zoneward_sectors::ids::ZoneAlias, Text> {
+    text.to_ascii_lowercase().parse().map_err(|e: zoneward_sectors::ids::IdError| Text::of(&e))
 }
 
 /// Refuses two arguments that name one pipe. Both would get all of it, so a login could become the passphrase.
-pub(super) fn check_pipes(command: &Command, matches: &ArgMatches) -> Result<(), String> {
+pub(super) fn check_pipes(command: &Command, matches: &ArgMatches) -> Result<(), Text> {
     // The innermost command has the global options too.
     if let Some((name, inner)) = matches.subcommand()
         && let Some(command) = command.find_subcommand(name)
@@ -66,7 +67,7 @@ pub(super) fn check_pipes(command: &Command, matches: &ArgMatches) -> Result<(),
                 && let Some(other) = readers.insert(pipe, arg)
                 && other.get_id() != arg.get_id()
             {
-                return Err(format!("{other} and {arg} name the same pipe: give each its own"));
+                return Err(t!("{other} and {arg} name the same pipe: give each its own"));
             }
         }
     }

@@ -1,13 +1,14 @@
 //! `assistant`: the commands that need the owner, with a browser in the place of the terminal (decision 0193).
 //!
-//! Each task runs its operation or its command in this process. So the daemon never gets the passphrase or the 24 words.
+//! Each task runs its operation or its command in this process. So the daemon never gets the passphrase or the 24
+//! words.
 
 mod computers;
 mod first;
 mod kit;
-mod loss;
-mod rest;
-mod ruin;
+mod pending;
+mod ransomware;
+mod recovery;
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -25,26 +26,29 @@ use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{HttpResponse, get, post};
 use clap::Parser;
 use parking_lot::Mutex;
-use zoneward_consensus::model::Standing;
+use zoneward_base::message::Text;
 use zoneward_console::assistant as pages;
 use zoneward_console::assistant::server::AssistantServer;
 use zoneward_console::assistant::{Computer, Fields, Visit, encoded, own_page, respond};
 use zoneward_http::api::queries::folders::user_homes;
 use zoneward_http::api::{self, Problem};
 use zoneward_http::console_auth::link;
+use zoneward_model::records::MemberState;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::homes::holds_zone;
-use zoneward_ops::recover::find_zone::may_take_passphrase;
-use zoneward_ops::units::{show_path, shown};
-use zoneward_restore::recover::not_back::lost_devices;
+use zoneward_ops::process::state_dirs::holds_zone;
+use zoneward_ops::text::units::{show_path, shown};
+use zoneward_ops::zone::recover::find_zone::may_take_passphrase;
 use zoneward_restore::recover::pending;
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_restore::recover::pending_items::lost_devices;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::home::kit_proof::KitProof;
 
-use super::{ZoneUse, home, open_for, serving, ui};
+use super::{ZoneUse, home, open_for};
 use crate::cli::{Cli, GlobalArgs};
+use crate::commands::cluster::ui;
+use crate::commands::daemon::serving;
 use crate::output::{self, Out};
 
 const UNUSED_MAX: Duration = Duration::from_secs(30 * 60);
@@ -63,11 +67,11 @@ struct AssistantDesk {
     is_closed: AtomicBool,
     kit_words: [usize; 3],
     computers: computers::Board,
-    loss: loss::Board,
-    rest: rest::Board,
+    loss: recovery::Board,
+    rest: pending::Board,
 }
 
-/// A secret in the form in which commands take it: a file that only its owner reads. This one lies in memory alone.
+/// A secret in the form in which commands take it: a file that only its owner reads. This one is in memory alone.
 struct MemorySecretFile(File);
 
 impl MemorySecretFile {
@@ -79,7 +83,7 @@ impl MemorySecretFile {
         };
         made()
             .map(Self)
-            .map_err(|e| Failure::new(table::PASSPHRASE_UNUSABLE, "the passphrase cannot be read").why(e.to_string()))
+            .map_err(|e| Failure::new(table::PASSPHRASE_UNUSABLE, "the passphrase cannot be read").why(Text::of(&e)))
     }
 
     fn path(&self) -> PathBuf {
@@ -91,7 +95,7 @@ impl AssistantDesk {
     /// A command line, with the `secret` as its passphrase.
     fn parse(&self, words: &[&dyn AsRef<OsStr>], secret: Option<&MemorySecretFile>) -> Result<Cli, Failure> {
         let line = std::iter::once(OsStr::new("zoneward")).chain(words.iter().map(|word| word.as_ref()));
-        let cli = Cli::try_parse_from(line).map_err(|e| Failure::new(table::BAD_COMMAND_LINE, e.kind().to_string()))?;
+        let cli = Cli::try_parse_from(line).map_err(|e| Failure::new(table::BAD_COMMAND_LINE, Text::of(e.kind())))?;
         Ok(Cli { global: GlobalArgs { passphrase_file: secret.map(MemorySecretFile::path), ..self.g.clone() }, ..cli })
     }
 
@@ -102,7 +106,11 @@ impl AssistantDesk {
     /// Opens the owner's keys with a passphrase or the 24 words.
     fn unlock(&self, zone: &Zone, secret: &str) -> Result<OwnerKeys, Failure> {
         let secret = MemorySecretFile::of(secret)?;
-        Ok(super::keys::unlock(&GlobalArgs { passphrase_file: Some(secret.path()), ..self.g.clone() }, zone)?.keys)
+        Ok(crate::commands::access::keys::unlock(
+            &GlobalArgs { passphrase_file: Some(secret.path()), ..self.g.clone() },
+            zone,
+        )?
+        .keys)
     }
 
     fn has_zone(&self) -> bool {
@@ -120,13 +128,13 @@ impl AssistantDesk {
         let own: Vec<_> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
         let homes =
             user_homes(&self.home).into_iter().filter(|home| !own.iter().any(|source| home.starts_with(source)));
-        let faulty = state.nodes.values().filter(|n| n.standing == Standing::Faulty).map(|n| n.name.clone());
+        let faulty = state.nodes.values().filter(|n| n.standing == MemberState::Faulty).map(|n| n.name.clone());
         Ok(Computer {
             name: state.label(me),
             others: state.nodes.keys().filter(|id| **id != me).map(|id| state.label(*id)).collect(),
             lost: lost_devices(state, &DeviceRecords::read(&self.home)).into_values().chain(faulty).collect(),
             folders: state.sources.values().filter(|s| s.is_on(me)).map(|s| show_path(&s.path)).collect(),
-            misses: !zoneward_ops::troubles::not_back_rows(&zone).is_empty(),
+            misses: !zoneward_ops::health::issues::not_back_rows(&zone).is_empty(),
             suggestions: homes.map(|home| shown(&home)).collect(),
             has_target: !state.targets.is_empty(),
             has_kit: zone.home.recovery_kit().exists(),
@@ -134,14 +142,15 @@ impl AssistantDesk {
                 .is_some_and(|proof| proof.targets != KitProof::of(state).targets),
             has_passphrase: std::fs::read(zone.home.owner_key()).is_ok_and(|bytes| may_take_passphrase(&bytes)),
             runs: serving(&self.g).is_some(),
-            is_nobody_told: zoneward_ops::troubles::nobody_told(zone.home.dir(), state).is_some(),
+            is_nobody_told: zoneward_ops::health::issues::nobody_told(zone.home.dir(), state).is_some(),
         })
     }
 }
 
 /// A failure for a form. One of the passphrase or the words belongs to the field `secret`.
 fn problem(failure: Failure) -> Problem {
-    let needs_words = failure.is(table::KEY_FILE_UNUSABLE) && failure.help.as_deref() == Some(super::keys::ONLY_WORDS);
+    let needs_words = failure.is(table::KEY_FILE_UNUSABLE)
+        && failure.help.as_ref().map(Text::english) == Some(zoneward_ops::access::keys::ONLY_WORDS);
     match needs_words || [table::WRONG_PASSPHRASE, table::PASSPHRASE_EMPTY].into_iter().any(|kind| failure.is(kind)) {
         true => Problem::value("/secret", failure.why.unwrap_or(failure.what)),
         false => Problem::new(StatusCode::CONFLICT, failure),
@@ -154,7 +163,7 @@ async fn ask<T: Send + 'static>(
     call: impl FnOnce(&AssistantDesk) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Problem> {
     let desk = desk.clone();
-    web::block(move || call(&desk)).await.map_err(|e| Problem::internal(e.to_string()))?.map_err(problem)
+    web::block(move || call(&desk)).await.map_err(|e| Problem::internal(Text::of(&e)))?.map_err(problem)
 }
 
 /// Like [`ask`], for a change. Its warnings take the place of those before.
@@ -182,7 +191,7 @@ fn begin(
         prepare();
         output::keep_warnings();
         let thread = std::thread::Builder::new().name("task".into()).stack_size(8 << 20).spawn(move || work(&desk));
-        *job = Some(thread.map_err(|e| Problem::internal(e.to_string()))?);
+        *job = Some(thread.map_err(|e| Problem::internal(Text::of(&e)))?);
     }
     Ok(())
 }
@@ -219,9 +228,9 @@ async fn close(desk: Data<AssistantDesk>, v: Visit) -> HttpResponse {
 }
 
 pub fn assistant(g: &GlobalArgs, out: Out, listen: &str) -> Result<i32, Failure> {
-    let failed = |why: String| Failure::new(table::API_NOT_STARTED, "the assistant cannot be started").why(why);
+    let failed = |why: Text| Failure::new(table::API_NOT_STARTED, "the assistant cannot be started").why(why);
     let (listener, missed) = api::bind(Some(listen))?;
-    let listener = listener.ok_or_else(|| failed(missed.map_or_else(|| listen.into(), |missed| missed.why)))?;
+    let listener = listener.ok_or_else(|| failed(missed.map_or_else(|| Text::plain(listen), |missed| missed.why)))?;
     let dir = home(g)?;
     let desk = Data::new(AssistantDesk {
         g: GlobalArgs {
@@ -236,23 +245,23 @@ pub fn assistant(g: &GlobalArgs, out: Out, listen: &str) -> Result<i32, Failure>
         turn: Mutex::default(),
         job: Mutex::default(),
         is_closed: false.into(),
-        kit_words: zoneward_ops::kit::confirmation::random_word_numbers(),
+        kit_words: zoneward_ops::access::kit::confirmation::random_word_numbers(),
         computers: Default::default(),
         loss: Default::default(),
         rest: Default::default(),
     });
     let shared = desk.clone();
-    let stop = zoneward_ops::interrupt::stop();
+    let stop = zoneward_ops::process::interrupt::stop();
     let pages = move |config: &mut ServiceConfig| {
         config.app_data(shared.clone()).service((start, console, close));
         config
             .configure(first::pages)
             .configure(kit::pages)
             .configure(computers::pages)
-            .configure(loss::pages)
-            .configure(rest::pages);
+            .configure(recovery::pages)
+            .configure(pending::pages);
     };
-    let server = AssistantServer::start(listener, pages).map_err(|e| failed(e.to_string()))?;
+    let server = AssistantServer::start(listener, pages).map_err(|e| failed(Text::of(&e)))?;
     out.json(&serde_json::json!({"schema": "zoneward.assistant/1", "link": server.link}));
     out.say(
         "Open this link in a browser on this device. It works only for you, until Ctrl-C or 30 minutes without use:",

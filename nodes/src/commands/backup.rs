@@ -1,35 +1,30 @@
 //! `backup`.
 
-mod drills;
-mod side;
+pub(super) mod offline;
 mod stdin;
 mod stop;
-pub(super) mod via_daemon;
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_backup::work::checkpoint::{BackupReport, BackupRequest, backup as run_backup};
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State};
-use zoneward_consensus::turns::{DeviceFitness, WaitReason, hindrance};
+use zoneward_backup::work::checkpoint::BackupRequest;
+use zoneward_base::message::Text;
+use zoneward_model::planning::backup_queue::{DeviceFitness, WaitReason, hindrance};
+use zoneward_model::records::{Checkpoint, CheckpointKind, CheckpointState, State};
 use zoneward_ops::OpOutcome;
 use zoneward_ops::backups::{self, WaitingSources};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::sources::{ChangedSource, databases};
-use zoneward_ops::units::show_path;
-use zoneward_restore::history::{History, QueryProgress};
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sources::companions;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::chain;
 
-use super::{source, threads};
+use super::{driver, source, threads};
 use crate::cli::{BackupArgs, GlobalArgs, RuleArgs, SourceArgs};
 use crate::output::{Out, tell};
-use crate::progress::{Meter, ProgressDisplay, while_packing};
-use crate::summary::BackupSummary;
 
 /// The exclude rules of the command line, with the patterns from `--exclude-from`.
 fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
@@ -70,6 +65,7 @@ fn chosen_sources(
     remembered: &mut Vec<ChangedSource>,
 ) -> Result<Chosen, Failure> {
     let rules = rules(a)?;
+    let driver = driver::of_backup(g, zone, a);
     let mut ids = Vec::new();
     let mut missing = Vec::new();
     for path in &a.paths {
@@ -99,18 +95,12 @@ fn chosen_sources(
     if a.paths.is_empty() {
         let state = zone.state();
         ids = backups::all_sources(state);
-        // Without its daemon, or for a try, this device reads what is its own, and nothing else.
-        if !zone.has_workers() || a.dry_run {
-            let is_mine =
-                |s: &Source| state.can_read(zone.node(), s) && (!zone.is_aside() || s.is_only_on(zone.node()));
-            let mine = |id: &SourceId| state.sources.get(id).is_some_and(is_mine);
-            for s in ids.iter().filter(|id| !mine(id) && !zone.is_aside()).filter_map(|id| state.sources.get(id)) {
-                let (device, how) =
-                    hindrance(state, s, &|_| DeviceFitness::Unasked).unwrap_or((None, WaitReason::Unasked));
-                WaitingSources::add(&mut waiting, state, device, how, s);
-            }
-            ids.retain(mine);
+        let can_read = |id: &SourceId| state.sources.get(id).is_some_and(|s| driver.can_read(zone, s));
+        for s in ids.iter().filter(|id| !can_read(id) && !zone.is_offline()).filter_map(|id| state.sources.get(id)) {
+            let (device, how) = hindrance(state, s, &|_| DeviceFitness::Unasked).unwrap_or((None, WaitReason::Unasked));
+            WaitingSources::add(&mut waiting, state, device, how, s);
         }
+        ids.retain(can_read);
     }
     if ids.is_empty()
         && let Some(first) = missing.first()
@@ -118,44 +108,43 @@ fn chosen_sources(
         return Err(first.clone());
     }
     if ids.is_empty() && !waiting.is_empty() {
-        let why: Vec<String> = waiting.iter().map(WaitingSources::text).collect();
+        let why: Vec<Text> = waiting.iter().map(WaitingSources::text).collect();
         return Err(Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
-            .why(format!("this device has no source of its own; {}", why.join("; ")))
+            .why(t!("this device has no source of its own; {}", Text::join(why.iter(), "; ")))
             .help("name one: zoneward backup PATH"));
     }
     if ids.is_empty() {
         return Err(backups::no_source());
     }
-    if !a.dry_run && !zone.is_aside() {
+    if !a.dry_run && !zone.is_offline() {
         for added in super::operate(g, zone, |cx| databases::add_found(cx, &ids).map(OpOutcome::new))? {
-            tell(&format!(
+            tell(t!(
                 "note: a database server runs in a folder that is backed up. Its dumps are now backed up too, as the source {}",
                 show_path(&added.source.path)
             ));
             remembered.push(added);
         }
     }
-    let state = zone.state();
-    let is_own = |s: &&Source| state.can_read(zone.node(), s) && (!zone.is_aside() || s.is_only_on(zone.node()));
-    let companions = companions::of(state, &ids);
-    ids.extend(companions.into_iter().filter(|s| (zone.has_workers() && !a.dry_run) || is_own(s)).map(|s| s.id));
+    let companions = companions::of(zone.state(), &ids);
+    ids.extend(companions.into_iter().filter(|s| driver.can_read(zone, s)).map(|s| s.id));
     Ok(Chosen { sources: ids, missing, waiting })
 }
 
 pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     zoneward_ops::retention::check_new_tags(&a.tag)?;
-    zoneward_ops::recover::refuse_while_pending(&super::home(g)?)?;
-    let mut zone = super::prune::open_for_backup(g, !a.dry_run && !a.stop)?;
+    zoneward_ops::zone::recover::refuse_while_pending(&super::home(g)?)?;
+    let mut zone = crate::commands::storage::prune::open_for_backup(g, !a.dry_run && !a.stop)?;
     if a.stop {
-        via_daemon::need_majority(g, &zone)?;
+        driver::of(g, &zone).need_majority(&zone)?;
         return stop::stop(g, out, &mut zone, &a.paths);
     }
     if !a.dry_run && !a.synthetic && !zone.state().targets.is_empty() {
-        zone = side::unless_majority(g, out, zone, a)?;
+        zone = offline::unless_majority(g, out, zone, a)?;
     }
+    let driver = driver::of(g, &zone);
     let is_excused = |id| zone.state().targets.get(&id).is_some_and(|t| zone.state().is_excused(t, now_ms()));
     for u in zone.unreachable().iter().filter(|u| !is_excused(u.target)) {
-        out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
+        out.warn(t!("target {} cannot be used: {}", u.name, chain(&u.error)));
     }
     for line in zone.borrowed_lines() {
         out.say(line);
@@ -166,16 +155,16 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
                 .help("add one: zoneward target add URL"));
         }
         if a.synthetic {
-            via_daemon::need_majority(g, &zone)?;
+            driver.need_majority(&zone)?;
         }
-        super::rollback::refuse_in_maintenance(&mut zone)?;
+        crate::commands::reading::rollback::refuse_in_maintenance(&mut zone)?;
     }
     if a.synthetic {
-        let code = super::prune::synthetic(g, out, &mut zone)?;
+        let code = crate::commands::storage::prune::synthetic(g, out, &mut zone)?;
         zone.refresh();
         let newest = zone.state().complete().last().map(|c| c.id);
-        super::forget::add_tags(g, &mut zone, newest.as_slice(), &a.tag)?;
-        index(g, a, zone);
+        crate::commands::storage::forget::add_tags(g, &mut zone, newest.as_slice(), &a.tag)?;
+        driver.index_and_drill(zone, &[]);
         return Ok(code);
     }
     let kind = match (a.full, a.differential) {
@@ -186,12 +175,14 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
     let last_seq = zone.state().next_seq;
     let mut remembered = Vec::new();
     let cut: Vec<CheckpointId> = zone.state().running_all().iter().map(|c| c.id).collect();
+    // Any other running checkpoint is somebody else's.
+    let interrupted = driver.interrupted(&zone);
     let mut asked = Vec::new();
     let done = chosen_sources(g, &mut zone, a, &mut remembered).and_then(|Chosen { sources, missing, waiting }| {
         for f in &missing {
-            out.warn(format!("{}: the other paths are backed up", f.what));
+            out.warn(t!("{}: the other paths are backed up", f.what));
         }
-        let _input = stdin::offer(&zone, a, &sources)?;
+        let _input = stdin::offer(&zone, a, &sources, &interrupted)?;
         asked.clone_from(&sources);
         let request = BackupRequest {
             sources,
@@ -210,33 +201,34 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
     let is_refused = done.as_ref().is_err_and(|e| asked.is_empty() || e.is(table::SOURCE_PATTERN_UNUSABLE));
     let is_new = |c: &Checkpoint| c.seq > last_seq;
     let is_resumed = |c: &Checkpoint| !is_refused && cut.contains(&c.id) && c.state != CheckpointState::Abandoned;
-    // Beside a daemon, an earlier checkpoint is somebody else's.
-    let is_alone = !zone.has_workers();
     let tagged = tag_unfinished(g, &mut zone, a, |c| {
-        (is_new(c) || (is_alone && is_resumed(c))) && c.reads().any(|source| asked.contains(&source))
+        (is_new(c) || (interrupted.contains(&c.id) && is_resumed(c))) && c.reads().any(|source| asked.contains(&source))
     });
     let done = match done {
         // Its own advice is to take the pattern from the source, which does not keep it.
         Err(e) if e.is(table::SOURCE_PATTERN_UNUSABLE) && typed => {
             Err(e.help("give a narrower one; the source keeps what it had"))
         }
-        Ok(made) => super::forget::add_tags(g, &mut zone, &made.checkpoints, &a.tag).map(|()| made.code),
+        Ok(made) => {
+            crate::commands::storage::forget::add_tags(g, &mut zone, &made.checkpoints, &a.tag).map(|()| made.code)
+        }
         Err(e) => Err(e),
     };
     let back = source::put_back(g, &mut zone, remembered, |c| !a.dry_run && (is_new(c) || is_resumed(c)));
-    if !a.dry_run && !zone.is_aside() {
-        super::prune::after_backup(g, out, &mut zone, done.as_ref().err());
+    let has_changed_zone = !a.dry_run && !zone.is_offline();
+    if has_changed_zone {
+        crate::commands::storage::prune::after_backup(g, out, &mut zone, done.as_ref().err());
     }
     let code = done.and_then(|code| back.and(tagged).map(|()| code))?;
-    let due = drills::due(a, &zone, &asked);
-    index(g, a, zone);
-    drills::make(g, out, &due);
+    if has_changed_zone {
+        driver.index_and_drill(zone, &asked);
+    }
     Ok(code)
 }
 
 /// Stores the old backup that the source of an import points at. Any date may look quite unlike the one before.
 pub(super) fn of_import(g: &GlobalArgs, out: Out, zone: &mut Zone, source: SourceId) -> Result<i32, Failure> {
-    zoneward_ops::recover::refuse_while_pending(zone.home.dir())?;
+    zoneward_ops::zone::recover::refuse_while_pending(zone.home.dir())?;
     let sources = vec![source];
     let kind = CheckpointKind::Incremental;
     let request =
@@ -260,9 +252,9 @@ fn in_rounds(
     }
     let first = one_round(g, out, zone, a, &BackupRequest { sources: important, ..request }, missing, waiting);
     match &first {
-        Err(_) if zoneward_ops::interrupt::stop().load(Ordering::Relaxed) => return first,
-        // The second round may be cut.
-        Ok(made) => super::forget::add_tags(g, zone, &made.checkpoints, &a.tag)?,
+        Err(_) if zoneward_ops::process::interrupt::stop().load(Ordering::Relaxed) => return first,
+        // The second round may be interrupted.
+        Ok(made) => crate::commands::storage::forget::add_tags(g, zone, &made.checkpoints, &a.tag)?,
         Err(e) => crate::output::show_failure(e, false),
     }
     let second = one_round(g, out, zone, a, &BackupRequest { sources: minor, ..request }, Vec::new(), Vec::new())?;
@@ -280,22 +272,12 @@ fn one_round(
     missing: Vec<Failure>,
     waiting: Vec<WaitingSources>,
 ) -> Result<MadeBackup, Failure> {
-    if zone.has_workers() && !a.dry_run {
-        return via_daemon::backup(g, out, zone, request, !a.paths.is_empty(), missing);
-    }
     let started = Instant::now();
-    side::refuse_shared(zone, &request.sources)?;
-    let report = with_progress(g, zone, request)?;
-    let mut summary = BackupSummary::of_report(&report);
-    if zone.is_aside() {
-        // The record must have the tags.
-        super::forget::add_tags(g, zone, report.checkpoint.as_slice(), &a.tag)?;
-        summary.failed.push(side::finish(zone)?);
-    }
+    let (mut summary, checkpoints) = driver::of_backup(g, zone, a).backup(zone, a, request)?;
     summary.refused.extend(missing);
-    summary.waiting = waiting;
+    summary.waiting.extend(waiting);
     let code = summary.tell(out, zone.state(), started.elapsed().as_secs_f64());
-    Ok(MadeBackup { code, checkpoints: report.checkpoint.into_iter().collect() })
+    Ok(MadeBackup { code, checkpoints })
 }
 
 /// Gives its tags to a checkpoint of this command that a daemon or the next command will finish.
@@ -310,39 +292,11 @@ fn tag_unfinished(
     }
     zone.refresh();
     let own: Vec<CheckpointId> = zone.state().running_all().into_iter().filter(|c| is_own(c)).map(|c| c.id).collect();
-    if own.is_empty() { Ok(()) } else { super::forget::add_tags(g, zone, &own, &a.tag) }
+    if own.is_empty() { Ok(()) } else { crate::commands::storage::forget::add_tags(g, zone, &own, &a.tag) }
 }
 
 /// The running checkpoints, for programs.
 pub(crate) fn running_all(state: &State) -> Vec<serde_json::Value> {
     let one = |c: &Checkpoint| serde_json::json!({"id": c.id, "seq": c.seq, "devices": state.devices_in(c)});
     state.running_all().into_iter().map(one).collect()
-}
-
-/// Runs a backup with its progress shown.
-pub(crate) fn with_progress(g: &GlobalArgs, zone: &mut Zone, request: &BackupRequest) -> Result<BackupReport, Failure> {
-    Ok(while_packing(g, |progress, tell| run_backup(zone, request, progress, tell))?)
-}
-
-/// Indexes long catalogs. This comes after the result, so that it may be ended at any moment.
-fn index(g: &GlobalArgs, a: &BackupArgs, zone: Zone) {
-    // A daemon does this by itself.
-    if zone.has_workers() || zone.is_aside() || a.dry_run || !History::watched(&zone, Arc::default()).lacks_index() {
-        return;
-    }
-    // The result is told, so other commands may have the home.
-    let home = zone.home.dir().to_owned();
-    drop(zone);
-    let watch = Arc::new(QueryProgress { stop: zoneward_ops::interrupt::stop(), ..QueryProgress::default() });
-    let meter = Arc::new(Meter::default());
-    let seen = watch.clone();
-    meter.label("indexing the file names".into());
-    let refresh = move |m: &Meter| {
-        m.done.store(seen.done.load(Ordering::Relaxed) as u64, Ordering::Relaxed);
-        m.total.store(seen.total.load(Ordering::Relaxed) as u64, Ordering::Relaxed);
-    };
-    // In JSON, the result stays the last line.
-    let _shown = (!g.json).then(|| ProgressDisplay::start(g, meter, refresh));
-    let done = Zone::read_only_without_targets(&home).map(|zone| History::watched(&zone, watch).index_ahead(threads()));
-    dropped("index the catalogs of a backup", done);
 }

@@ -30,16 +30,16 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use zoneward_ops::errors::{Failure, exit};
-use zoneward_ops::escape::one_line;
-use zoneward_ops::homes::holds_zone;
+use zoneward_ops::process::state_dirs::holds_zone;
 use zoneward_ops::retention::OwnerKeyPrompt;
-use zoneward_ops::units::shown;
+use zoneward_ops::text::escape::one_line;
+use zoneward_ops::text::units::shown;
 
 use self::file::SettingsFile;
 use self::plan::{Applier, ConfigAction, ConfigPlan, ConfigSession, ConfigStep, PlanScope};
-use super::forget::owner_keys;
 use super::{ZoneUse, home, open, open_for};
 use crate::cli::{ConfigArgs, ConfigCommand, GlobalArgs};
+use crate::commands::storage::forget::owner_keys;
 use crate::output::{Out, put};
 use crate::passphrase;
 
@@ -104,13 +104,15 @@ fn apply(g: &GlobalArgs, out: Out, args: &ConfigArgs, init: bool, owner: bool) -
     if init && holds_zone(&dir) == Some(false) {
         super::warn_of_own_home(g);
         let question = "passphrase for the owner's keys";
-        let ask = || passphrase::get_new(g.passphrase_file.as_deref(), super::keys::VARIABLE, question);
+        let ask = || {
+            passphrase::get_new(g.passphrase_file.as_deref(), crate::commands::access::keys::VARIABLE, &question.into())
+        };
         let made = start::make_zone(g, out, &dir, &file, &ask)?;
         let plan = made.plan?;
         show_rest(out, &plan);
         out.json(&to_json("zoneward.config-apply/1", &plan, Some(&made.kit)));
         let code = super::begin(g, out, exit::OK)?;
-        super::confirm_kit::ask(g, out, &made.kit, false)?;
+        crate::commands::access::confirm_kit::ask(g, out, &made.kit, false)?;
         return Ok(code);
     }
     let mut zone = open(g)?;
@@ -159,7 +161,7 @@ fn show_rest(out: Out, plan: &ConfigPlan) {
 
 fn show_waiting(out: Out, plan: &ConfigPlan) {
     for waiting in &plan.waiting {
-        out.say(format!("the table in line {} is skipped: {}", waiting.entry.line, waiting.why));
+        out.say(t!("the table in line {} is skipped: {}", waiting.entry.line, waiting.why));
     }
 }
 

@@ -1,19 +1,19 @@
-//! `dfs`: names that lie at different places on different nodes, or stand for a bucket.
+//! `dfs`: names that are at different places on different nodes, or stand for a bucket.
 
 use std::path::Path;
 
-use zoneward_consensus::model::State;
-use zoneward_consensus::names::dfs_path;
-use zoneward_ops::dfs::{map, plain, unmap};
+use zoneward_model::records::State;
+use zoneward_model::sources::names::dfs_path;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::paths::dfs::{map, plain, unmap};
 use zoneward_ops::sources::bucket;
 use zoneward_ops::targets::place::parse_url;
 use zoneward_targets::Url;
 
-use super::target_place::read_credentials;
 use super::{node_by_name, open, operate};
 use crate::cli::{DfsCommand, GlobalArgs};
 use crate::columns::listed;
+use crate::commands::storage::target_place::read_credentials;
 use crate::output::Out;
 
 pub fn dfs(g: &GlobalArgs, out: Out, command: DfsCommand) -> Result<i32, Failure> {
@@ -29,24 +29,20 @@ pub fn dfs(g: &GlobalArgs, out: Out, command: DfsCommand) -> Result<i32, Failure
             let name = plain(&name)?;
             let credentials = read_credentials(&file)?;
             operate(g, &mut zone, |cx| bucket::map(cx, &name, &url, &credentials))?;
-            Some(format!("the name stands for {url} now. To back it up: zoneward backup {}", dfs_path(&name)))
+            Some(t!("the name stands for {url} now. To back it up: zoneward backup {}", dfs_path(&name)))
         }
         DfsCommand::Map { name, path, node, .. } => {
             let name = plain(&name)?;
             let node = one(zone.state(), &node)?;
             let path = operate(g, &mut zone, |cx| map(cx, &name, node, &path))?;
-            Some(format!(
-                "{} lies at {path} {}",
-                dfs_path(&name),
-                if node.is_some() { "there" } else { "on all devices" }
-            ))
+            Some(t!("{} lies at {path} {:t}", dfs_path(&name), if node.is_some() { "there" } else { "on all devices" }))
         }
         DfsCommand::Unmap { name, node } => {
             let name = plain(&name)?;
             let node = one(zone.state(), &node)?;
             operate(g, &mut zone, |cx| unmap(cx, &name, node))?;
-            Some(format!(
-                "{} is forgotten {}",
+            Some(t!(
+                "{} is forgotten {:t}",
                 dfs_path(&name),
                 if node.is_some() { "there" } else { "on devices that have no path of their own for it" }
             ))
@@ -74,7 +70,7 @@ fn list(out: Out, state: &State) {
             out.answer(format!("{:<18} {path}", dfs_path(name)));
         }
         for (id, path) in &m.nodes {
-            let on = format!("on {}", node(id));
+            let on = t!("on {}", node(id));
             out.answer(format!("{:<18} {path}  {}", dfs_path(name), listed(&on)));
         }
     }

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
-use zoneward_consensus::mirrors::{MirrorVersion, MoveReason};
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::mirrors::{MirrorVersion, MoveReason};
 use zoneward_ops::errors::{Failure, exit, table, typed};
-use zoneward_ops::escape::one_line;
+use zoneward_ops::health::status::NodeStatus;
 use zoneward_ops::mirrors::{
     self, AddMirror, FolderState, MirrorObserver, MirrorView, MoveView, MovedSource, SettingsChange, Takeover,
 };
-use zoneward_ops::status::NodeStatus;
-use zoneward_ops::units::{bytes, count, local_time, plural, show_path, shown};
+use zoneward_ops::text::escape::{on_one_line, one_line};
+use zoneward_ops::text::units::{bytes, count, local_time, plural, show_path, shown};
 use zoneward_ops::{OpContext, OpOutcome};
 use zoneward_restore::mirror::{Divergence, MirrorUpdate, PathSample, work_path};
 use zoneward_sectors::ids::{NodeId, SourceId};
@@ -24,10 +25,12 @@ use zoneward_sectors::restore::RestoreProgress;
 use zoneward_zone::Zone;
 use zoneward_zone::home::real;
 
-use super::restore::limits;
-use super::{ZoneUse, damage, node, node_by_name, open, open_for, operate, serving, source};
+use super::{ZoneUse, node_by_name, open, open_for, operate, source};
 use crate::cli::{GlobalArgs, MirrorCommand, MirrorSettingsArgs};
 use crate::columns::{left, listed, word};
+use crate::commands::daemon;
+use crate::commands::health::damage;
+use crate::commands::reading::restore::limits;
 use crate::output::{Out, show_failure};
 use crate::progress::{Meter, ProgressDisplay};
 
@@ -42,7 +45,7 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
         MirrorCommand::Add { source, to, adopt, settings } => {
             let request = AddMirror { source: find(zone, &source)?, to, adopt, settings: change(settings) };
             let path = watched(g, zone, |cx, watch| mirrors::add(cx, &request, watch))?;
-            out.say(format!(
+            out.say(t!(
                 "{} follows the source from now on. Its files are not encrypted. To wait until it is filled: zoneward mirror update",
                 shown(&path)
             ));
@@ -57,11 +60,7 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
             let node = node.map_or(Ok(zone.node()), |name| node_by_name(zone.state(), &name))?;
             let id = find(zone, &source)?;
             let path = watched(g, zone, |cx, watch| mirrors::remove(cx, id, node, watch))?;
-            out.say(format!(
-                "the files stay in {}, and their older versions in {}",
-                shown(&path),
-                shown(&work_path(&path))
-            ));
+            out.say(t!("the files stay in {}, and their older versions in {}", shown(&path), shown(&work_path(&path))));
         }
         MirrorCommand::Switch { sources, to } => {
             let sources = find_all(zone, &sources)?;
@@ -108,7 +107,7 @@ fn find(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {
     if let Some(own) = with_folder(real(Path::new(text)).as_os_str().as_bytes(), &|node| node == zone.node()) {
         return Ok(own);
     }
-    let (device, path) = zoneward_ops::stored_names::typed(zone, Path::new(text))?;
+    let (device, path) = zoneward_ops::paths::stored_names::typed(zone, Path::new(text))?;
     source::find_source(zone, text).or_else(|e| with_folder(&path, &|node| device.is_none_or(|d| d == node)).ok_or(e))
 }
 
@@ -123,14 +122,15 @@ pub(super) fn watched<T>(
     zone: &mut Zone,
     operation: impl FnOnce(&OpContext, &MirrorObserver) -> Result<OpOutcome<T>, Failure>,
 ) -> Result<T, Failure> {
-    let progress = Arc::new(RestoreProgress { stop: zoneward_ops::interrupt::stop(), ..RestoreProgress::default() });
+    let progress =
+        Arc::new(RestoreProgress { stop: zoneward_ops::process::interrupt::stop(), ..RestoreProgress::default() });
     let seen = progress.clone();
     let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });
     let refresh = move |m: &Meter| m.done.store(seen.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
     let done = operate(g, zone, |cx| {
         // In JSON, the result is the only line.
         let display = (!g.json).then(|| ProgressDisplay::start(g, meter, refresh));
-        let say = |line: String| {
+        let say = |line: Text| {
             if let Some(display) = &display {
                 display.clear();
             }
@@ -182,18 +182,14 @@ fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(Mirro
     let path = folder.map(|folder| show_path(&folder.path)).unwrap_or_default();
     let seq = version.seq;
     let aside = &updated.put_aside;
-    out.warn_some(aside.first.iter().map(|to| format!("in no backup, and put aside: {}", show_path(to))), aside.count);
+    out.warn_some(aside.first.iter().map(|to| t!("in no backup, and put aside: {}", show_path(to))), aside.count);
     let (files, written) = updated.written.as_ref().map_or((0, 0), |r| (r.files, r.bytes));
     if let Some(r) = &updated.written {
-        out.warn_some(r.flaws.iter().map(|(at, why)| format!("{}: {why}", show_path(at))), r.flaws_count);
+        out.warn_some(r.flaws.iter().map(|(at, why)| t!("{}: {why}", show_path(at))), r.flaws_count);
         limits::tell_by(out, r, &show_path);
-        out.say(format!(
-            "{path} holds backup {seq} now: {} written, {}",
-            plural(files, "file", "files"),
-            bytes(written)
-        ));
+        out.say(t!("{path} holds backup {seq} now: {} written, {}", plural(files, "file", "files"), bytes(written)));
     } else {
-        out.say(format!("{path} holds backup {seq} already"));
+        out.say(t!("{path} holds backup {seq} already"));
     }
     json!({"path": path, "seq": seq, "changed": updated.written.is_some(), "files": files, "bytes": written, "put_aside": names(aside)})
 }
@@ -208,17 +204,18 @@ fn tell_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, applie
         let time = local_time(as_of_ms);
         let is_moment = moment_ms.is_some();
         out.say(match (applied, is_moment) {
-            (true, false) => format!("{path} is live on {device}, with the files of {time} (backup {seq})"),
-            (false, false) => format!("{path} would be live on {device}, with the files of {time} (backup {seq})"),
-            (true, true) => format!("{path} is live on {device}, as it was at its last moment, {time}"),
-            (false, true) => format!("{path} would be live on {device}, as it was at its last moment, {time}"),
+            (true, false) => t!("{path} is live on {device}, with the files of {time} (backup {seq})"),
+            (false, false) => t!("{path} would be live on {device}, with the files of {time} (backup {seq})"),
+            (true, true) => t!("{path} is live on {device}, as it was at its last moment, {time}"),
+            (false, true) => t!("{path} would be live on {device}, as it was at its last moment, {time}"),
         });
-        let as_of = zoneward_ops::units::utc_time(as_of_ms);
+        let as_of = zoneward_ops::text::units::utc_time(as_of_ms);
         let mut row = json!({"path": path, "seq": seq, "as_of": as_of, "moment": is_moment});
         if let Some(suspect) = &one.suspect {
             let good = suspect.good.map(|good| good.seq);
             let cause = suspect.alarm.as_ref().map(|alarm| alarm.evidence.cause);
-            row["suspect"] = json!({"alarm": cause, "ruined_in_moments": suspect.ruined_in_moments, "good_seq": good});
+            row["suspect"] =
+                json!({"alarm": cause, "ruined_in_moments": suspect.corrupted_in_moments, "good_seq": good});
             if !applied {
                 offer_both(out, &typed(&path), good);
             }
@@ -236,18 +233,18 @@ fn tell_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, applie
 
 fn offer_both(out: Out, folder: &str, good: Option<u64>) {
     if let Some(seq) = good {
-        out.say(format!(
+        out.say(t!(
             "for the last good backup, without later work: zoneward mirror takeover {folder} --checkpoint {seq} --apply"
         ));
     }
-    out.say(format!("for the newest files, with the suspect ones: zoneward mirror takeover {folder} --newest --apply"));
+    out.say(t!("for the newest files, with the suspect ones: zoneward mirror takeover {folder} --newest --apply"));
 }
 
 fn tell_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
     for (title, list) in [
-        (format!("changed on both devices: {}", count(both.count)), both),
-        (format!("changed only on this device: {}", count(here.count)), here),
-        (format!("changed only on the live device: {}", count(there.count)), there),
+        (t!("changed on both devices: {}", count(both.count)), both),
+        (t!("changed only on this device: {}", count(here.count)), here),
+        (t!("changed only on the live device: {}", count(there.count)), there),
     ] {
         out.row(title);
         for path in list.first.iter().take(NAMES_SHOWN) {
@@ -273,7 +270,7 @@ pub(super) fn folders(state: &State, served: Option<&NodeStatus>) -> Vec<MirrorV
 }
 
 fn list(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
-    let served = serving(g).map(|client| client.status()).transpose().map_err(node::client_failed)?;
+    let served = daemon::status(g)?;
     zone.refresh();
     let state = zone.state();
     let all = folders(state, served.as_ref());
@@ -294,28 +291,28 @@ fn list(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
             left(&time, 19),
             folder.path
         ));
-        let note = |text: String| out.answer(format!("  {}", listed(&one_line(&text))));
+        let note = |text: Text| out.answer(format!("  {}", listed(on_one_line(&text))));
         if let Some(why) = &folder.why {
             note(why.clone());
         }
         if let Some(seconds) = &folder.auto_seconds {
-            note(format!("--auto {seconds}"));
+            note(t!("--auto {seconds}"));
         }
         for kept in &folder.kept {
             note(match folder.state {
                 FolderState::Live => {
-                    format!("the files that were different in backup {} are kept in {}", kept.seq, typed(&kept.path))
+                    t!("the files that were different in backup {} are kept in {}", kept.seq, typed(&kept.path))
                 }
-                _ => format!("backup {} is kept in {}", kept.seq, typed(&kept.path)),
+                _ => t!("backup {} is kept in {}", kept.seq, typed(&kept.path)),
             });
         }
         for path in &folder.put_aside {
-            note(format!("in no backup, and put aside: {}", typed(path)));
+            note(t!("in no backup, and put aside: {}", typed(path)));
         }
     }
     for MoveView { source, from, to, at_ms, how, .. } in &moves {
-        let moved = format!("{source} moved from {from} to {to} on {}", local_time(*at_ms));
-        out.answer(format!("{} ({})", listed(&moved), word(how)));
+        let moved = t!("{source} moved from {from} to {to} on {}", local_time(*at_ms));
+        out.answer(format!("{} ({})", listed(&moved), listed(t!("{cell}", cell = Text::words(how)))));
     }
     Ok(exit::OK)
 }

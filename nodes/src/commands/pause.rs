@@ -1,9 +1,9 @@
 //! `pause` and `resume`: all transfers of the zone.
 
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::pause as ops;
-use zoneward_ops::units::{local_time, utc_time};
+use zoneward_ops::text::units::{local_time, utc_time};
+use zoneward_ops::zone::pause as ops;
 
 use super::{open, operate};
 use crate::cli::GlobalArgs;
@@ -26,7 +26,7 @@ pub fn resume(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
 fn show(out: Out, state: &State) {
     let until_ms = ops::until_ms(state, state.last_time_ms);
     match until_ms {
-        Some(ms) => out.say(format!("transfers are paused until {}. To go on sooner: zoneward resume", local_time(ms))),
+        Some(ms) => out.say(t!("transfers are paused until {}. To go on sooner: zoneward resume", local_time(ms))),
         None => out.say("transfers are not paused any more"),
     }
     out.json(&serde_json::json!({"schema": "zoneward.pause/1", "until": until_ms.map(utc_time)}));

@@ -8,10 +8,12 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 
 use zeroize::Zeroizing;
-use zoneward_ops::words::local;
+use zoneward_base::message::Text;
+use zoneward_ops::i18n::local;
 
-use super::{keys, node};
 use crate::cli::GlobalArgs;
+use crate::commands::access::keys;
+use crate::commands::cluster::node;
 use crate::output::{Out, show};
 use crate::passphrase;
 
@@ -24,7 +26,7 @@ pub(super) fn is_person(g: &GlobalArgs, out: Out) -> bool {
 const ANSWER_LEN_MAX: usize = zoneward_targets::limits::CODE_TEXT_MAX;
 
 /// Asks, and waits for a line. `None` at the end of the input, or if it cannot be read.
-pub(super) fn reply_to(question: &str) -> Option<String> {
+pub(super) fn reply_to(question: &Text) -> Option<String> {
     show_at_keyboard(&format!("{} ", local(question)));
     let mut answer = String::new();
     match std::io::stdin().read_line(&mut answer) {
@@ -33,7 +35,7 @@ pub(super) fn reply_to(question: &str) -> Option<String> {
     }
 }
 
-pub(super) fn agrees(question: &str) -> bool {
+pub(super) fn agrees(question: &Text) -> bool {
     reply_to(question).is_some_and(|answer| is_yes(&answer))
 }
 
@@ -51,8 +53,8 @@ pub(super) fn show_at_keyboard(text: &str) {
 
 /// Asks for a code, which may come on several lines: more is read while it `is_cut`, up to an empty line. The text is
 /// empty at the end of the input.
-pub(super) fn code(name: &str, is_cut: impl Fn(&str) -> bool) -> std::io::Result<Zeroizing<String>> {
-    // Room for all of it at once: a text that grows leaves copies behind.
+pub(super) fn code(name: &'static str, is_cut: impl Fn(&str) -> bool) -> std::io::Result<Zeroizing<String>> {
+    // Space for all of it at once: a text that grows leaves copies behind.
     let mut text = Zeroizing::new(String::with_capacity(ANSWER_LEN_MAX));
     show(&format!("{}: ", local(name)));
     loop {

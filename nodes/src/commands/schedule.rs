@@ -3,22 +3,24 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::roles::scheduler::calendar::{ScheduleStatus, ScheduleWait};
-use zoneward_consensus::audits::{AuditPolicy, PinnedPeriods};
-use zoneward_consensus::model::{CheckpointKind, State};
-use zoneward_consensus::policy::{Conditions, Schedule, WorkLimit};
+use zoneward_base::message::Text;
+use zoneward_model::health::audits::{AuditPolicy, PinnedPeriods};
+use zoneward_model::records::policy::{Conditions, Schedule, WorkLimit};
+use zoneward_model::records::{CheckpointKind, State};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::schedules::limits::{self, NewLimit, SetLimits};
 use zoneward_ops::schedules::{self, SetSchedule, settings};
-use zoneward_ops::units::{duration, local_time, show_path, utc_time};
-use zoneward_ops::window::show_window;
+use zoneward_ops::text::units::{duration, local_time, show_path, utc_time};
+use zoneward_ops::text::window::show_window;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
 
-use super::{open, operate, serving, source};
+use super::{open, operate, source};
 use crate::cli::{
     AuditArgs, ConditionArgs, GlobalArgs, LimitArgs, PermitArg, ScheduleArgs, ScheduleCommand, ScheduleKindArg,
 };
 use crate::columns::{left, listed, word};
+use crate::commands::daemon;
 use crate::output::Out;
 
 pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i32, Failure> {
@@ -28,12 +30,12 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
         ScheduleCommand::Set(a) => Some(set(g, out, &mut zone, a)?),
         ScheduleCommand::Remove { name } => {
             operate(g, &mut zone, |cx| schedules::remove(cx, &name, None))?;
-            Some(format!("schedule {name} is removed; its backups stay"))
+            Some(t!("schedule {name} is removed; its backups stay"))
         }
         ScheduleCommand::Conditions(a) => {
             let conditions = conditions(zone.state().policy.conditions, &a);
             operate(g, &mut zone, |cx| settings::set_conditions(cx, conditions, None))?;
-            Some(format!("scheduled work {}", said_of(&conditions)))
+            Some(t!("scheduled work {}", said_of(&conditions)))
         }
         ScheduleCommand::Audits(a) => {
             let audits = audits(zone.state().policy.audits, &a);
@@ -51,7 +53,7 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
                 None => SetLimits::All(Vec::new()),
             };
             operate(g, &mut zone, |cx| limits::set(cx, &request, None))?;
-            Some("limits are set; every device applies them within seconds".into())
+            Some(t!("limits are set; every device applies them within seconds"))
         }
     };
     if let Some(said) = said {
@@ -60,7 +62,7 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
             return Ok(0);
         }
     }
-    let served = serving(g).map(|c| c.status()).transpose().map_err(super::node::client_failed)?;
+    let served = daemon::status(g)?;
     let stands = schedules::stands(zone.state(), served.as_ref().map(|s| &s.reports));
     out.json(&json(zone.state(), &stands));
     for line in lines(zone.state(), &stands) {
@@ -72,7 +74,7 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
     Ok(0)
 }
 
-pub(super) fn set(g: &GlobalArgs, out: Out, zone: &mut Zone, a: ScheduleArgs) -> Result<String, Failure> {
+pub(super) fn set(g: &GlobalArgs, out: Out, zone: &mut Zone, a: ScheduleArgs) -> Result<Text, Failure> {
     let name = a.name;
     let request = SetSchedule {
         name: name.clone(),
@@ -98,11 +100,11 @@ pub(super) fn set(g: &GlobalArgs, out: Out, zone: &mut Zone, a: ScheduleArgs) ->
     let old = operate(g, zone, |cx| schedules::set(cx, request))?;
     let others: Vec<&str> = zone.state().policy.schedules.keys().map(String::as_str).filter(|n| *n != name).collect();
     if old.is_none() && !others.is_empty() {
-        out.say(format!("schedule {name} is new, and comes on top of: {}", others.join(", ")));
+        out.say(t!("schedule {name} is new, and comes on top of: {}", Text::join(others.iter(), ", ")));
     }
     Ok(match schedules::stands(zone.state(), None).get(&name) {
-        Some(ScheduleStatus::Next(at)) => format!("schedule {name} is set; next on {}", local_time(*at)),
-        _ => format!("schedule {name} is set"),
+        Some(ScheduleStatus::Next(at)) => t!("schedule {name} is set; next on {}", local_time(*at)),
+        _ => t!("schedule {name} is set"),
     })
 }
 
@@ -141,10 +143,10 @@ pub(super) fn audits(old: AuditPolicy, a: &AuditArgs) -> AuditPolicy {
     }
 }
 
-fn said_of_audits(a: &AuditPolicy) -> String {
+fn said_of_audits(a: &AuditPolicy) -> Text {
     let time = |s: u32| duration(f64::from(s));
-    let all = |s: u32| if s == 0 { "never".into() } else { format!("once in {}", time(s)) };
-    format!(
+    let all = |s: u32| if s == 0 { "never".into() } else { t!("once in {}", time(s)) };
+    t!(
         "each copy is looked at once in {}; read whole {}, on s3:// targets {}; silence counts as loss after {}",
         time(a.every_s),
         all(a.read_s),
@@ -153,10 +155,10 @@ fn said_of_audits(a: &AuditPolicy) -> String {
     )
 }
 
-fn said_of(c: &Conditions) -> String {
+fn said_of(c: &Conditions) -> Text {
     let yes = |on: bool| if on { "runs" } else { "does not begin" };
-    format!(
-        "{} on battery, {} on a metered line; a device is idle while others use at most {} % of its cores and wait for \
+    t!(
+        "{:t} on battery, {:t} on a metered line; a device is idle while others use at most {} % of its cores and wait for \
          disks at most {} % of the time",
         yes(c.on_battery),
         yes(c.on_metered),
@@ -180,13 +182,13 @@ fn wait_text(wait: ScheduleWait) -> &'static str {
 }
 
 /// How a schedule stands, in words.
-pub(super) fn text(stands: &ScheduleStatus) -> String {
+pub(super) fn text(stands: &ScheduleStatus) -> Text {
     match stands {
         ScheduleStatus::Paused => "paused".into(),
-        ScheduleStatus::Next(at) => format!("next on {}", local_time(*at)),
-        ScheduleStatus::Waits(at, wait) => format!("due since {}: {}", local_time(*at), wait_text(*wait)),
-        ScheduleStatus::Begins(_) => "begins now".into(),
-        ScheduleStatus::Unreadable(why) => format!("CANNOT BE READ: {why}"),
+        ScheduleStatus::Next(at) => t!("next on {}", local_time(*at)),
+        ScheduleStatus::Waits(at, wait) => t!("due since {}: {:t}", local_time(*at), wait_text(*wait)),
+        ScheduleStatus::Begins(_) => t!("begins now"),
+        ScheduleStatus::Unreadable(why) => t!("CANNOT BE READ: {why}"),
     }
 }
 
@@ -203,34 +205,34 @@ fn lines(state: &State, stands: &BTreeMap<String, ScheduleStatus>) -> Vec<String
     let policy = &state.policy;
     let mut out = Vec::new();
     for (name, s) in &policy.schedules {
-        let stands = stands.get(name).map_or_else(String::new, text);
+        let stands = stands.get(name).map_or_else(Text::default, text);
         let mut more = vec![word(if s.drill.is_some() { "drill" } else { kind_text(s.checkpoint_kind) })];
         more.extend(s.drill.and_then(|plan| plan.node).map(|id| state.label(id)));
         more.extend(s.time_zone.clone());
-        more.extend(s.window.map(|w| listed(&format!("begins within {}", show_window(w))).into_owned()));
+        more.extend(s.window.map(|w| listed(t!("begins within {}", show_window(w)))));
         if s.together {
-            more.push(listed("all priorities together").into_owned());
+            more.push(listed("all priorities together"));
         }
         if s.idle_wait_min > 0 {
-            more.push(listed(&format!("waits up to {} min for idle devices", s.idle_wait_min)).into_owned());
+            more.push(listed(t!("waits up to {} min for idle devices", s.idle_wait_min)));
         }
         let paths: Vec<String> =
             s.sources.iter().filter_map(|id| state.sources.get(id)).map(|x| show_path(&state.full_name(x))).collect();
-        more.push(if paths.is_empty() { listed("all sources").into_owned() } else { paths.join(", ") });
+        more.push(if paths.is_empty() { listed("all sources") } else { paths.join(", ") });
         out.push(format!("{} {:<14} {}", left(name, 12), s.cron, listed(&stands)));
         out.push(format!("{:12} {}", "", more.join("; ")));
     }
-    let mut push = |line: &str| out.push(listed(line).into_owned());
+    let mut push = |line: &Text| out.push(listed(line));
     if policy.schedules.values().all(|s| s.drill.is_some()) {
-        push("no schedule: nothing is backed up unless somebody asks for it");
+        push(&t!("no schedule: nothing is backed up unless somebody asks for it"));
     }
-    push(&format!("scheduled work {}", said_of(&policy.conditions)));
+    push(&t!("scheduled work {}", said_of(&policy.conditions)));
     push(&said_of_audits(&policy.audits));
-    if state.targets.values().any(zoneward_consensus::audits::budget::applies_to) {
-        push("the budget of a distant target may stretch these times: zoneward target ls");
+    if state.targets.values().any(zoneward_model::health::audits::budget::applies_to) {
+        push(&t!("the budget of a distant target may stretch these times: zoneward target ls"));
     }
     for l in &policy.limits {
-        push(&format!("limit {}: {}", show_window(l.window), limits::text(l)));
+        push(&t!("limit {}: {}", show_window(l.window), limits::text(l)));
     }
     out
 }

@@ -6,10 +6,10 @@ use zoneward_backup::work::foreground::{has_settings_to_save, save_settings};
 use zoneward_restore::recover::pending;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
-use super::majority::changes_the_zone;
 use crate::cli::{CliCommand, NotifyCommand, SourceCommand, ZoneCommand};
+use crate::commands::cluster::majority::changes_the_zone;
 
 /// Whether a command may change settings, and does not write system data by itself.
 pub(super) fn may_change(command: &CliCommand) -> bool {
@@ -45,6 +45,6 @@ pub(super) fn save(dir: &Path) {
         Ok(())
     };
     if let Err(e) = saved() {
-        tracing::debug!(error = chain(&e), "the settings stay in this home until the next backup");
+        tracing::debug!(error = %chain(&e), "the settings stay in this home until the next backup");
     }
 }

@@ -11,14 +11,15 @@ mod request;
 
 use std::collections::BTreeMap;
 
-use zoneward_consensus::model::Source;
-use zoneward_consensus::reading::SnapshotKind;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::consistency::SnapshotKind;
 use zoneward_ops::errors::Failure;
+use zoneward_ops::i18n::next_commands;
 use zoneward_ops::sources::{self, AddSource, IfKnown, devices};
-use zoneward_ops::units::{show_path, shown, span};
-use zoneward_ops::words::next;
-use zoneward_sectors::glob::Excludes;
-use zoneward_sources::folder::permitted::is_permitted;
+use zoneward_ops::text::units::{show_path, shown, span};
+use zoneward_sectors::scan::glob::Excludes;
+use zoneward_sources::kinds::folder::permitted::is_permitted;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
@@ -39,7 +40,7 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
         SourceCommand::Import(a) => return import::import(g, out, zone, &a),
         SourceCommand::Add { preset: Some(preset), settings, .. } => {
             preset::add(g, out, &mut zone, preset, settings)?;
-            Some("zoneward backup includes these sources from now on".into())
+            Some(t!("zoneward backup includes these sources from now on"))
         }
         SourceCommand::Add { path, settings, .. } => {
             let request = AddSource {
@@ -52,11 +53,11 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
             tell_readers(&zone, out, &change.source, change.before.as_ref());
             notes::tell_drills(zone.state(), out, &change);
             Some(match change.source.is_piped() {
-                true => format!(
+                true => t!(
                     "it has no --command, so only this backs it up: zoneward backup {} --stdin",
-                    zoneward_ops::words::next::path(&change.source.path)
+                    zoneward_ops::i18n::next_commands::path(&change.source.path)
                 ),
-                false => format!("source {} added; zoneward backup includes it from now on", change.source.id),
+                false => t!("source {} added; zoneward backup includes it from now on", change.source.id),
             })
         }
         SourceCommand::Set { path, settings } => {
@@ -76,12 +77,12 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
             tell_readers(&zone, out, source, before);
             notes::tell_drills(state, out, &change);
             if let Some(step) = before.and_then(|old| devices::restore_step(state, source, &old.nodes)) {
-                out.say_elsewhere(step);
+                out.say(step.elsewhere());
             }
             if source.continuous && before.is_some_and(|old| old.continuous && old != source) {
                 out.say("moments use the new settings at once, after a short gap");
             }
-            Some(format!("source {} is set; the next backup uses the new settings", source.id))
+            Some(t!("source {} is set; the next backup uses the new settings", source.id))
         }
         SourceCommand::Allow { source } => Some(consent::allow(g, out, &mut zone, &source)?),
         SourceCommand::Disallow { path } => Some(consent::disallow(g, &mut zone, &path)?),
@@ -89,7 +90,7 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
         SourceCommand::Remove { source } => {
             let id = find_source(&zone, &source)?;
             operate(g, &mut zone, |cx| sources::remove(cx, id, None))?;
-            Some("it is no longer backed up; its backups stay".into())
+            Some(t!("it is no longer backed up; its backups stay"))
         }
     };
     // A source may have become write-only.
@@ -126,14 +127,14 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
     for s in all {
         let copies = state.copies_wanted(s);
         let name = show_path(&state.name_on(me, s));
-        let copies = format!("{copies} copies");
+        let copies = t!("{copies} copies");
         out.answer(format!("{:>4}  {}  {}  {name}", s.priority, listed(&copies), left(&column(s), width)));
         if permitted.get(&s.id) == Some(&Some(false)) {
-            let advice = format!("      NOT ALLOWED on this device: zoneward source allow {}", next::path(&s.path));
-            out.advise(listed(&advice));
+            let advice = t!("      NOT ALLOWED on this device: zoneward source allow {}", next_commands::path(&s.path));
+            out.row(advice);
         }
         if !s.targets.is_empty() {
-            out.row(format!("      only on these targets: {}", state.target_names(&s.targets).join(", ")));
+            out.row(t!("      only on these targets: {}", Text::join(state.target_names(&s.targets).iter(), ", ")));
         }
         if s.continuous {
             out.row("      continuous: a running daemon records each change");
@@ -142,7 +143,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
             out.row("      drilled each week (--auto-drill)");
         }
         if let Some(every_s) = s.expect_every_s {
-            out.row(format!("      expects a new or changed file every {}", span(every_s.into())));
+            out.row(t!("      expects a new or changed file every {}", span(every_s.into())));
         }
         if s.taken_ms.is_some() {
             out.row("      its import has not ended: run zoneward source import again");
@@ -152,9 +153,9 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         }
         for pattern in &s.excludes {
             let slip = Excludes::new(std::slice::from_ref(pattern), false).err();
-            let slip = slip.map_or_else(String::new, |e| format!("  CANNOT BE USED: it {}", e.problem));
+            let slip = slip.map_or_else(Text::default, |e| t!("  CANNOT BE USED: it {}", e.problem));
             let label = word("leaves out:");
-            out.answer(format!("      {label} {}{}", zoneward_ops::escape::one_line(pattern), listed(&slip)));
+            out.answer(format!("      {label} {}{}", zoneward_ops::text::escape::one_line(pattern), listed(&slip)));
         }
         if s.exclude_caches {
             out.row("      leaves out the content of caches (--exclude-caches)");
@@ -166,11 +167,11 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
             out.answer(format!("      {}: {}", word("snapshot"), s.reading.snapshot.name()));
         }
         for (what, text) in s.reading.access().chain(s.reading.commands()) {
-            out.answer(format!("      {}: {}", word(what), zoneward_ops::escape::one_line(text)));
+            out.answer(format!("      {}: {}", word(what), zoneward_ops::text::escape::one_line(text)));
         }
     }
     if state.nodes.len() > 1 && !allowed.is_empty() {
-        out.say(format!("allowed on this device: {}", allowed.join(", ")));
+        out.say(t!("allowed on this device: {}", Text::join(allowed.iter(), ", ")));
     }
     Ok(())
 }

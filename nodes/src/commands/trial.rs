@@ -11,12 +11,13 @@ mod zone;
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
+use zoneward_base::message::Text;
+use zoneward_ops::access::kit::printing::write_kit;
 use zoneward_ops::errors::{Failure, table, typed};
-use zoneward_ops::kit::printing::write_kit;
-use zoneward_ops::units::shown;
+use zoneward_ops::text::units::shown;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::ZoneId;
-use zoneward_sectors::owner::RsaSize;
+use zoneward_sectors::keys::owner::RsaSize;
 use zoneward_targets::Url;
 use zoneward_zone::Zone;
 use zoneward_zone::home::real;
@@ -40,8 +41,8 @@ pub fn trial(g: &GlobalArgs, out: Out, a: &TryArgs) -> Result<i32, Failure> {
     folder::trial(g, out, a.path.as_deref().unwrap_or(Path::new(".")), a.work.as_deref())
 }
 
-fn failed(what: &str, e: impl std::fmt::Display) -> Failure {
-    Failure::new(table::TRIAL_FAILED, what.to_owned()).why(e.to_string())
+fn failed(what: &Text, e: impl std::fmt::Display) -> Failure {
+    Failure::new(table::TRIAL_FAILED, what.to_owned()).why(Text::of(&e))
 }
 
 /// A path as a shell takes it.
@@ -58,12 +59,12 @@ struct WorkFolder {
 impl Drop for WorkFolder {
     /// The folder stays, also after a failure or Ctrl-C.
     fn drop(&mut self) {
-        self.out.say(format!("clean up:             rm -r {}", quoted(&self.dir)));
+        self.out.say(t!("clean up:             rm -r {}", quoted(&self.dir)));
     }
 }
 
 impl WorkFolder {
-    /// Takes the named folder if it is empty, or else a new one. It must lie outside of `source`.
+    /// Takes the named folder if it is empty, or else a new one. It must be outside of `source`.
     fn create(out: Out, named: Option<&Path>, source: Option<&Path>) -> Result<Self, Failure> {
         let dir = match named {
             Some(dir) => dir.to_owned(),
@@ -75,19 +76,19 @@ impl WorkFolder {
         if source.is_some_and(|source| real(&dir).starts_with(source)) {
             return Err(Failure::new(
                 table::TRIAL_FOLDER_IN_SOURCE,
-                format!("{} lies inside the folder to back up", dir.display()),
+                t!("{} lies inside the folder to back up", dir.display()),
             )
             .help("give another --work DIR"));
         }
         if dir.read_dir().is_ok_and(|mut d| d.next().is_some()) {
-            return Err(Failure::new(table::TRIAL_FOLDER_NOT_EMPTY, format!("{} is not empty", dir.display()))
+            return Err(Failure::new(table::TRIAL_FOLDER_NOT_EMPTY, t!("{} is not empty", dir.display()))
                 .help("give another --work DIR"));
         }
         fsx::create_dir_all(&dir, 0o700).map_err(|e| {
-            failed(&format!("the work folder {} cannot be made", dir.display()), e).help("give another --work DIR")
+            failed(&t!("the work folder {} cannot be made", dir.display()), e).help("give another --work DIR")
         })?;
-        let dir = std::fs::canonicalize(&dir).map_err(|e| failed("the work folder cannot be used", e))?;
-        out.say(format!("working in {}", dir.display()));
+        let dir = std::fs::canonicalize(&dir).map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
+        out.say(t!("working in {}", dir.display()));
         Ok(Self { dir, out })
     }
 
@@ -110,7 +111,7 @@ impl WorkFolder {
         let new = NewZone {
             name: "try".into(),
             node_name: device.to_owned(),
-            targets: targets.map_err(|e| failed("the target's path", e))?,
+            targets: targets.map_err(|e| failed(&t!("the target's path"), e))?,
             sector_min_log2: 31,
             zstd_level: 2,
             rsa: RsaSize::Rsa3072,
@@ -119,14 +120,14 @@ impl WorkFolder {
         let passphrase = Zeroizing::new(ZoneId::random().to_string());
         let zone = init(home, &new, &passphrase, |zone, words| write_kit(zone, words, &zone.home.recovery_kit()))?;
         fsx::write_durably(&self.passphrase_file(), format!("{}\n", *passphrase).as_bytes(), 0o600)
-            .map_err(|e| failed("the passphrase cannot be saved", e))?;
+            .map_err(|e| failed(&t!("the passphrase cannot be saved"), e))?;
         Ok(zone)
     }
 
     /// Tells what to do next.
     fn conclude(&self, home: &Path, target: &Path, is_same: bool) {
         let out = self.out;
-        out.say(format!("what the target sees: ls -lR {}", quoted(target)));
+        out.say(t!("what the target sees: ls -lR {}", quoted(target)));
         out.say("make your own:        zoneward init --target file:///where/backups/go");
         out.json(&serde_json::json!({
             "type": "summary", "schema": "zoneward.try/1", "work": shown(&self.dir), "home": shown(home),

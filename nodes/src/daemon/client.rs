@@ -1,4 +1,4 @@
-//! The command line's side of the socket in the home.
+//! The command line's side of the socket in the state directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -20,26 +20,27 @@ use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use zoneward_actors::node::running_steps::StepReport;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::already_done::took_effect;
-use zoneward_consensus::command::{Command, LEVEL, PREVIOUS_LEVEL};
-use zoneward_consensus::limits::EXPORT_LEN_MAX;
-use zoneward_consensus::model::State;
+use zoneward_base::message::{Text, in_english, messages};
 use zoneward_consensus::raft::UpgradeObstacle;
 use zoneward_consensus::store::transfer::StateReceiver;
-use zoneward_ops::request_id::{REQUEST_ID, request_id};
-use zoneward_ops::status::NodeStatus;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::idempotency::took_effect;
+use zoneward_model::commands::{Command, LEVEL, PREVIOUS_LEVEL};
+use zoneward_model::limits::EXPORT_LEN_MAX;
+use zoneward_model::records::State;
+use zoneward_ops::health::status::NodeStatus;
+use zoneward_ops::process::request_id::{REQUEST_ID, request_id};
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Authority;
-use zoneward_zone::borrowed_targets::Lenders;
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::following::FollowStatus;
+use zoneward_zone::follow_status::FollowStatus;
 use zoneward_zone::home::Home;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::borrowed_targets::Lenders;
+use zoneward_zone::util::log::chain;
 
 use super::local::DaemonRefusal;
-use super::patience::{ClientPatience, LIMIT, UNNOTICED, blink};
 use super::presence::is_expected;
+use super::restart_wait::{ClientTimeouts, LIMIT, UNNOTICED, blink};
 use super::sent_states::{CHANGES, NO_TICKET, TICKET};
 
 /// How long the daemon may take for an answer: a command waits for a majority.
@@ -122,6 +123,7 @@ impl DaemonAnswer {
 }
 
 /// Why the daemon gave no answer that can be used.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("no daemon serves {0}")]
@@ -165,8 +167,10 @@ impl From<ClientError> for ZoneError {
             // The daemon could not, which is no refusal by the zone.
             ClientError::Refused(r) if r.code == RefusalCode::Failed => CommandError::Stopped(r.text).into(),
             ClientError::Refused(r) => {
-                CommandError::Refused { code: r.code, text: r.text.trim_start_matches("the zone refuses: ").to_owned() }
-                    .into()
+                // A daemon of 0.5.0 sends only the finished sentence.
+                let of_old = || Text::words(r.text.english().trim_start_matches("the zone refuses: "));
+                let text = r.text.argument("text").map_or_else(of_old, Text::clone);
+                CommandError::Refused { code: r.code, text }.into()
             }
             ClientError::Interrupted => ZoneError::Interrupted,
             ClientError::Late => CommandError::Unknown.into(),
@@ -175,17 +179,17 @@ impl From<ClientError> for ZoneError {
     }
 }
 
-/// Talks to the daemon of a home.
+/// Talks to the daemon of a state directory.
 #[derive(Clone, Debug)]
 pub struct DaemonClient {
     dir: PathBuf,
     /// Without it, a request fails as soon as the daemon is away.
-    patience: Option<Arc<ClientPatience>>,
+    patience: Option<Arc<ClientTimeouts>>,
     last_state: Arc<Mutex<Option<Arc<Received>>>>,
 }
 
 impl DaemonClient {
-    /// The daemon of this home, if one answers.
+    /// The daemon of this state directory, if one answers.
     pub fn connect(dir: &Path) -> Result<Self, ClientError> {
         let client = Self { dir: dir.to_owned(), patience: None, last_state: Arc::default() };
         let folder = std::fs::File::open(dir).map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
@@ -202,7 +206,7 @@ impl DaemonClient {
     /// Like [`connect`](Self::connect), for a typed command. It waits for a daemon that is starting, and the client
     /// waits through restarts.
     pub fn find(dir: &Path, quiet: bool) -> Result<Self, ClientError> {
-        let patience = Arc::new(ClientPatience::new(quiet));
+        let patience = Arc::new(ClientTimeouts::new(quiet));
         loop {
             match Self::connect(dir) {
                 Err(_) if is_expected(dir) => patience.pause()?,
@@ -260,7 +264,10 @@ impl DaemonClient {
 
     /// Brings a command through. If its answer is lost, the state tells whether it has to be sent again.
     fn propose(&self, command: &Command) -> Result<State, ZoneError> {
-        let body = Bytes::from(serde_json::to_vec(command).map_err(|_| ClientError::Answer)?);
+        let json = || serde_json::to_vec(command);
+        let last = self.last_state.lock().clone();
+        let body = last.map_or_else(|| in_english(json), |last| last.state.for_all_nodes(json));
+        let body = Bytes::from(body.map_err(|_| ClientError::Answer)?);
         let unsent = |e: &ClientError| matches!(e, ClientError::NoDaemon(_));
         for earlier in 0..SENDS_MAX {
             let failed = match self.ask_while(Method::POST, "/local/commands", body.clone(), unsent) {
@@ -277,7 +284,7 @@ impl DaemonClient {
                 Err(e) => return Err(unknown(&chain(&e))),
             }
         }
-        Err(unknown(&format!("the daemon broke off {SENDS_MAX} times")))
+        Err(unknown(&t!("the daemon broke off {SENDS_MAX} times")))
     }
 
     /// The state, if a command has taken effect in it.
@@ -435,7 +442,7 @@ impl DaemonClient {
         self.ask(Method::GET, MAJORITY, Vec::new()).map(drop)
     }
 
-    /// Has the daemon search its targets for side backups of silent devices. Returns the targets that are away.
+    /// Has the daemon search its targets for offline backups of silent devices. Returns the targets that are away.
     pub fn adopt_now(&self) -> Result<Vec<String>, ClientError> {
         let answer = self.ask(Method::POST, "/local/adoptions", Vec::new())?;
         serde_json::from_slice(&answer.unwrap_or_default()).map_err(|_| ClientError::Answer)
@@ -456,7 +463,7 @@ impl DaemonClient {
         self.get(STEPS)?.ok_or(ClientError::Answer)
     }
 
-    /// The home as a guest of its daemon, and who keeps its state.
+    /// The state directory as a guest of its daemon, and who keeps its state.
     pub fn authority(&self) -> Result<(Arc<Home>, Arc<dyn Authority>), ClientError> {
         let state = self.state(None)?.ok_or(ClientError::Answer)?;
         let authority = Guest { client: self.clone(), state: Mutex::new(Arc::new(state)) };
@@ -469,8 +476,8 @@ fn state_path(after: Option<u64>) -> String {
     format!("/local/state?level={LEVEL}{after}")
 }
 
-fn unknown(why: &str) -> ZoneError {
-    CommandError::Stopped(format!("{why}; the change may have taken effect, so check before you repeat it")).into()
+fn unknown(why: &Text) -> ZoneError {
+    CommandError::Stopped(t!("{why}; the change may have taken effect, so check before you repeat it")).into()
 }
 
 /// The state by way of the daemon.
@@ -512,7 +519,7 @@ impl Authority for Guest {
         Ok(self.put(self.client.confirmed_state()?))
     }
 
-    fn ask_for(&self, request: zoneward_consensus::gate::WorkRequest) -> Result<(), ZoneError> {
+    fn ask_for(&self, request: zoneward_model::planning::gate::WorkRequest) -> Result<(), ZoneError> {
         self.client.send(Method::POST, "/local/requests", &request)?;
         Ok(())
     }
@@ -523,7 +530,7 @@ impl Authority for Guest {
     }
 
     fn absent_nodes(&self, me: NodeId) -> BTreeSet<NodeId> {
-        let asked_ms = zoneward_zone::clock::now_ms();
+        let asked_ms = zoneward_zone::util::clock::now_ms();
         let reports = self.client.status().map(|status| status.reports).unwrap_or_default();
         let answers = |id: &NodeId| *id == me || reports.get(id).is_some_and(|r| r.at_ms >= asked_ms);
         self.view().nodes.keys().copied().filter(|id| !answers(id)).collect()

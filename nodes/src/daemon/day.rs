@@ -1,19 +1,19 @@
 //! The length of a day, which tests shorten.
 
-use zoneward_consensus::habit::DAY_MS;
+use zoneward_model::membership::uptime::DAY_MS;
 use zoneward_ops::errors::{Failure, table};
 
 /// The day by which a node judges whether it stays on, and compares its mirrors.
-pub(crate) const OF_HABITS: &str = "ZONEWARD_TEST_DAY_MS";
+pub(crate) const OF_UPTIME_CLASSES: &str = "ZONEWARD_TEST_DAY_MS";
 pub(crate) const OF_NOTICES: &str = "ZONEWARD_TEST_NOTICE_DAY_MS";
 /// The day of which the console's lock waits a 96th.
 pub(super) const OF_LOCK: &str = "ZONEWARD_TEST_LOCK_DAY_MS";
 const DAY_MS_MIN: u64 = 1_000;
 
 pub(crate) fn length_ms(variable: &str) -> Result<u64, Failure> {
-    let Some(text) = zoneward_zone::test_switch::read(variable) else { return Ok(DAY_MS) };
+    let Some(text) = zoneward_zone::util::test_switch::read(variable) else { return Ok(DAY_MS) };
     text.to_str().and_then(|t| t.parse().ok()).filter(|ms| (DAY_MS_MIN..=DAY_MS).contains(ms)).ok_or_else(|| {
-        Failure::new(table::ACTORS_NOT_STARTED, format!("{variable} is no number from {DAY_MS_MIN} to {DAY_MS}"))
+        Failure::new(table::ACTORS_NOT_STARTED, t!("{variable} is no number from {DAY_MS_MIN} to {DAY_MS}"))
             .help("it is only for tests: unset it")
     })
 }

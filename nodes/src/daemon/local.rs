@@ -1,5 +1,5 @@
-//! The daemon's routes on the socket in its home: the state, commands, and the node's health. For this release's own
-//! command line; programs use the REST API.
+//! The daemon's routes on the socket in its state directory: the state, commands, and the node's health. For this
+//! release's own command line; programs use the REST API.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,19 +19,20 @@ use zoneward_actors::calls::mandates::collect;
 use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_actors::node::join::{close_invite, open_invite};
 use zoneward_actors::node::{RunningNode, role_name};
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::gate::WorkRequest;
+use zoneward_base::message::{Text, serialize_in_full};
 use zoneward_http::api::actions::people::PersonChange;
 use zoneward_http::console_auth::ConsoleAuth;
-use zoneward_ops::channels::exchange;
-use zoneward_ops::request_id::{REQUEST_ID, is_request_id, request_id};
-use zoneward_ops::status::NodeStatus;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::gate::WorkRequest;
+use zoneward_ops::health::status::NodeStatus;
+use zoneward_ops::notifications::channels::exchange;
+use zoneward_ops::process::request_id::{REQUEST_ID, is_request_id, request_id};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::InviteCode;
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::log::{chain, millis};
+use zoneward_zone::util::log::{chain, millis};
 
 use super::outdated::OutdatedClients;
 use super::sent_states::SentStates;
@@ -46,9 +47,31 @@ pub struct LocalContext {
 
 /// Why something was not done, as it travels to the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "SentRefusal", into = "SentRefusal")]
 pub struct DaemonRefusal {
     pub code: RefusalCode,
-    pub text: String,
+    pub text: Text,
+}
+
+/// The commands of 0.5.0 read only `text`, and its daemon sends only that.
+#[derive(Serialize, Deserialize)]
+struct SentRefusal {
+    code: RefusalCode,
+    text: Text,
+    #[serde(default, serialize_with = "serialize_in_full")]
+    message: Option<Text>,
+}
+
+impl From<DaemonRefusal> for SentRefusal {
+    fn from(DaemonRefusal { code, text }: DaemonRefusal) -> Self {
+        Self { code, message: Some(text.clone()), text }
+    }
+}
+
+impl From<SentRefusal> for DaemonRefusal {
+    fn from(sent: SentRefusal) -> Self {
+        Self { code: sent.code, text: sent.message.unwrap_or(sent.text) }
+    }
 }
 
 impl DaemonRefusal {
@@ -136,7 +159,7 @@ async fn console(shared: web::Data<LocalContext>) -> HttpResponse {
     if shared.console_auth.places.subscribe().wait_for(Option::is_some).await.is_err() {
         return refused(&ZoneError::Interrupted);
     }
-    HttpResponse::Ok().json(shared.console_auth.invite(zoneward_zone::clock::now_ms()))
+    HttpResponse::Ok().json(shared.console_auth.invite(zoneward_zone::util::clock::now_ms()))
 }
 
 /// Takes in the people of a lost device.
@@ -154,13 +177,20 @@ async fn person(shared: web::Data<LocalContext>, change: web::Json<PersonChange>
     let auth = shared.console_auth.clone();
     let failed = |text| HttpResponse::Conflict().json(DaemonRefusal { code: RefusalCode::Failed, text });
     if change.into_inner().apply(&shared.node.view(), &mut auth.browsers()).is_err() {
-        return failed("the people were changed meanwhile".to_owned());
+        return failed(t!("the people were changed meanwhile"));
     }
     auth.watchers.changed();
     match away(move || Ok(auth.save())).await {
         Ok(Ok(())) => HttpResponse::NoContent().finish(),
         Ok(Err(e)) => failed(chain(&e)),
         Err(refused) => refused,
+    }
+}
+
+impl LocalContext {
+    /// An answer that has messages.
+    fn answer(&self, body: impl Serialize) -> HttpResponse {
+        self.node.view().for_all_nodes(|| HttpResponse::Ok().json(body))
     }
 }
 
@@ -221,17 +251,17 @@ async fn state(request: HttpRequest, shared: web::Data<LocalContext>, after: web
 }
 
 fn too_old(shared: &LocalContext) -> HttpResponse {
-    let text = format!("the zone has feature level {}: use a newer zoneward", shared.node.view().feature_level());
+    let text = t!("the zone has feature level {}: use a newer zoneward", shared.node.view().feature_level());
     HttpResponse::Conflict().json(DaemonRefusal { code: RefusalCode::Failed, text })
 }
 
 /// Lists this node's running steps at once, without asking the others.
 async fn steps(shared: web::Data<LocalContext>) -> HttpResponse {
-    HttpResponse::Ok().json(shared.node.board.report())
+    shared.answer(shared.node.board.report())
 }
 
 async fn following(shared: web::Data<LocalContext>) -> HttpResponse {
-    on_node(&shared, |node| Ok(node.following())).await.map_or_else(|e| e, |all| HttpResponse::Ok().json(all))
+    on_node(&shared, |node| Ok(node.following())).await.map_or_else(|e| e, |all| shared.answer(all))
 }
 
 async fn status(request: HttpRequest, shared: web::Data<LocalContext>) -> HttpResponse {
@@ -245,7 +275,7 @@ async fn status(request: HttpRequest, shared: web::Data<LocalContext>) -> HttpRe
     };
     let node = &shared.node;
     let m = shared.node.cluster.metrics();
-    HttpResponse::Ok().json(NodeStatus {
+    shared.answer(NodeStatus {
         node: node.id(),
         address: node.cluster.address(),
         addresses: node.cluster.addresses(),
@@ -260,7 +290,7 @@ async fn status(request: HttpRequest, shared: web::Data<LocalContext>) -> HttpRe
         members: node.cluster.members(),
         reports,
         repaired: m.repaired,
-        missed_ports: zoneward_ops::ports::missed().clone(),
+        missed_ports: zoneward_ops::process::ports::missed().clone(),
         actors: shared.node.actors.all(),
         services: shared.node.services().all(),
         chores: node.chores.report(),
@@ -291,12 +321,12 @@ async fn majority(shared: web::Data<LocalContext>) -> HttpResponse {
 }
 
 async fn adoptions(shared: web::Data<LocalContext>) -> HttpResponse {
-    on_node(&shared, RunningNode::adopt_now).await.map_or_else(|e| e, |away| HttpResponse::Ok().json(away))
+    on_node(&shared, RunningNode::adopt_now).await.map_or_else(|e| e, |away| shared.answer(away))
 }
 
 async fn upgrade(shared: web::Data<LocalContext>, without_absent: web::Json<bool>) -> HttpResponse {
     let outcome = on_node(&shared, move |node| Ok(node.cluster.upgrade(*without_absent))).await;
-    outcome.map_or_else(|e| e, |outcome| HttpResponse::Ok().json(outcome))
+    outcome.map_or_else(|e| e, |outcome| shared.answer(outcome))
 }
 
 async fn members(shared: web::Data<LocalContext>, change: web::Json<MemberChange>) -> HttpResponse {
@@ -314,7 +344,7 @@ async fn mandates(shared: web::Data<LocalContext>, wanted: web::Json<MandatesWan
     done(on_node(&shared, move |node| node.with_majority(move |node| collect(node, &wanted.of, &wanted.voters))).await)
 }
 
-/// Exchanges the channels for notices with the other nodes at once. Answers those that took part.
+/// Exchanges the channels for notifications with the other nodes at once. Answers those that took part.
 async fn notices(shared: web::Data<LocalContext>) -> HttpResponse {
     let exchanged = on_node(&shared, |node| {
         let peers = exchange::with(node, &exchange::heard(node.id(), &node.reports()));
@@ -333,13 +363,13 @@ async fn stop(shared: web::Data<LocalContext>) -> HttpResponse {
     HttpResponse::NoContent().finish()
 }
 
-fn bad(text: &str) -> HttpResponse {
+fn bad(text: &Text) -> HttpResponse {
     HttpResponse::BadRequest().json(DaemonRefusal { code: RefusalCode::BadRequest, text: text.to_owned() })
 }
 
 async fn invite(shared: web::Data<LocalContext>, new: web::Json<NewInvite>) -> HttpResponse {
     let new = new.into_inner();
-    let Ok(invite) = InviteCode::parse(&new.invite) else { return bad("this is no invite") };
+    let Ok(invite) = InviteCode::parse(&new.invite) else { return bad(&t!("this is no invite")) };
     // Opening it needs the runtime of the links.
     done(on_node(&shared, move |node| open_invite(node, &invite, new.name)).await)
 }
@@ -356,7 +386,7 @@ async fn look_at_invite(shared: web::Data<LocalContext>, path: web::Path<String>
 }
 
 async fn take_invite_back(shared: web::Data<LocalContext>, path: web::Path<String>) -> HttpResponse {
-    let Some(token) = token(&path) else { return bad("this is no token") };
+    let Some(token) = token(&path) else { return bad(&t!("this is no token")) };
     done(on_node(&shared, move |node| close_invite(node, &token)).await)
 }
 
@@ -365,13 +395,13 @@ async fn sign(
     path: web::Path<String>,
     signed: web::Json<SignedCertificate>,
 ) -> HttpResponse {
-    let Some(token) = token(&path) else { return bad("this is no token") };
+    let Some(token) = token(&path) else { return bad(&t!("this is no token")) };
     if STANDARD.decode(&signed.certificate).is_err() {
-        return bad("this is no certificate");
+        return bad(&t!("this is no certificate"));
     }
     if shared.node.desk.sign(&token, signed.into_inner().certificate) {
         HttpResponse::NoContent().finish()
     } else {
-        HttpResponse::Conflict().json(DaemonRefusal { code: RefusalCode::Nobody, text: "nobody waits for it".into() })
+        HttpResponse::Conflict().json(DaemonRefusal { code: RefusalCode::Nobody, text: t!("nobody waits for it") })
     }
 }

@@ -29,7 +29,7 @@ pub fn ready(status: &str) {
 /// Gives a sign of life, if the unit has `WatchdogSec`. The manager ends a daemon that gives none.
 pub fn alive() {
     if let Some(to) = std::env::var_os("WATCHDOG_USEC").and(std::env::var_os(VARIABLE)) {
-        zoneward_zone::log::dropped("give a sign of life", send(&to, "WATCHDOG=1\n"));
+        zoneward_zone::util::log::dropped("give a sign of life", send(&to, "WATCHDOG=1\n"));
     }
 }
 

@@ -7,11 +7,11 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use zoneward_actors::node::refetch::{self, RefetchWait};
+use zoneward_actors::node::resync::{self, ResyncWait};
 use zoneward_sectors::fsx::{self, LockedFile};
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::home::{HomeError, files};
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::dropped;
 
 /// The gap after a stop, ms. It is short for a zone's only node, whose commands work without a daemon.
 const STOP_GAP_MS: u64 = 3_000;
@@ -58,10 +58,10 @@ fn write(file: &File, text: &str) -> bool {
     is_written
 }
 
-/// Whether a daemon has this home, or is likely to have it in a moment.
+/// Whether a daemon has this state directory, or is likely to have it in a moment.
 pub fn is_expected(dir: &Path) -> bool {
     // One that has asked the other devices for a state in vain may wait for long.
-    if refetch::waits(dir).is_some_and(|waits| waits != RefetchWait::Begun) {
+    if resync::waits(dir).is_some_and(|waits| waits != ResyncWait::Begun) {
         return false;
     }
     let path = files::UP_LOCK.path(dir);

@@ -16,10 +16,10 @@ use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use zoneward_consensus::model::State;
 use zoneward_consensus::store::transfer;
-use zoneward_ops::request_id::request_id;
-use zoneward_zone::log::dropped;
+use zoneward_model::records::State;
+use zoneward_ops::process::request_id::request_id;
+use zoneward_zone::util::log::dropped;
 
 /// The header with the ticket of the command's state, or of the answer. A request without it gets one JSON object.
 pub const TICKET: &str = "zoneward-ticket";

@@ -1,4 +1,4 @@
-//! The socket in the home: whoever may read the home may use it.
+//! The socket in the state directory: whoever may read the state directory may use it.
 
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
@@ -17,8 +17,8 @@ use zoneward_zone::home::{Home, files};
 use super::local;
 use super::outdated::{self, OutdatedClients};
 
-/// Bytes of one request: a command, and room around it.
-const BODY_LEN_MAX: usize = zoneward_consensus::limits::COMMAND_LEN_MAX + (64 << 10);
+/// Bytes of one request: a command, and space around it.
+const BODY_LEN_MAX: usize = zoneward_model::limits::COMMAND_LEN_MAX + (64 << 10);
 /// A request has no deadline: actix counts it from a clock of its own, which is late after the daemon has hung.
 const LIMITS: ServerLimits = ServerLimits {
     workers: 1,
@@ -28,7 +28,7 @@ const LIMITS: ServerLimits = ServerLimits {
     idle: Duration::from_secs(5),
 };
 
-/// Serves the home's socket on a thread of its own.
+/// Serves the state directory's socket on a thread of its own.
 pub fn serve(dir: &Path, node: &Arc<RunningNode>, console_auth: Arc<ConsoleAuth>) -> std::io::Result<RunningServer> {
     let listener = listen(dir)?;
     let shared = web::Data::new(local::LocalContext {
@@ -43,24 +43,25 @@ pub fn serve(dir: &Path, node: &Arc<RunningNode>, console_auth: Arc<ConsoleAuth>
             .app_data(web::PayloadConfig::new(BODY_LEN_MAX))
             .app_data(web::JsonConfig::default().limit(BODY_LEN_MAX))
             .configure(local::routes)
-            .configure(super::through::routes)
+            .configure(super::borrowed_targets::routes)
             .wrap(from_fn(local::known))
     };
     server::serve("socket", ListeningSocket::Unix(listener), LIMITS, app, outdated::note_process)
 }
 
-/// Binds the socket. The home's lock is held, so a socket that lies there is a leftover.
+/// Binds the socket. The state directory's lock is held, so a socket that is there is a leftover.
 fn listen(dir: &Path) -> std::io::Result<UnixListener> {
     let path = Home::socket(dir);
     match std::fs::remove_file(&path) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
         _ => {}
     }
-    // A socket's path has at most 107 bytes; by way of the opened folder it is short, wherever the home lies.
+    // A socket's path has at most 107 bytes; by way of the opened folder it is short, wherever the state directory
+    // lies.
     let folder = std::fs::File::open(dir)?;
     let listener = UnixListener::bind(short(&folder))?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
-    zoneward_sectors::fsx::heir::take_socket(&folder, files::SOCKET.name());
+    zoneward_sectors::fsx::file_owner::take_socket(&folder, files::SOCKET.name());
     Ok(listener)
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 const KEPT: usize = 500;
 

@@ -19,7 +19,7 @@ from browser import Browser
 from photos import encoded, landscape
 from servers import serve
 
-HEADERS = Path(__file__).resolve().parents[3] / "nodes/console/src/assets/headers.txt"
+HEADERS = Path(__file__).resolve().parents[3] / "nodes/console/src/widgets/assets/headers.txt"
 #: Boxes that stand on each other without a gap.
 TOUCHING = """
 const boxes = [...document.querySelectorAll('.callout, .card, .command, .running, .figures, table')]

@@ -157,7 +157,7 @@ fn five_backups_of_a_trip_restore_when_the_laptop_is_lost_and_also_the_house() {
 }
 
 #[test]
-fn a_side_backup_that_is_cut_at_its_record_is_handed_over_all_the_same() {
+fn a_offline_backup_that_is_cut_at_its_record_is_handed_over_all_the_same() {
     let mut zone = Zone::three();
     backs_up(&zone, LAPTOP, 1);
     for (day, point) in [(2, "record:before:1"), (3, "record:after:1")] {
@@ -173,7 +173,7 @@ fn a_side_backup_that_is_cut_at_its_record_is_handed_over_all_the_same() {
 }
 
 #[test]
-fn a_side_backup_is_handed_over_while_its_records_are_out_of_reach() {
+fn a_offline_backup_is_handed_over_while_its_records_are_out_of_reach() {
     let mut zone = Zone::three();
     backs_up(&zone, LAPTOP, 1);
     (0..2).for_each(|i| zone.kill(i));
@@ -186,7 +186,7 @@ fn a_side_backup_is_handed_over_while_its_records_are_out_of_reach() {
     restores(&zone, 0, &made, 2);
 }
 
-/// A zone whose laptop made a side backup while the only voter was off. Both are off now.
+/// A zone whose laptop made an offline backup while the only voter was off. Both are off now.
 fn with_lost_laptop(prepare: impl FnOnce(&mut Zone)) -> (Zone, String) {
     let mut zone = Zone::two("laptop");
     backs_up(&zone, 1, 1);
@@ -250,7 +250,7 @@ fn an_offline_backup_that_is_not_adopted_is_not_marked_as_unreferenced() {
 }
 
 #[test]
-fn an_emptied_state_of_side_backups_stops_nothing() {
+fn an_emptied_state_of_offline_backups_stops_nothing() {
     let (mut zone, made) = with_lost_laptop(|_| {});
     fs::write(zone.home(1).join("side.redb"), "").unwrap();
     assert_eq!(checkpoints(&zone, 1).len(), 1);
@@ -284,7 +284,7 @@ fn the_removal_of_a_silent_device_names_the_targets_that_were_not_searched() {
 }
 
 #[test]
-fn a_recovery_finds_a_side_backup_under_a_secret_that_its_state_lacks() {
+fn a_recovery_finds_a_offline_backup_under_a_secret_that_its_state_lacks() {
     let mut before = Vec::new();
     let (zone, _) = with_lost_laptop(|zone| {
         copy_all(&zone.path("target"), &zone.path("disk"));
@@ -356,7 +356,7 @@ fn the_targets_are_searched_for_the_first_backup_of_a_device_without_a_source() 
 }
 
 #[test]
-fn side_backups_are_adopted_before_their_target_is_removed() {
+fn offline_backups_are_adopted_before_their_target_is_removed() {
     let (mut zone, early) = with_lost_laptop(|_| {});
     let before = sector_files(&zone.path("target"));
     zone.start(1);
@@ -378,7 +378,7 @@ fn side_backups_are_adopted_before_their_target_is_removed() {
 }
 
 #[test]
-fn a_source_that_has_moved_takes_no_side_backup_of_another_one_with_it() {
+fn a_source_that_has_moved_takes_no_offline_backup_of_another_one_with_it() {
     let mut zone = Zone::two("laptop");
     let photos = folder(&zone, "photos");
     zone.ok(1, &["backup", &photos]);
@@ -402,7 +402,7 @@ fn a_source_that_has_moved_takes_no_side_backup_of_another_one_with_it() {
 }
 
 #[test]
-fn a_recovery_has_the_side_backups_of_a_source_that_no_head_tells_of() {
+fn a_recovery_has_the_offline_backups_of_a_source_that_no_head_tells_of() {
     let mut zone = Zone::two("laptop");
     let other = folder(&zone, "other");
     zone.ok(1, &["backup", &other]);
@@ -419,7 +419,7 @@ fn a_recovery_has_the_side_backups_of_a_source_that_no_head_tells_of() {
 }
 
 #[test]
-fn the_side_backups_of_a_device_that_counts_as_broken_are_found() {
+fn the_offline_backups_of_a_device_that_counts_as_broken_are_found() {
     let mut zone = Zone::two("laptop");
     backs_up(&zone, 1, 1);
     zone.kill(1);
@@ -505,7 +505,7 @@ fn a_clone_that_restarts_does_not_push_out_the_original_and_all_devices_name_it(
 
 #[ignore = "slow"]
 #[test]
-fn ruin_on_a_trip_is_shown_and_undone_by_the_side_backups() {
+fn corruption_on_a_trip_is_shown_and_undone_by_the_offline_backups() {
     let zone = Zone::three();
     let source = zone.path("source");
     work(&zone, 0);
@@ -515,14 +515,14 @@ fn ruin_on_a_trip_is_shown_and_undone_by_the_side_backups() {
     fs::write(source.join("0.txt"), "written on the trip").unwrap();
     backs_up_aside(&zone, LAPTOP, 2);
     letters::ruin(&source, 0..30);
-    let ruined = backs_up_aside(&zone, LAPTOP, 3);
+    let corrupted = backs_up_aside(&zone, LAPTOP, 3);
     trouble(&zone, LAPTOP, "sudden-change", true);
     let done = zone.run(LAPTOP, &["undo", "--apply"]);
     assert!(done.status.code() == Some(3) && text(&done).contains("when the other devices answer"), "{}", text(&done));
     assert_eq!(fs::read_to_string(source.join("0.txt")).unwrap(), "written on the trip");
     assert_eq!(letters::readable(&source), 99);
     signal(&zone, &[0, 1], thaw);
-    knows(&zone, 0, &[ruined]);
+    knows(&zone, 0, &[corrupted]);
     trouble(&zone, LAPTOP, "side-backups", false);
     zone.ok(LAPTOP, &["undo", "--apply"]);
     trouble(&zone, 0, "sudden-change", false);

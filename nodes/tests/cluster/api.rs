@@ -308,7 +308,7 @@ fn names_one(v: &Value, words: &[&str]) -> bool {
     }
 }
 
-/// Nothing that is served holds the home's path, or what the zone's files keep secret.
+/// Nothing that is served holds the state directory's path, or what the zone's files keep secret.
 fn leaks_nothing(d: &Daemon, t: &str) {
     let home = d.home().canonicalize().unwrap();
     for path in

@@ -186,7 +186,8 @@ fn sectors_lost_on_all_targets_during_an_upload_are_stored_again() {
     assert!(matches!(code, Some(0 | 3)), "{code:?}");
     // The zone finds out, and stores anew from the source what nothing is left of.
     until("all that the newest checkpoint needs is there twice", || {
-        // It looks at what is really there, and what it finds lost no longer counts. The first checkpoint stays damaged.
+        // It looks at what is really there, and what it finds lost no longer counts. The first checkpoint stays
+        // damaged.
         let _ = b.run(&["check", "--read-data"]);
         let status = b.status();
         let twice = b.data_sectors().iter().all(|s| {

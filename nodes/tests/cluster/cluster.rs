@@ -116,7 +116,7 @@ fn a_witness_lets_either_of_two_nodes_die() {
     zone.backs_up_all(1);
 }
 
-/// A sector that lies on one node's own disk is held by the other node too before it counts, so that the other can bring
+/// A sector that is on one node's own disk is held by the other node too before it counts, so that the other can bring
 /// the second copy out when the first node dies.
 #[test]
 fn another_node_makes_the_second_copy_when_the_node_with_the_only_disk_dies() {
@@ -127,8 +127,8 @@ fn another_node_makes_the_second_copy_when_the_node_with_the_only_disk_dies() {
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     zone.kill(0);
     zone.start(0);
-    // The first target goes to sleep; every node packs to the disk of node 0. Using the disk through node 0 makes no node
-    // a holder of its sectors, so they are staged.
+    // The first target goes to sleep; every node packs to the disk of node 0. Using the disk through node 0 makes no
+    // node a holder of its sectors, so they are staged.
     zone.ok(0, &["target", "add", "/proc/self/cwd/usb", "--name", "usb"]);
     zone.ok(0, &["target", "pause", "first"]);
     let o = zone.run(0, &["backup", source.to_str().unwrap(), "--shared", "--copies", "2"]);
@@ -204,8 +204,8 @@ fn an_upload_limit_slows_a_running_daemon_at_once() {
     }
 }
 
-/// Two of three nodes burn down. Nothing goes on by itself; the owner's word lets the third go on, and the burnt ones can
-/// be replaced. One that rises from the ashes with its old home is not listened to.
+/// Two of three nodes burn down. Nothing goes on by itself; the owner's approval lets the third go on, and the burnt
+/// ones can be replaced. One that rises from the ashes with its old state directory is not listened to.
 #[test]
 fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
     let mut zone = Zone::new();

@@ -91,7 +91,7 @@ fn save(b: &Bench, content: &str) {
     until(content, || (b.run(&["cat", "latest", "src/note"]).stdout == content.as_bytes()).then_some(()));
 }
 
-/// Makes a new home from the target alone.
+/// Makes a new state directory from the target alone.
 fn burn(b: &Bench) {
     b.write("words", b.words());
     fs::remove_dir_all(b.path("zone")).unwrap();

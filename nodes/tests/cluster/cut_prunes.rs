@@ -92,7 +92,7 @@ fn the_others_wait_for_a_device_that_was_pruning_its_own_source() {
 }
 
 #[test]
-fn a_side_backup_with_dead_data_outlives_the_prune_that_ends_without_its_device() {
+fn a_offline_backup_with_dead_data_outlives_the_prune_that_ends_without_its_device() {
     let mut zone = Zone::two("second");
     let cut = cut_prune(&mut zone, 1);
     write_file(&zone.path("source/back-again"), noise(4, PHOTO));

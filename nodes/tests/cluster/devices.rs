@@ -1,5 +1,5 @@
-//! A zone of devices that are off, removed, or without a target: none of them holds up another, and no folder is stored as
-//! another device's.
+//! A zone of devices that are off, removed, or without a target: none of them holds up another, and no folder is stored
+//! as another device's.
 
 use std::fs;
 use std::net::UdpSocket;

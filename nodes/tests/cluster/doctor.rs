@@ -27,7 +27,7 @@ fn find<'c>(checks: &'c [Value], kind: &str) -> Option<&'c Value> {
     checks.iter().map(|c| &c["trouble"]).find(|t| t["kind"] == kind)
 }
 
-/// The kinds that need attention. This machine's disks and their room are not the test's to decide.
+/// The kinds that need attention. This machine's disks and their space are not the test's to decide.
 fn open(checks: &[Value]) -> Vec<&str> {
     let open = checks.iter().filter(|c| c["verdict"] == "look" || c["verdict"] == "broken");
     open.map(|c| c["trouble"]["kind"].as_str().unwrap())
@@ -146,7 +146,7 @@ fn targets_are_really_written_and_the_bundle_holds_nothing_that_was_planted() {
         (2, &json!("planted-cloud"))
     );
     b.says(7, &["target", "test", "planted-cloud", "--size", "1MiB"], "writes    FAILED");
-    s3.mend();
+    s3.repair();
 
     let _up = daemon(&b);
     let device = b.json(&["node", "ls"])["nodes"][0]["name"].as_str().unwrap().to_owned();

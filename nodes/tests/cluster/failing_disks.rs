@@ -32,6 +32,6 @@ fn doctor_and_the_daemon_name_the_disk_with_what_lies_on_it() {
     let _daemon = daemon(&b);
     let holds = json!([b.arg("src"), b.arg("target"), b.arg("zone")]);
     let is_it = |t: &&Value| t["kind"] == "disk-failing" && t["facts"]["holds"] == holds;
-    let trouble = until("the trouble", || b.status()["troubles"].as_array().unwrap().iter().find(is_it).cloned());
-    assert!(trouble["facts"]["least_bytes"].as_u64().unwrap() > 0);
+    let issue = until("the trouble", || b.status()["troubles"].as_array().unwrap().iter().find(is_it).cloned());
+    assert!(issue["facts"]["least_bytes"].as_u64().unwrap() > 0);
 }

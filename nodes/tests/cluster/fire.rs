@@ -16,7 +16,7 @@ fn await_consent(zone: &Zone, sources: usize) {
         let records = DeviceRecords::read(&zone.home(0));
         let owner = state.zone.as_ref()?.owner_signer()?;
         let allowed = state.sources.values().filter(|source| {
-            let permit = zoneward_sources::allowed::permit(&state, source.nodes[0], source);
+            let permit = zoneward_sources::consent::allowed::permit(&state, source.nodes[0], source);
             records.settings(source.nodes[0], &owner).is_some_and(|settings| settings.permits.contains(&permit))
         });
         (allowed.count() == sources).then_some(())
@@ -151,7 +151,7 @@ fn the_loss_of_one_device_has_the_same_list_and_takes_two_commands() {
 }
 
 #[test]
-fn the_heir_of_a_ruined_device_is_offered_the_undo() {
+fn the_heir_of_a_corrupted_device_is_offered_the_undo() {
     let mut zone = Zone::two("laptop").apart();
     let folder = zone.path("letters");
     fs::create_dir(&folder).unwrap();

@@ -1,5 +1,5 @@
-//! State directories that each release has left, stopped or killed, must open with nothing lost. `frozen/make.sh` makes the
-//! archives in `sectors/tests/golden/frozen`, and `frozen/check.sh` has the steps.
+//! State directories that each release has left, stopped or killed, must open with nothing lost. `frozen/make.sh` makes
+//! the archives in `sectors/tests/golden/frozen`, and `frozen/check.sh` has the steps.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! A daemon whose disk is full stays, says so, and goes on when there is room. The home lies on a small file system of its own.
+//! A daemon whose disk is full stays, says so, and goes on when there is space. The state directory is on a small file
+//! system of its own.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -21,7 +22,7 @@ fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
 }
 
 #[test]
-fn a_daemon_reports_its_full_disk_and_goes_on_when_there_is_room() {
+fn a_daemon_reports_its_full_disk_and_goes_on_when_there_is_space() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");
     let Some(_small) = Disk::small(&home, "96m") else { return };
@@ -51,7 +52,7 @@ fn a_daemon_reports_its_full_disk_and_goes_on_when_there_is_room() {
     // Somebody fills the disk; the zone is changed until it cannot be.
     let mut filler = fs::File::create(home.join("filler")).unwrap();
     while filler.write_all(&[7; 64 << 10]).is_ok() {}
-    // As long as it is open, its room is not given back.
+    // As long as it is open, its space is not given back.
     drop(filler);
     let tried = (0..2000).take_while(|i| run(&["dfs", "map", "media", &format!("/place/{i}")]).status.success());
     let acknowledged = tried.last();
@@ -65,7 +66,7 @@ fn a_daemon_reports_its_full_disk_and_goes_on_when_there_is_room() {
         until_or_tell(part, || said().contains(part).then_some(()), said);
     }
 
-    // Room is made: it goes on by itself, with all that was acknowledged.
+    // Space is made: it goes on by itself, with all that was acknowledged.
     fs::remove_file(home.join("filler")).unwrap();
     until("it is ready again", || get(api, "/readyz").filter(|a| *a == (200, "ok".into())));
     let names: Value = serde_json::from_str(&ok(&["--json", "dfs", "ls"])).unwrap();

@@ -130,7 +130,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     let out = zone.path("out");
     zone.ok(20, &["recover", "--to", out.to_str().unwrap()]);
     assert_same(&source, &out.join(source.strip_prefix("/").unwrap()));
-    // The new home's first head is in the name of a new generation, for which the owner's key has vouched.
+    // The new state directory's first head is in the name of a new generation, for which the owner's key has vouched.
     zone.ok(20, &["recover", "--finish"]);
     ended_with(0, &zone.run(20, &["backup"]));
     let p = shown(&first);

@@ -1,11 +1,11 @@
-//! The zone knows its journals: it counts and mends them, and folds those of a device that is dead or removed.
+//! The zone knows its journals: it counts and repairs them, and folds those of a device that is dead or removed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 use zoneward::daemon::client::DaemonClient;
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 
 use crate::support::{Zone, ended_with, files_below, flip_at, noise, rescue_script, text, until, words_in, write_file};
 

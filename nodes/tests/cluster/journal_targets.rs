@@ -79,16 +79,16 @@ fn a_lender_deletes_a_journal_only_after_a_backup_has_taken_its_moments() {
     let opened = Zone::with_authority(home, authority).unwrap();
     let usb = opened.state().targets.values().find(|t| t.name == "usb").unwrap();
     let disk = opened.target(usb.id).unwrap();
-    let journals = || disk.list_journals(usb.alias).ok();
+    let journals = || disk.journals().lengths(usb.alias).ok();
     until("a journal", || journals()?.pop());
     fs::write(zone.path("new"), noise(1, 1_500_000)).unwrap();
     fs::rename(zone.path("new"), dir.join("a")).unwrap();
     let (id, _) = until("the record", || journals()?.into_iter().find(|(_, len)| *len > 1_500_000));
-    until("a refusal", || disk.remove_journal(usb.alias, id).unwrap_err().to_string().find("no backup holds"));
+    until("a refusal", || disk.journals().delete(usb.alias, id).unwrap_err().to_string().find("no backup holds"));
     // The journal may get one more moment while a backup is made.
     until("the journal is deleted", || {
         zone.ok(1, &["backup"]);
         let is_gone = || journals().is_some_and(|all| all.iter().all(|(other, _)| *other != id));
-        (disk.remove_journal(usb.alias, id).is_ok() || is_gone()).then_some(())
+        (disk.journals().delete(usb.alias, id).is_ok() || is_gone()).then_some(())
     });
 }

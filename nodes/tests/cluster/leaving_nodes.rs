@@ -1,4 +1,5 @@
-//! How nodes leave a zone of real daemons: replaced and kept beside, wiped, killed while they wipe, taken out while others are dead.
+//! How nodes leave a zone of real daemons: replaced and kept beside, wiped, killed while they wipe, taken out while
+//! others are dead.
 
 use std::fs;
 use std::io::Read;

@@ -1,4 +1,5 @@
-//! The log of real processes: what must never stand in it, how much it says, and one request on its way through the nodes.
+//! The log of real processes: what must never stand in it, how much it says, and one request on its way through the
+//! nodes.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Write};
@@ -70,7 +71,7 @@ fn forms(secret: &[u8]) -> Vec<String> {
     all.extend(String::from_utf8(secret.to_vec()).ok());
     for shift in 0..3 {
         let bytes = [&vec![0; shift], secret].concat();
-        // The digits at both ends also depend on what lies beside it.
+        // The digits at both ends also depend on what is beside it.
         let inner = (shift * 8).div_ceil(6)..bytes.len() * 8 / 6;
         all.extend([STANDARD.encode(&bytes), URL_SAFE.encode(&bytes)].map(|text| text[inner.clone()].to_owned()));
     }

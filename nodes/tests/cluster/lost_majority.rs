@@ -33,7 +33,8 @@ fn two() -> Zone {
     zone
 }
 
-/// Recovers from a target into a new home, and restores the newest checkpoint. Returns the number of checkpoints.
+/// Recovers from a target into a new state directory, and restores the newest checkpoint. Returns the number of
+/// checkpoints.
 #[track_caller]
 fn recovers(zone: &Zone, words: &str, target: &str) -> usize {
     let (home, target) = ((10..).find(|i| !zone.home(*i).exists()).unwrap(), zone.path(target));
@@ -155,7 +156,7 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
     let mut zone = Zone::two("second");
     let rename = |zone: &Zone, from: &str, to: &str| fs::rename(zone.path(from), zone.path(to)).unwrap();
     zone.ok(0, &["target", "add", zone.path("disk").to_str().unwrap(), "--name", "disk"]);
-    // The first backup lies on both targets, so later ones can build on it while one is away.
+    // The first backup is on both targets, so later ones can build on it while one is away.
     fill_round(&zone.path("source"), 1);
     zone.ok(0, &["backup", zone.path("source").to_str().unwrap(), "--shared", "--copies", "2"]);
     zone.catch_up(1, 0);
@@ -232,7 +233,7 @@ fn a_home_from_a_disk_image_destroys_no_newer_key_file() {
     copy_all(&b.path("zone"), &b.path("image"));
     b.expect(0, &["key", "rotate"]);
     let (new, words) = (held(), b.words());
-    // A file that this home has replaced, and one with a false seal, are put right.
+    // A file that this state directory has replaced, and one with a false seal, are put right.
     let mut forged: Value = serde_json::from_slice(&new[0]).unwrap();
     forged["words"]["sealed"] = serde_json::from_slice::<Value>(&old[0]).unwrap()["words"]["sealed"].clone();
     for (content, bytes) in [("b", old[0].clone()), ("c", forged.to_string().into_bytes())] {

@@ -327,7 +327,7 @@ fn a_file_saved_by_a_program_that_still_stands_in_a_replaced_folder_is_put_aside
 }
 
 #[test]
-fn with_clones_a_changed_file_takes_only_the_room_of_its_change() {
+fn with_clones_a_changed_file_takes_only_the_space_of_its_change() {
     use std::os::unix::fs::FileExt;
     const MIB: u64 = 1 << 20;
     let house = House::new(2);

@@ -4,12 +4,12 @@ use std::fs;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use zoneward_consensus::continuous::FOLD;
-use zoneward_consensus::habit::Habit;
-use zoneward_ops::troubles::Severity::{self, Info, Warning};
-use zoneward_ops::troubles::fixtures::{HOUR_MS, House, add_checkpoint, node};
+use zoneward_model::membership::uptime::UptimeClass;
+use zoneward_model::sources::continuous::FOLD;
+use zoneward_ops::health::issues::Severity::{self, Info, Warning};
+use zoneward_ops::health::issues::fixtures::{HOUR_MS, House, add_checkpoint, node};
 use zoneward_sectors::limits::HEADER_LEN;
-use zoneward_zone::following::FollowStatus;
+use zoneward_zone::follow_status::FollowStatus;
 
 use crate::json::schema::Schemas;
 use crate::support::{Bench, Terminal, daemon, files_below, json_lines, text, until};
@@ -236,14 +236,14 @@ fn only_lasting_faults_of_a_device_that_is_on_are_warnings() {
     let kinds = ["source-unfollowed", "moments-stopped", "moments-unsent"];
     assert_eq!(kinds.map(|kind| rating(h, kind, 4)), [None, Some(Info), None]);
     assert_eq!(kinds.map(|kind| rating(h, kind, 5)), [None, Some(Warning), Some(Warning)]);
-    h.report(2).habit = Some(Habit::Sleeps);
+    h.report(2).habit = Some(UptimeClass::Sleeps);
     assert_eq!([600, 1000].map(|minutes| rating(h, "moments-unsent", minutes)), [Some(Info), Some(Warning)]);
     h.off = vec![node(2)];
     assert_eq!(kinds.map(|kind| rating(h, kind, 2000)), [Some(Info), None, None]);
 }
 
 #[test]
-fn the_sudden_changes_of_hourly_folds_are_one_trouble_a_day() {
+fn the_sudden_changes_of_hourly_folds_are_one_issue_a_day() {
     let mut h = House::new();
     let mut fold = |hour, tag: &str| {
         let c = add_checkpoint(&mut h.state, hour * HOUR_MS);

@@ -55,10 +55,10 @@ fn a_used_code_names_its_node_and_the_time_to_the_newcomer_and_in_the_log() {
     let refused = z.run(2, &["--json", "join", &code]);
     assert_eq!(refused.status.code(), Some(13), "{}", text(&refused));
     let why = last_json(&refused)["why"].as_str().unwrap().to_owned();
-    let time = why.split_once("used by device attic at ").unwrap().1.split_once(": ").unwrap().0;
+    let time = why.split_once("(attic, ").unwrap().1.split_once(')').unwrap().0;
     let second = time.parse::<jiff::Timestamp>().unwrap().as_second();
     assert!((before..=jiff::Timestamp::now().as_second()).contains(&second), "{why}");
-    let is_event = |line: &str| line.contains("a node was not let in") && line.contains(&format!("attic at {time}"));
+    let is_event = |line: &str| line.contains("a node was not let in") && line.contains(&format!("attic, {time}"));
     until("the log has it", || fs::read_to_string(z.path("log")).unwrap().lines().any(is_event).then_some(()));
 }
 
@@ -80,7 +80,7 @@ fn a_zone_begins_without_a_target_and_each_command_leads_to_the_next() {
 }
 
 #[test]
-fn a_backup_counts_its_further_copies_and_forget_the_room_that_it_frees() {
+fn a_backup_counts_its_further_copies_and_forget_the_space_that_it_frees() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     for seed in [1, 2] {

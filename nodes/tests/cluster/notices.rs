@@ -53,7 +53,8 @@ fn a_zone_tells_once_when_its_sender_dies_and_then_its_majority() {
     let sender = wait(key, "new");
     // A sender that dies before the others have heard of its message causes a second one.
     let knows = |i: usize| {
-        let book = zoneward_ops::channels::delivery_state::DeliveryFile::of_home(&zone.home(i)).read().unwrap();
+        let book =
+            zoneward_ops::notifications::channels::delivery_state::DeliveryFile::of_home(&zone.home(i)).read().unwrap();
         book.told.iter().any(|(told, _)| told.ends_with(key))
     };
     until("all know what was told", || (0..3).all(knows).then_some(()));

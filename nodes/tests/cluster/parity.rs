@@ -16,7 +16,7 @@ use std::process::Output;
 
 use serde_json::Value;
 use zoneward::daemon::client::DaemonClient;
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 
 use crate::api::{Answer, Daemon, bearer};
 use crate::support::{last_json, text};
@@ -79,7 +79,8 @@ impl Side {
         self.daemon.run(&std::iter::once("--json").chain(args.iter().map(String::as_str)).collect::<Vec<_>>())
     }
 
-    /// Sends a request. Its `If-Match` is the current ETag of the path, or of the parent for a part such as `allow` or `tags`.
+    /// Sends a request. Its `If-Match` is the current ETag of the path, or of the parent for a part such as `allow` or
+    /// `tags`.
     fn send(&self, (request, body): &Request) -> Answer {
         let (method, path) = request.split_once(' ').unwrap();
         let path = format!("/api/v1{}", self.fill(path));

@@ -28,7 +28,7 @@ fn says(zone: &Zone, i: usize, words: &str) -> String {
     until_or_tell(words, || Some(status()).filter(|said| said.contains(words)), status)
 }
 
-/// Kills a node once its home has noted where all others are.
+/// Kills a node once its state directory has noted where all others are.
 fn kill_when_known(zone: &mut Zone, i: usize) {
     let others: Vec<String> = (0..zone.up.len()).filter(|o| *o != i).map(|o| address(zone, o)).collect();
     let known = || fs::read_to_string(zone.home(i).join("known.json")).ok();

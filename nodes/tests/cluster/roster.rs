@@ -9,8 +9,8 @@ use serde_json::Value;
 use zoneward::daemon::client::DaemonClient;
 use zoneward_actors::cluster::member_change::MemberChange;
 use zoneward_actors::node::removal::call_peers;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Standing, State};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{MemberState, State};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::kind;
 
@@ -49,14 +49,14 @@ fn back_up(zone: &Zone, i: usize, round: u8, more: &[&str]) {
     zone.ok(i, &[&["backup", source.to_str().unwrap(), "--shared", "--copies", "1"], more].concat());
 }
 
-/// The number of voters of the head on the target, and whether the owner's word reaches it.
+/// The number of voters of the head on the target, and whether the owner's approval reaches it.
 fn head(zone: &Zone) -> (usize, bool) {
     let shown: Value = serde_json::from_slice(&fs::read(pointer(&zone.path("target"))).unwrap()).unwrap();
     let payload: Value = serde_json::from_str(shown["payload"].as_str().unwrap()).unwrap();
     (payload["voters"].as_array().unwrap().len(), !shown["vouched"].is_null())
 }
 
-/// Recovers the state into a new home.
+/// Recovers the state into a new state directory.
 fn recover(zone: &Zone, more: &[&str]) -> Output {
     let (target, home) = (zone.path("target"), (10..).find(|i| !zone.home(*i).exists()).unwrap());
     let mut c = zone.command(home, &["recover", "--state-only", "--target", target.to_str().unwrap()]);
@@ -72,7 +72,7 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
     let (node, public_key) = (NodeId([9; 16]), state(&zone, 0).zone.unwrap().owner_sign_public);
     for command in [
         Command::AddNode { node, name: "new".into(), public_key: public_key.clone(), certificate: String::new() },
-        Command::SetNode { node: id_of(&zone, "witness"), name: None, standing: Some(Standing::Member) },
+        Command::SetNode { node: id_of(&zone, "witness"), name: None, standing: Some(MemberState::Member) },
         Command::SetOwnerKey { fingerprint: Digest([9; 32]), public: public_key.clone() },
         Command::SetOwnerFile { before: Digest([8; 32]), now: Digest([9; 32]) },
     ] {
@@ -136,7 +136,7 @@ fn a_device_that_a_roster_let_in_works_with_no_state_that_lacks_one() {
     zone.kill(0);
     zone.start(0);
     until("it notes when it was in step", || zone.home(0).join("in-step.json").exists().then_some(()));
-    // This home stands for a new device that was sent a state without a roster.
+    // This state directory stands for a new device that was sent a state without a roster.
     other.kill(0);
     fs::copy(zone.home(1).join("on-roster"), other.home(0).join("on-roster")).unwrap();
     for args in [&["up", "--listen", "127.0.0.1:0", "--api", "off"][..], &["backup", "."]] {

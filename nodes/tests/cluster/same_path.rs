@@ -142,7 +142,7 @@ fn look(h: &House) {
     h.expect(1, LAPTOP, "cat 1 @/who");
     h.says(0, NAS, "find @/lap*", " laptop:@/laptop");
     assert_eq!(h.ok(NAS, "cat latest:laptop:@/who"), "laptop");
-    h.says(1, NAS, "ls laptop:@", "latest:laptop:@");
+    assert_eq!(h.ok(NAS, "ls laptop:@"), h.ok(NAS, "ls latest laptop:@"));
     h.says(0, NAS, "versions laptop:@/who", "6 B");
     h.says(0, NAS, "diff 2:nas:@ 2:laptop:@", "M content  laptop:@/who");
     h.ok(NAS, "restore latest:laptop:@ --to %/flat");
@@ -164,7 +164,7 @@ fn mount(h: &House) {
     fs::create_dir(&at).unwrap();
     let (served, line) = first_line(&mut h.command(NAS, "--json mount %/mounted"));
     assert!(line.contains("zoneward.mount/1"), "{line}");
-    // The mount lies in the namespace of its process, and ends with it.
+    // The mount is in the namespace of its process, and ends with it.
     let latest = format!("/proc/{}/root%/mounted/latest", served.id());
     h.has(&format!("{latest}@"), "nas");
     h.has(&format!("{latest}/laptop:@"), "laptop");

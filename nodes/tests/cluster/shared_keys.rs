@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::support::{Running, Zone, ended_with, exits, fill_round, sector_files, text, until};
 
-/// The secrets in a home: epoch and text of each.
+/// The secrets in a state directory: epoch and text of each.
 fn secrets(zone: &Zone, i: usize) -> Vec<(u64, String)> {
     let path = zone.home(i).join("secrets/zone-secret");
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
@@ -105,7 +105,8 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     let file = |zone: &Zone, i: usize| fs::read(zone.home(i).join("owner-key.json")).unwrap();
     let first = file(&zone, 0);
     assert_eq!(first, file(&zone, 1));
-    // Beside a daemon too, one process of a home changes keys at a time: it would print a kit for keys that are replaced.
+    // Beside a daemon too, one process of a state directory changes keys at a time: it would print a kit for keys that
+    // are replaced.
     let held = fs::File::create(zone.home(0).join("keys.lock")).unwrap();
     held.lock().unwrap();
     exits(11, zone.command(0, &["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one"));

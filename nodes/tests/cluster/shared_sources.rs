@@ -1,4 +1,4 @@
-//! Sources that several daemons can read: commands around them, names that lie elsewhere on each node, taking turns.
+//! Sources that several daemons can read: commands around them, names that are elsewhere on each node, taking turns.
 
 use std::fs;
 

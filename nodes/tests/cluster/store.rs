@@ -43,9 +43,9 @@ impl Store {
         until("all votes", || (copies < 3 || store.voters(0) == 3).then_some(()));
         store.fails(0, &["store", "ls"], 4, "store init");
         store.store(0, &["init", "--copies", &copies.to_string()]);
-        store.has_trouble(0, "store-lacks-disks");
+        store.has_issue(0, "store-lacks-disks");
         (0..copies).for_each(|i| store.add_disk(i, &format!("disk{i}"), "64MiB"));
-        store.has_trouble(0, "store-empty");
+        store.has_issue(0, "store-empty");
         store.store(0, &["bucket", "add", "photos", "--credentials-file", &store.arg("keys.json")]);
         store.settles(0);
         Some(store)
@@ -107,20 +107,20 @@ impl Store {
         self.shows(i, "a settled store", |store| store["settled"] == true)
     }
 
-    /// Waits for a trouble, and returns its commands.
+    /// Waits for a problem, and returns its commands.
     #[track_caller]
-    fn has_trouble(&self, i: usize, kind: &str) -> Vec<String> {
+    fn has_issue(&self, i: usize, kind: &str) -> Vec<String> {
         let look = || {
             let all = self.json(i, &["status"])["troubles"].as_array().unwrap().clone();
-            serde_json::from_value(all.into_iter().find(|trouble| trouble["kind"] == kind)?["commands"].clone()).ok()
+            serde_json::from_value(all.into_iter().find(|issue| issue["kind"] == kind)?["commands"].clone()).ok()
         };
         until_or_tell(kind, look, || self.ok(i, &["status"]))
     }
 
-    /// Types the advice of a trouble, with a folder for `DIR`.
+    /// Types the advice of a problem, with a folder for `DIR`.
     #[track_caller]
     fn follow(&self, i: usize, kind: &str, folder: &str) {
-        let advice = self.has_trouble(i, kind).remove(0).replace("DIR", &self.arg(folder)).replace("SIZE", "64MiB");
+        let advice = self.has_issue(i, kind).remove(0).replace("DIR", &self.arg(folder)).replace("SIZE", "64MiB");
         self.ok(i, &advice.split(' ').skip(1).collect::<Vec<_>>());
     }
 
@@ -153,7 +153,7 @@ fn levels(store: &Value) -> Value {
 }
 
 #[test]
-fn three_devices_count_only_the_copies_that_are_there_and_mend_the_others() {
+fn three_devices_count_only_the_copies_that_are_there_and_repair_the_others() {
     let Some(mut s) = Store::new(3) else { return };
     (0..4).for_each(|n| s.put(n as usize % 3, n));
     assert_eq!(levels(&s.store(1, &["check"])), json!([3, 1, "all-works"]));
@@ -171,7 +171,7 @@ fn three_devices_count_only_the_copies_that_are_there_and_mend_the_others() {
     let without =
         s.shows(0, "two copies", |store| store["copies_checked"] == 2 && store["availability"]["number"] == 3);
     assert_eq!((&without["writable"], &without["disks"][2]["state"]), (&json!(true), &json!("off")));
-    s.has_trouble(0, "store-device-silent");
+    s.has_issue(0, "store-device-silent");
     (4..6).for_each(|n| s.put(0, n));
     s.restart(2);
     s.shows(0, "three copies", |store| store["copies_checked"] == 3);
@@ -204,7 +204,7 @@ fn disks_and_devices_are_replaced_while_it_serves_and_never_at_the_cost_of_a_cop
     // A disk is unmounted. Nothing is written into its mount point.
     fs::rename(s.path("disk1"), s.path("unplugged")).unwrap();
     fs::create_dir(s.path("disk1")).unwrap();
-    s.has_trouble(0, "store-disk-missing");
+    s.has_issue(0, "store-disk-missing");
     s.put(0, 6);
     assert_eq!(fs::read_dir(s.path("disk1")).unwrap().count(), 0);
     // A block that was on its way may have come there all the same.
@@ -276,7 +276,7 @@ fn buckets_keys_and_objects_outlast_a_torn_layout_another_number_of_copies_and_a
     let come_back = |s: &Store, i: usize, disk: &str| {
         s.add_disk(i, disk, "64MiB");
         s.store(i, &["check"]);
-        assert_eq!(s.has_trouble(i, "bucket-emptied"), ["zoneward restore latest dfs://photos --in-place"]);
+        assert_eq!(s.has_issue(i, "bucket-emptied"), ["zoneward restore latest dfs://photos --in-place"]);
         assert_eq!(s.store(i, &["ls"])["reliability"]["number"], 6);
         // A program still has its key.
         s.put(i, 1);
@@ -319,7 +319,7 @@ fn a_bucket_goes_only_with_a_backup_and_a_full_store_takes_nothing_new() {
     s.has(0, 0..1);
 
     s.store(0, &["disk", "add", &s.arg("disk0"), "--size", "64MiB", "--reserve", "9000TiB"]);
-    s.has_trouble(0, "store-full");
+    s.has_issue(0, "store-full");
     until("the store is closed", || {
         s.bucket(0).ask("0", &["-X", "PUT", "--data-binary", &"x".repeat(30_000)]).map_or(Some(()), |_| {
             s.put(0, 0);
@@ -345,12 +345,12 @@ fn a_bucket_goes_only_with_a_backup_and_a_full_store_takes_nothing_new() {
 /// Leaves so many bytes of a disk free.
 fn fill(disk: &Path, free: u64) {
     fs::write(disk.join("other"), "").unwrap();
-    let room = zoneward_actors::services::garage::engine::disks::free_bytes(disk).unwrap();
-    fs::write(disk.join("other"), vec![1; (room - free) as usize]).unwrap();
+    let space = zoneward_actors::services::garage::engine::disks::free_bytes(disk).unwrap();
+    fs::write(disk.join("other"), vec![1; (space - free) as usize]).unwrap();
 }
 
 #[test]
-fn no_copies_are_moved_to_another_device_whose_disk_has_no_room() {
+fn no_copies_are_moved_to_another_device_whose_disk_has_no_space() {
     let Some(mut s) = Store::new(1) else { return };
     let Some(_small) = Disk::small(&s.path("small"), "12m") else { return };
     s.put(0, 0);
@@ -368,7 +368,7 @@ fn no_copies_are_moved_to_another_device_whose_disk_has_no_room() {
 }
 
 #[test]
-fn a_disk_without_room_takes_no_blocks_and_one_that_ran_full_is_read() {
+fn a_disk_without_space_takes_no_blocks_and_one_that_ran_full_is_read() {
     let Some(mut s) = Store::new(1) else { return };
     let Some(_small) = Disk::small(&s.path("small"), "12m") else { return };
     let small = s.path("small");
@@ -397,7 +397,7 @@ fn a_disk_without_room_takes_no_blocks_and_one_that_ran_full_is_read() {
     fill(9 << 20);
     s.settles(0);
 
-    // The next start finds room enough.
+    // The next start finds space enough.
     cut(&s, 2, "unnoticed");
     s.zone.kill(0);
     fill(9 << 20);

@@ -114,7 +114,7 @@ fn a_lent_disk_comes_before_a_bucket_unless_the_device_stands_in_another_house()
     let (_, authority) = DaemonClient::connect(&zone.home(1)).unwrap().authority().unwrap();
     let both_reach_it = || authority.view().targets.values().any(|t| t.name == "cloud" && t.reached_by.len() == 2);
     until("both devices reach the bucket", || both_reach_it().then_some(()));
-    // The zone's key decides where a file is cut, so the content may fill one sector or two.
+    // The zone's key decides where a file is interrupted, so the content may fill one sector or two.
     let has_content = || bucket.files().iter().flat_map(fs::metadata).map(|m| m.len()).sum::<u64>() > 1_000_000;
     let dir = source(&zone, 1_000_000);
     zone.ok(1, &["backup"]);
@@ -211,7 +211,7 @@ fn a_backup_ends_by_itself_after_either_device_died_in_the_middle_of_a_sector() 
 }
 
 #[test]
-fn a_full_disk_of_another_device_is_named_and_used_again_when_it_has_room() {
+fn a_full_disk_of_another_device_is_named_and_used_again_when_it_has_space() {
     let zone = Zone::new();
     let Some(disk) = Disk::small(&zone.path("own0/usb"), "12m") else { return };
     let zone = add_disk_and_devices(zone, &["laptop"]);
@@ -254,7 +254,7 @@ fn the_first_backup_of_a_new_device_waits_for_a_disk_that_is_slow_to_answer() {
 
 #[ignore = "slow"]
 #[test]
-fn a_device_without_room_to_stage_makes_its_copy_through_the_other_one() {
+fn a_device_without_space_to_stage_makes_its_copy_through_the_other_one() {
     let zone = Zone::new();
     let Some(small) = Disk::small(&zone.home(1), "12m") else { return };
     let zone = add_disk_and_devices(zone, &["laptop"]);

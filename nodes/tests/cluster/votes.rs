@@ -17,7 +17,7 @@ fn with_past(zone: &mut Zone, i: usize, hours: u64) {
     until("all know its new address", || (0..3).all(knows).then_some(()));
 }
 
-/// The number of voters of the head on the target, if the owner's word reaches them.
+/// The number of voters of the head on the target, if the owner's approval reaches them.
 fn vouched_voters(zone: &Zone) -> Option<usize> {
     let shown: Value = serde_json::from_slice(&fs::read(pointer(&zone.path("target"))).ok()?).ok()?;
     let head: Value = serde_json::from_str(shown["payload"].as_str()?).ok()?;

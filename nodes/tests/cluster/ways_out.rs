@@ -1,4 +1,4 @@
-//! Room: what a moment costs, how a full target is freed, and what a prune has to leave.
+//! Space: what a moment costs, how a full target is freed, and what a prune has to leave.
 
 use std::fs;
 use std::io::Read;

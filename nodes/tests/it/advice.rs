@@ -1,4 +1,4 @@
-//! Printed advice works as printed: each trouble and each common error is brought about, its commands are typed into a
+//! Printed advice works as printed: each problem and each common error is brought about, its commands are typed into a
 //! shell, and it ends.
 
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ impl Reader {
         let filled = [("URL", &*place), ("PATH", "\"ann's files\""), ("DIR", "back"), ("DATE", "2099-01-01")];
         let line = filled.iter().fold(line.to_owned(), |line, (word, value)| line.replace(word, value));
         let done = shell(self.b.command(&[]).env("ZONEWARD_PASSPHRASE", &self.words), &line);
-        // Another trouble may keep a command from ending with 0, but nothing is mistyped or refused.
+        // Another problem may keep a command from ending with 0, but nothing is mistyped or refused.
         assert!(matches!(done.status.code(), Some(0 | 3 | 7)), "{line}: {}", text(&done));
     }
 
@@ -71,7 +71,7 @@ impl Reader {
         checks.as_array().unwrap().iter().map(|check| check["trouble"].clone()).find(|t| t["kind"] == kind)
     }
 
-    /// Types the commands of a trouble, or the `way` that they choose of two, and sees it end or become a mere note.
+    /// Types the commands of a problem, or the `way` that they choose of two, and sees it end or become a mere note.
     #[track_caller]
     fn chooses(&mut self, kind: &str, way: Option<usize>, by_hand: impl FnOnce(&Bench)) {
         let before = self.trouble(kind).unwrap_or_else(|| panic!("no {kind}: {}", self.b.status()["troubles"]));
@@ -288,7 +288,7 @@ const LEFT_OUT: [(&str, &str); 17] = [
 
 #[ignore = "slow"]
 #[test]
-fn the_advice_of_each_trouble_ends_it() {
+fn the_advice_of_each_issue_ends_it() {
     let stories = [first_steps, places, sources, targets, after_a_fire, with_a_daemon];
     // Each story has a thread, so that one that fails hides no other.
     let told = stories.map(std::thread::spawn).map(std::thread::JoinHandle::join);

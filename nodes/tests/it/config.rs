@@ -52,7 +52,7 @@ fn everything(b: &Bench) -> String {
     include_str!("config.toml").replace("TOP/", &b.arg(""))
 }
 
-/// The files of the home and the targets. Opening the state rewrites its file, so its settings stand for it.
+/// The files of the state directory and the targets. Opening the state rewrites its file, so its settings stand for it.
 fn all_stored(b: &Bench) -> (String, Vec<(PathBuf, Vec<u8>)>) {
     let exported = export(b);
     let is_settled = |path: &PathBuf| !path.ends_with("zone.redb") && !path.ends_with("home.lock");

@@ -26,7 +26,7 @@ fn content(i: u64) -> Vec<u8> {
     noise(i, if i < SMALL { 20_000 } else { 5_000_000 })
 }
 
-/// A zone whose content lies in one sector, with so many copies of it.
+/// A zone whose content is in one sector, with so many copies of it.
 fn zone(copies: usize) -> Bench {
     let b = Bench::new();
     (0..=SMALL).for_each(|i| fs::write(b.path("src").join(name(i)), content(i)).unwrap());
@@ -165,7 +165,7 @@ fn damage_in_the_header_or_trailer_of_a_sector_loses_no_file() {
     }
     assert_eq!(restore(&b, "one").0, Names::new());
     assert_eq!(check(&b), Default::default());
-    // The seek table lies in the last segment.
+    // The seek table is in the last segment.
     flip_at(&file, len - HEADER - 1000);
     let lost = restore(&b, "two").0;
     assert!(lost.len() < 100, "{lost:?}");

@@ -1,4 +1,4 @@
-//! SQLite databases that programs use while they are backed up, and what lies beside them when they are restored.
+//! SQLite databases that programs use while they are backed up, and what is beside them when they are restored.
 
 use std::fs;
 use std::path::Path;
@@ -108,7 +108,8 @@ fn a_database_that_is_always_written_to_is_whole_in_each_backup_and_never_goes_b
     }
 }
 
-/// Runs backups while `request` is called again and again, and checks that each holds a whole database. Returns what they said.
+/// Runs backups while `request` is called again and again, and checks that each holds a whole database. Returns what
+/// they said.
 fn beside_requests(b: &Bench, backups: usize, mut request: impl FnMut(i64) + Send) -> String {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -262,7 +263,7 @@ fn a_diary_that_is_called_like_the_journal_of_a_database_is_stored() {
 }
 
 #[test]
-fn a_database_without_room_for_a_copy_is_stored_with_its_log_and_named() {
+fn a_database_without_space_for_a_copy_is_stored_with_its_log_and_named() {
     let b = Bench::with_zone();
     killed(&b.path("work"), &b.path("src"), "wal");
     // A folder for copies that is none.
@@ -271,7 +272,7 @@ fn a_database_without_room_for_a_copy_is_stored_with_its_log_and_named() {
     b.expect(3, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), ["app.db", "app.db-wal"]);
     assert_eq!(count(&b.restored("out").join("app.db")), 3);
-    // The next one has room again, and needs no log.
+    // The next one has space again, and needs no log.
     fs::remove_file(b.path("zone/databases")).unwrap();
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["restore", "latest", "--to", "again"]);

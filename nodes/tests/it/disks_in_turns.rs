@@ -1,4 +1,5 @@
-//! Every target stands alone: disks that are used in turns, a disk that went back, and a source whose only copy is lost.
+//! Every target stands alone: disks that are used in turns, a disk that went back, and a source whose only copy is
+//! lost.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +14,8 @@ use crate::support::{
 
 const MIB: usize = 1 << 20;
 
-/// A zone with these targets, each named as its folder. They keep the key file, so that each is enough after a fire.
+/// A zone with these targets, each named as its folder. They keep the key file, so that each is enough after a
+/// disaster.
 fn zone(targets: &[&str]) -> Bench {
     let b = Bench::new();
     b.expect(0, &["init", "--target", targets[0], "--sector-min", "1MiB", "--passphrase-on-targets"]);
@@ -48,7 +50,7 @@ fn target(b: &Bench, name: &str) -> Value {
     b.json(&["target", "ls"])["targets"].as_array().unwrap().iter().find(|t| t["name"] == name).unwrap().clone()
 }
 
-/// Recovers into an empty home from one disk. Returns the exit code, and all that was printed.
+/// Recovers into an empty state directory from one disk. Returns the exit code, and all that was printed.
 fn recover(b: &Bench, disk: &str, to: &str) -> (Option<i32>, String) {
     let home = format!("{to}.home");
     let done = b.run(&["--home", &home, "recover", "--target", disk, "--only-this-target", "--to", to]);
@@ -109,8 +111,8 @@ fn ten_weeks_of_two_disks_with_rules_and_prune() {
             status.lines().find(|l| l.starts_with(&format!("target {disk} alone restores"))).expect(&status)
         };
         assert!(line(away).ends_with("it is away") && !line(here).contains("away"), "{status}");
-        let troubles = b.status()["troubles"].to_string();
-        assert!(!troubles.contains("target-") && !troubles.contains("copies-missing"), "{status}");
+        let issues = b.status()["troubles"].to_string();
+        assert!(!issues.contains("target-") && !issues.contains("copies-missing"), "{status}");
     }
     assert!(stored(&b.path("b")) < 36 * MIB, "the disk keeps what was forgotten: {}", stored(&b.path("b")));
 }
@@ -213,7 +215,7 @@ fn a_daemon_follows_the_swaps_and_leaves_each_disk_free_to_unmount() {
 }
 
 #[test]
-fn a_disk_without_room_for_all_takes_the_changes_and_says_so() {
+fn a_disk_without_space_for_all_takes_the_changes_and_says_so() {
     let b = Bench::new();
     fs::create_dir(b.path("small")).unwrap();
     let Some(_disk) = Disk::small(&b.path("small"), "8m") else { return };
@@ -430,7 +432,7 @@ fn a_home_that_was_put_back_never_writes_over_the_disk_that_was_away() {
     swap(&b, "b", "a");
     copy_all(&b.path("image"), &b.path("zone"));
     fs::remove_file(b.path("src/precious")).unwrap();
-    // The old home passes the number of the head on b.
+    // The old state directory passes the number of the head on b.
     for _ in 0..3 {
         b.expect(3, &["backup"]);
     }

@@ -27,8 +27,8 @@ fn backed_up_twice() -> (Bench, Tree, u64) {
 
 #[test]
 fn two_checkpoints_share_chunks_and_each_restores_its_own_tree() {
-    // Each zone cuts files at other places. In about one of 200 the insertion meets a chunk of the greatest length, whose
-    // end does not move with the content. The next chunk is then new as well, and another zone is tried.
+    // Each zone cuts files at other places. In about one of 200 the insertion meets a chunk of the greatest length,
+    // whose end does not move with the content. The next chunk is then new as well, and another zone is tried.
     let mut zones = std::iter::repeat_with(backed_up_twice);
     let (b, first, new_bytes) = zones.by_ref().take(2).find(|z| z.2 < 5_000_000).or_else(|| zones.next()).unwrap();
     let src = b.path("src");
@@ -295,7 +295,8 @@ fn hard_links_are_restored_as_hard_links() {
     let some: Vec<&str> = some.iter().map(|p| p.to_str().unwrap()).collect();
     b.expect(0, &[&["restore", "latest"], &some[..], &["--to", "some"]].concat());
     same(&b.restored("some"), &["b", "c"]);
-    // The first names are taken by something else. Where that stays, the others have it all the same; else it is put aside.
+    // The first names are taken by something else. Where that stays, the others have it all the same; else it is put
+    // aside.
     let mine = |to: &str| -> Vec<PathBuf> {
         tree(&b.path(to)).into_iter().map(|e| e.0).filter(|path| path.ends_with("mine")).collect()
     };
@@ -317,7 +318,7 @@ fn hard_links_are_restored_as_hard_links() {
 }
 
 #[test]
-fn holes_of_a_sparse_file_take_no_room_in_sectors_or_after_a_restore() {
+fn holes_of_a_sparse_file_take_no_space_in_sectors_or_after_a_restore() {
     let b = Bench::new();
     let sparse = b.path("src/sparse");
     fs::write(&sparse, noise(3, 300_000)).unwrap();

@@ -1,4 +1,4 @@
-//! `explain` and `help`: the program describes its errors and commands, without a home.
+//! `explain` and `help`: the program describes its errors and commands, without a state directory.
 
 use serde_json::json;
 use zoneward_ops::errors::table;
@@ -26,7 +26,7 @@ fn an_error_is_explained_however_its_number_is_written_and_without_a_home() {
 fn all_errors_are_listed_and_an_unknown_number_is_refused() {
     let b = Bench::new();
     let list = b.expect(0, &["explain"]);
-    assert!(table::ALL.iter().all(|kind| list.contains(&format!("\n  ZW-{}  ", kind.number))), "{list}");
+    assert!(table::ALL.iter().all(|row| list.contains(&format!("\n  ZW-{}  ", row.kind.number))), "{list}");
     assert_eq!(b.json(&["explain"])["errors"].as_array().unwrap().len(), table::ALL.len());
     for typed in ["9999", "ZW-", "", "restore", "ZW-66939"] {
         b.says(2, &["explain", typed], &format!("error[ZW-1704] {typed:?} is no error number"));

@@ -1,6 +1,6 @@
 //! A new zone has the newest feature level, and one of the previous release rises to it.
 
-use zoneward_consensus::command::{LEVEL, PREVIOUS_LEVEL};
+use zoneward_model::commands::{LEVEL, PREVIOUS_LEVEL};
 
 use crate::retention::level;
 use crate::support::Bench;

@@ -1,4 +1,4 @@
-//! The first ten minutes, and the hour after a fire: what goes wrong then leads to the next command that helps.
+//! The first ten minutes, and the hour after a disaster: what goes wrong then leads to the next command that helps.
 
 use std::fs;
 use std::io::Read;
@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 
 use crate::support::{ANN, Bench, Disk, Running, admit_ann, all_below, as_ann, exits, give, noise, start, text, until};
 
-/// A workplace that belongs to a user who is not root, with the program where they can run it. None where this is not root.
+/// A workplace that belongs to a user who is not root, with the program where they can run it. None where this is not
+/// root.
 fn anns() -> Option<Bench> {
     let b = Bench::new();
     admit_ann(&b)?;
@@ -29,7 +30,7 @@ fn a_zone_that_was_used_with_sudo_is_still_its_users() {
     b.write("src/a", "1");
     ann(&["init", "--target", "target", "--sector-min", "1MiB"]);
     ann(&["backup", "src"]);
-    // Each of these makes files: in the home, on the target, and a target.
+    // Each of these makes files: in the state directory, on the target, and a target.
     b.write("src/b", noise(1, 2_000_000));
     b.expect(0, &["backup"]);
     b.expect(0, &["target", "add", "disk/second"]);
@@ -237,4 +238,12 @@ fn a_person_can_read_their_own_files_that_root_restored_into_their_folder_and_no
         let read = Command::new("cat").arg(&path).uid(ANN).gid(ANN).output().unwrap();
         assert_eq!((path.exists(), read.status.success()), (true, may), "{what:?} to {to}");
     }
+}
+
+#[test]
+fn init_names_its_node() {
+    let b = Bench::new();
+    assert!(!b.run(&["init", "--target", "target", "--node-name", ""]).status.success());
+    b.expect(0, &["init", "--target", "target", "--node-name", "nas"]);
+    assert_eq!(b.json(&["node", "ls"])["nodes"][0]["name"], "nas");
 }

@@ -1,4 +1,4 @@
-//! Forgetting and pruning with the real program: what stays restores to the last bit, and room comes back.
+//! Forgetting and pruning with the real program: what stays restores to the last bit, and space comes back.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -61,7 +61,7 @@ fn many(b: &Bench, n: u64) -> BTreeMap<u64, Tree> {
 
 #[ignore = "slow"]
 #[test]
-fn prune_frees_the_room_of_forgotten_checkpoints_and_kept_ones_restore() {
+fn prune_frees_the_space_of_forgotten_checkpoints_and_kept_ones_restore() {
     let b = Bench::new();
     let was = many(&b, 24);
     let before = stored(&b);
@@ -71,7 +71,7 @@ fn prune_frees_the_room_of_forgotten_checkpoints_and_kept_ones_restore() {
     b.expect(0, &["forget", "--keep-last", "4", "--apply", "--owner"]);
     assert_eq!(listed(&b, &[]), [21, 22, 23, 24]);
     assert_eq!(listed(&b, &["--forgotten"]).len(), 20);
-    // Within the grace nothing goes, and all of it can be had.
+    // Within the grace period nothing goes, and all of it can be had.
     b.expect(0, &["prune", "--apply", "--owner"]);
     assert_restores(&b, &was, &[1, 12]);
     b.expect(0, &["undelete", "5"]);
@@ -220,7 +220,8 @@ fn spoil(b: &Bench, sector: &Value) {
 #[ignore = "slow"]
 fn content_that_no_copy_has_any_more_stays_where_it_is_and_is_named() {
     let b = Bench::new();
-    // The first in the first sector: where a file is cut into chunks, and what lies beside them, differs from zone to zone.
+    // The first in the first sector: where a file is cut into chunks, and what is beside them, differs from zone to
+    // zone.
     b.write("src/a/a", noise(77, 1_000_000));
     b.write("src/a/aa", noise(78, 1_000_000));
     many(&b, 4);

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_consensus::store::Store;
+use zoneward_model::records::{Copy, CopyState, State};
 
 use crate::support::{Bench, copy_all, daemon, exits, file_of_copy, flip, noise, text, until};
 
@@ -42,10 +42,10 @@ fn has_plain_leaves(b: &Bench, copy: &Copy) -> bool {
     let raw = b.run(&["sector", "cat", &copy.sector.to_string()]).stdout;
     assert!(raw.len() > FILM_LEN);
     let leaves: Vec<_> = raw.chunks(1 << 20).map(|segment| *blake3::hash(segment).as_bytes()).collect();
-    state(b).sectors[&copy.sector].raw_id == Some(zoneward_sectors::stream::raw_id(&leaves))
+    state(b).sectors[&copy.sector].raw_id == Some(zoneward_sectors::format::encryption::raw_id(&leaves))
 }
 
-/// Loses the home, and recovers the zone from one target.
+/// Loses the state directory, and recovers the zone from one target.
 fn recover(b: &Bench, target: &str) {
     let words = b.words();
     fs::rename(b.path("zone"), b.path("burnt")).unwrap();

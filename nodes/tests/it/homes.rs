@@ -1,4 +1,4 @@
-//! A zone's home: where it may lie, who may use it, and what is never written over.
+//! A zone's state directory: where it may lie, who may use it, and what is never written over.
 
 use std::fs;
 
@@ -24,7 +24,7 @@ fn init_refuses_a_home_that_still_has_keys() {
 #[test]
 fn an_init_that_was_cut_can_be_run_again_on_its_target() {
     let b = Bench::with_zone();
-    // As if it had been cut before the state got its name, with the owner's key on the target already.
+    // As if it had been interrupted before the state got its name, with the owner's key on the target already.
     fs::rename(b.path("zone/zone.redb"), b.path("zone/zone.redb.new")).unwrap();
     let unfinished: Vec<_> = fs::read_dir(b.path("zone")).unwrap().map(|e| e.unwrap().file_name()).collect();
     fs::remove_file(b.path("zone/recovery-kit.html")).unwrap();
@@ -58,7 +58,7 @@ fn a_restore_whose_whole_paths_lead_into_a_target_is_refused() {
     b.expect(0, &["backup", "src"]);
     b.says(4, &["restore", "latest", "--to", "out"], "ZW-1605");
     b.says(4, &["restore", "latest", "--to", "out", "--dry-run"], "ZW-1605");
-    // A target below the destination is no obstacle to files that lie beside it, and is no stray.
+    // A target below the destination is no obstacle to files that are beside it, and is no stray.
     b.expect(0, &["restore", "latest", "--to", "out", "--exclude", "private", "--delete"]);
     assert!(b.restored("out").join("other").exists() && !inner.join("private").exists());
     b.restores(".", &[]);
@@ -92,6 +92,19 @@ fn a_home_that_was_put_back_does_not_write_over_what_came_after() {
     b.says(4, &["backup"], "ZW-1206");
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_daemon_in_an_outdated_home_says_why_the_target_is_not_updated() {
+    let b = Bench::new();
+    b.write("src/a", b"a");
+    b.init_and_back_up();
+    copy_all(&b.path("zone"), &b.path("old"));
+    b.expect(0, &["backup"]);
+    copy_all(&b.path("old"), &b.path("zone"));
+    let _daemon = crate::support::daemon(&b);
+    b.says(3, &["backup"], "zoneward zone reunite");
+}
+
 /// Makes a backup while each read of the target's head fails with an I/O error. `None` where strace is not installed.
 fn back_up_with_unreadable_head(b: &Bench) -> Option<std::process::Output> {
     let mut c = std::process::Command::new("strace");
@@ -121,7 +134,7 @@ fn an_unreadable_head_is_written_anew_but_not_by_a_home_that_was_put_back() {
     assert!(head() == newest, "the newer head is gone: {}", text(&refused));
     assert!(refused.status.code() == Some(3) && text(&refused).contains("may be newer backups"), "{}", text(&refused));
     b.says(4, &["backup"], "ZW-1206");
-    // The message's advice lets this home go on.
+    // The message's advice lets this state directory go on.
     fs::remove_file(pointer(&b.path("target"))).unwrap();
     b.run(&["backup"]);
     b.expect(0, &["check", "--read-data"]);

@@ -1,5 +1,6 @@
-//! Commands around a source and snapshots of it: a real binary, real file systems where the machine has them (root, loop
-//! devices, btrfs-progs, xfsprogs), and tools that write down what they are asked where it cannot have them (ZFS, LVM).
+//! Commands around a source and snapshots of it: a real binary, real file systems where the machine has them (root,
+//! loop devices, btrfs-progs, xfsprogs), and tools that write down what they are asked where it cannot have them (ZFS,
+//! LVM).
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -155,7 +156,8 @@ fn a_dfs_name_is_what_is_stored_wherever_it_lies() {
     let node = nodes["nodes"][0]["name"].as_str().unwrap();
     b.expect(0, &["dfs", "map", "media", "srv", "--node", node]);
     let (code, said) = backup(&b);
-    // Its folder was changed so shortly before the first backup that it may be looked at again: as changed, never as new.
+    // Its folder was changed so shortly before the first backup that it may be looked at again: as changed, never as
+    // new.
     let source = &said["sources"][0];
     assert_eq!(
         (code, source["path"].as_str(), source["new"].as_u64(), source["gone"].as_u64()),

@@ -191,7 +191,7 @@ fn sources_that_lay_apart_do_not_become_one() {
     replace_by_link(&m.join("b"), "a");
     b.expect(3, &["restore", "latest", "--in-place", "--delete"]);
     assert_eq!(furnished(&m, ["a", "b", "x/s"]), ["a", "b", "x/s"]);
-    // With a folder in the link's place there is room for all.
+    // With a folder in the link's place there is space for all.
     fs::remove_file(&link).unwrap();
     b.expect(0, &["restore", "latest", "--in-place"]);
     assert_eq!(furnished(&m, ["a", "b", "x/s", "y/s"]), ["a", "b", "x/s", "y/s"]);
@@ -261,7 +261,7 @@ fn delete_leaves_what_no_backup_would_have_read() {
     fs::write(src.join("cache/CACHEDIR.TAG"), "Signature: 8a477f597d28d172789f06886806bc55").unwrap();
     b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB", "--kit", "src/kit.html"]);
     b.expect(0, &["backup", "src", "--exclude-caches"]);
-    // An ordinary folder may have become a home or a target since the backup.
+    // An ordinary folder may have become a state directory or a target since the backup.
     for own in ["home-to-be/home.lock", "home-to-be/zone.redb", "home-to-be/secret", "target-to-be/sector"] {
         fs::write(src.join(own), "own").unwrap();
     }

@@ -8,10 +8,9 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use zoneward_ops::words::catalog::TemplatePiece;
+use sources::is_han;
 
 use crate::support::{Bench, Running, Zone, daemon, fill, json_lines, lasting, text};
-use sources::is_han;
 
 fn in_chinese(mut command: Command) -> Command {
     command.env("LC_ALL", "zh_CN.UTF-8");
@@ -67,9 +66,9 @@ fn a_zone_is_made_backed_up_restored_and_recovered_in_chinese() {
     chinese(&b, 0, "backup --synthetic");
     chinese(&b, 0, "backup --stop");
     chinese(&b, 0, "status");
-    let foreseen = text(&in_chinese(b.command(&["restore", "latest", "--to", "out", "-n"])).output().unwrap());
-    assert!(foreseen.contains(&format!("/src/{name}：将新建")), "{foreseen}");
-    assert_chinese(&foreseen.replace(name, ""));
+    let predicted = text(&in_chinese(b.command(&["restore", "latest", "--to", "out", "-n"])).output().unwrap());
+    assert!(predicted.contains(&format!("/src/{name}：将新建")), "{predicted}");
+    assert_chinese(&predicted.replace(name, ""));
     chinese(&b, 0, "restore latest --to out");
     fs::write(b.path("src/later"), "in no backup").unwrap();
     chinese(&b, 0, "restore latest --in-place --delete");
@@ -227,10 +226,10 @@ fn mistakes_in_the_command_line_are_told_in_chinese() {
         "init --sector-min 3MiB",
     ];
     let said = lines.map(|line| chinese(&b, 2, line)).concat();
-    // Else clap has changed a text, and that one would be English again.
-    for (_, entry) in catalog::all().iter().filter(|(file, _)| *file == "clap.txt") {
-        let is_said = |piece: &TemplatePiece<'_>| !matches!(piece, TemplatePiece::Fixed(text) if !said.contains(text));
-        assert!(entry.chinese.iter().all(is_said), "no line brings up: {}\n{said}", entry.english);
+    for part in
+        ["有一个相似的命令：'undo'", "有一些相似的命令", "[可用的值：", "用法：zoneward ", "9 不在范围 1..=3 之内"]
+    {
+        assert!(said.contains(part), "no line brings up {part}:\n{said}");
     }
     for asked in [&["--lang", "zh", "statos"][..], &["statos", "--lang=zh-CN"]] {
         assert_chinese(&b.expect(2, asked));

@@ -89,7 +89,7 @@ fn an_absolute_pattern_means_what_the_person_saw_through_a_link() {
 #[test]
 fn homes_and_kits_are_not_stored_and_a_living_home_stays_as_it_is() {
     let b = Bench::new();
-    // A person's folder with the home of a zone in it, another zone's, and a kit elsewhere.
+    // A person's folder with the state directory of a zone in it, another zone's, and a kit elsewhere.
     let run = |home: &str, code: i32, args: &[&str]| {
         let mut c = b.command(args);
         let o = c.env("ZONEWARD_HOME", b.path(home)).output().unwrap();
@@ -204,7 +204,7 @@ fn only_zonewards_own_is_left_out_and_it_is_named() {
     for mine in ["looks/like/text", "looks/zone.redb", "rollback-notes/text", "rollback-7/text"] {
         assert!(listed.contains(mine), "{mine}: {listed}");
     }
-    // A home that somebody copied, to keep it: its keys open a zone.
+    // A state directory that somebody copied, to keep it: its keys open a zone.
     let copied = std::process::Command::new("cp").arg("-r").arg(b.path("zone")).arg(b.path("src/old home")).status();
     assert!(copied.unwrap().success());
     b.says(0, &["backup"], "left out as Zoneward's own: 1 (old home)");

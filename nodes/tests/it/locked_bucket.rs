@@ -1,5 +1,5 @@
-//! The program with a target in a bucket that locks, under the rights that we tell people to give its key: what somebody with
-//! that key can do, and what the zone makes of it.
+//! The program with a target in a bucket that locks, under the rights that we tell people to give its key: what
+//! somebody with that key can do, and what the zone makes of it.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -38,7 +38,7 @@ fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     assert_eq!((&listed["versions"], &listed["locks"]), (&json!(true), &json!(true)), "{listed}");
     b.says(0, &["target", "ls"], "locks its data against deletion");
     b.says(0, &["target", "test", "first"], "locks its data against");
-    // Twice the grace, for all that has to live, and for nothing that is on its way.
+    // Twice the grace period, for all that has to live, and for nothing that is on its way.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let all = server.versions(BUCKET, "");
     let kept: Vec<&Value> = all.iter().filter(|v| v["marker"] == false && v["latest"] == true).collect();

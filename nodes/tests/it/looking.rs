@@ -116,7 +116,7 @@ fn a_long_backup_leaves_an_index_with_and_without_a_daemon() {
         let (files, indexes) = (files_below(&b.path("zone/catalogs")).len(), indexes(&b).len());
         (files == 2 * indexes).then_some(indexes)
     };
-    // While it indexes, the checkpoint has its tag and the home is free.
+    // While it indexes, the checkpoint has its tag and the state directory is free.
     let mut backup =
         Running(b.command(&["--quiet", "backup", "src", "--copies", "1", "--tag", "kept"]).spawn().unwrap());
     stop_when(&mut backup, || !indexes(&b).is_empty());

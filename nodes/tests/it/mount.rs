@@ -1,5 +1,5 @@
-//! A mount shows what was backed up, to the byte and to the attribute, and nothing else. Needs root, and then /dev/fuse,
-//! the right to make devices, and a folder for temporary files that takes attributes.
+//! A mount shows what was backed up, to the byte and to the attribute, and nothing else. Needs root, and then
+//! /dev/fuse, the right to make devices, and a folder for temporary files that takes attributes.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -101,7 +101,8 @@ fn raw_names(dir: &Path) -> Vec<std::ffi::OsString> {
     all
 }
 
-/// Compares all that can be seen of two trees. `inodes` pairs the inode numbers: names of one file are names of one file.
+/// Compares all that can be seen of two trees. `inodes` pairs the inode numbers: names of one file are names of one
+/// file.
 fn same(a: &Path, b: &Path, inodes: &mut BTreeMap<u64, u64>) -> usize {
     let (m, n) = (fs::symlink_metadata(a).unwrap(), fs::symlink_metadata(b).unwrap());
     let of = |m: &fs::Metadata| {
@@ -324,7 +325,7 @@ fn older_checkpoints_show_what_was_then_and_backups_go_on() {
     fs::remove_file(src.join("goes")).unwrap();
     fs::write(src.join("comes"), b"new").unwrap();
     b.expect(0, &["backup"]);
-    // The mount lies in the source that is backed up while it is there.
+    // The mount is in the source that is backed up while it is there.
     let m = mount(&b, "src/mnt", &[]);
     let count = |m: &Mounted| (m.told["checkpoints"].as_u64(), raw_names(&m.at).len());
     assert_eq!(count(&m), (Some(2), 3));
@@ -365,7 +366,7 @@ fn damaged_bytes_are_never_shown() {
                 }
             }
         }
-        // One damaged segment takes what lies in it, and nothing else with it.
+        // One damaged segment takes what is in it, and nothing else with it.
         assert!((1..30).contains(&bad.len()), "{bad:?}");
         let errors = m.errors();
         for i in bad {

@@ -1,11 +1,11 @@
-//! Sources that lie in each other: whatever their patterns and the order of backups, every command shows the disk as each
-//! path was last read.
+//! Sources that are in each other: whatever their patterns and the order of backups, every command shows the disk as
+//! each path was last read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use zoneward_sectors::glob::Excludes;
+use zoneward_sectors::scan::glob::Excludes;
 
 use crate::support::{Bench, exits, kept_folders, noise, words_in, write_file};
 
@@ -13,9 +13,9 @@ use crate::support::{Bench, exits, kept_folders, noise, words_in, write_file};
 type Files = BTreeMap<String, String>;
 
 /// Numbers that are the same for the same seed.
-struct Dice(std::vec::IntoIter<u8>);
+struct ThreadRandom(std::vec::IntoIter<u8>);
 
-impl Dice {
+impl ThreadRandom {
     fn new(seed: u64) -> Self {
         Self(noise(seed, 4096).into_iter())
     }
@@ -50,7 +50,7 @@ fn files(dir: &Path) -> Files {
 
 struct World {
     b: Bench,
-    dice: Dice,
+    dice: ThreadRandom,
     rules: Vec<Excludes>,
     /// The content that was last read at each path.
     known: Files,
@@ -61,7 +61,7 @@ struct World {
 
 impl World {
     fn new(seed: u64, with_patterns: bool) -> Self {
-        let (b, mut dice) = (Bench::new(), Dice::new(seed));
+        let (b, mut dice) = (Bench::new(), ThreadRandom::new(seed));
         b.init();
         fs::create_dir_all(b.path("src/a/b")).unwrap();
         fs::create_dir(b.path("src/c")).unwrap();
@@ -186,7 +186,8 @@ fn every_command_shows_the_disk_as_each_path_was_last_read() {
     }
 }
 
-/// The folder that leads to the inner source came to be after the outer one was read: nothing that is stored tells of it.
+/// The folder that leads to the inner source came to be after the outer one was read: nothing that is stored tells of
+/// it.
 #[test]
 fn delete_spares_an_inner_source_and_puts_its_changed_files_aside_in_it() {
     let b = Bench::with_zone();
@@ -220,7 +221,7 @@ fn an_inner_source_behind_a_link_comes_back_with_the_folders_that_lead_to_it() {
     b.says(3, &["restore", "latest", "--to", "out"], "src/docs: the backup has both a link here");
     let want = [("docs", "a folder"), ("docs/thesis", "a folder"), ("docs/thesis/t", "t"), ("f", "f")];
     assert_eq!(files(&b.restored("out")), want.map(|(p, text)| (p.into(), text.into())).into());
-    // In place there is room for both.
+    // In place there is space for both.
     fs::write(inner.join("t"), "of today").unwrap();
     b.expect(0, &["restore", "latest", "--in-place"]);
     assert_eq!((fs::read(inner.join("t")).unwrap(), src.join("docs").is_symlink()), (b"t".to_vec(), true));

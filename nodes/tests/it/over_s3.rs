@@ -182,7 +182,7 @@ fn archived_copies_are_named_never_given_up_and_count_again_when_thawed() {
         assert!(to_do.contains("to its archive") && !details.contains("newest backups can be restored"), "{status}");
         b.says(4, &["target", "remove", &cloud], "ZW-1326");
 
-        server.mend();
+        server.repair();
         b.restores(finds_it[0], &[]);
         b.expect(0, &["check"]);
         assert!(!b.expect(0, &["status"]).contains("archive"));

@@ -26,7 +26,7 @@ fn sheet(kit: &Path) -> String {
     sheets(kit).remove(0)
 }
 
-/// Recovers into a home of its own.
+/// Recovers into a state directory of its own.
 fn recover(b: &Bench, words: &str, home: &str, more: &[&str]) -> (i32, String) {
     let mut c = b.command(&[&["recover", "--state-only"], more].concat());
     let o = c.env("ZONEWARD_HOME", b.path(home)).env("ZONEWARD_PASSPHRASE", words).output().unwrap();

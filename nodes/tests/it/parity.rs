@@ -45,7 +45,7 @@ fn suspects(b: &Bench) -> bool {
 }
 
 #[test]
-fn damage_is_mended_written_anew_and_told() {
+fn damage_is_repaired_written_anew_and_told() {
     let (b, sector) = stored(15);
     let right = fs::read(&sector).unwrap();
     rot_at(&sector, right.len() as u64 - 9000);
@@ -133,7 +133,7 @@ fn a_kill_between_a_sector_and_its_parity_costs_nothing() {
 }
 
 #[test]
-fn a_full_disk_is_mended_in_each_read_and_written_anew_when_it_has_room() {
+fn a_full_disk_is_repaired_in_each_read_and_written_anew_when_it_has_space() {
     let b = Bench::new();
     let Some(disk) = Disk::small(&b.path("target"), "24m") else { return };
     photos(&b, 40);
@@ -154,7 +154,7 @@ fn a_full_disk_is_mended_in_each_read_and_written_anew_when_it_has_room() {
 }
 
 #[test]
-fn a_recovery_and_the_rescue_script_mend_in_memory() {
+fn a_recovery_and_the_rescue_script_repair_in_memory() {
     let (b, sector) = stored(15);
     b.write("words", b.words());
     crate::support::set_mode(b.path("words"), 0o600);
@@ -329,7 +329,7 @@ fn any_command_that_meets_damage_tells_of_it() {
 
 #[ignore = "slow"]
 #[test]
-fn a_daemon_and_a_target_server_mend_by_themselves() {
+fn a_daemon_and_a_target_server_repair_by_themselves() {
     let (b, sector) = stored(2);
     let right = fs::read(&sector).unwrap();
     cut(&sector, 100);

@@ -52,8 +52,8 @@ fn rests(b: &Bench) -> Vec<u64> {
     all.map(|c| c["sources"][0]["rest"]["files"].as_u64().unwrap_or(0)).collect()
 }
 
-fn has_trouble(b: &Bench, kind: &str) -> bool {
-    b.status()["troubles"].as_array().unwrap().iter().any(|trouble| trouble["kind"] == kind)
+fn has_issue(b: &Bench, kind: &str) -> bool {
+    b.status()["troubles"].as_array().unwrap().iter().any(|issue| issue["kind"] == kind)
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_typed_backup_returns_when_all_parts_are_stored() {
     let told = summary(in_parts(&b, &["--json", "backup", "src"]));
     assert_eq!(told["sources"][0]["new_bytes"], 8 * FILM + 8);
     assert_eq!(rests(&b), [6, 3, 0]);
-    assert!(!has_trouble(&b, "backup-in-parts"));
+    assert!(!has_issue(&b, "backup-in-parts"));
     b.restores("out", &[]);
 }
 
@@ -87,7 +87,7 @@ fn a_daemon_goes_on_by_itself_and_a_typed_backup_waits_for_it() {
 fn a_part_is_restored_says_so_and_deletes_nothing() {
     let b = with_films();
     store_one_part(&b);
-    assert!(has_trouble(&b, "backup-in-parts"));
+    assert!(has_issue(&b, "backup-in-parts"));
     b.says(0, &["checkpoints"], "part 1, without 12");
     b.says(0, &["restore", "latest", "--to", "out"], "it lacks 6 files");
     assert_eq!(names(&b.restored("out")), ["film-0", "film-1", "letter"]);

@@ -127,7 +127,7 @@ fn a_home_that_cannot_keep_block_hashes_still_backs_up() {
 }
 
 #[test]
-fn block_hashes_do_not_take_the_last_room_of_the_home_and_a_backup_says_so() {
+fn block_hashes_do_not_take_the_last_space_of_the_home_and_a_backup_says_so() {
     let b = with_image();
     let Some(disk) = Disk::small(&b.path("zone/blocks"), "8m") else { return };
     b.expect(0, &["backup", "src"]);
@@ -191,7 +191,7 @@ fn a_prune_merges_no_sector_that_is_lost() {
 /// The kinds of mischief that [`change`] knows.
 const KINDS: usize = 8;
 
-/// Writes into the image, and does one more thing to it or to the caches of the home.
+/// Writes into the image, and does one more thing to it or to the caches of the state directory.
 fn change(b: &Bench, kind: usize, roll: &mut dyn FnMut(usize) -> usize) {
     let path = b.path("src/disk.img");
     let (file, len) = (fs::File::options().write(true).open(&path).unwrap(), path.metadata().unwrap().len() as usize);
@@ -302,7 +302,7 @@ fn a_rollback_fetches_only_what_the_current_files_lack() {
 
 #[ignore = "slow"]
 #[test]
-fn patches_of_a_side_backup_and_of_another_device_are_read_by_all() {
+fn patches_of_a_offline_backup_and_of_another_device_are_read_by_all() {
     let mut zone = Zone::two("laptop");
     let (source, path) = (zone.path("source"), zone.path("source/disk.img"));
     fs::create_dir(&source).unwrap();

@@ -25,6 +25,17 @@ fn nested() -> Bench {
 }
 
 #[test]
+fn ls_and_cat_take_a_path_alone_from_the_newest_checkpoint() {
+    let b = nested();
+    let file = b.arg("src/docs/in/f");
+    assert_eq!(b.expect(0, &["cat", &file]), "newer");
+    assert_eq!(b.expect(0, &["cat", "src/docs/in/f"]), "newer");
+    assert_eq!(b.expect(0, &["ls", "src/docs"]), b.expect(0, &["ls", "latest", "src/docs"]));
+    // A number is still a checkpoint, also if none has it.
+    b.says(1, &["ls", "9"], "ZW-1601");
+}
+
+#[test]
 fn a_folders_content_or_a_file_lands_directly_in_the_destination() {
     let b = nested();
     let mode = |path: &str| b.path(path).metadata().unwrap().mode() & 0o7777;
@@ -70,7 +81,7 @@ fn ls_cat_and_diff_take_a_path_after_the_checkpoint() {
     for (code, line, part) in [
         (1, "ls 1:30", "1:30"),
         (1, "ls 2026-12-18T01:15:00:/src", "2026-12-18T01:15:00"),
-        (1, "ls src/docs", "latest:src/docs"),
+        (1, "ls src/docs f", "latest:src/docs"),
         (1, "diff 1:src/a 2:src/none", "backup 2 holds no"),
         (4, "restore 1:src --to .", "whoever holds the target"),
         (2, "ls 1:", "no path follows"),

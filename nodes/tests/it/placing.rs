@@ -62,8 +62,8 @@ fn a_link_that_a_restore_made_leads_no_later_one_outside() {
             b.expect(0, &[&["restore", "1"], place].concat());
             assert!(top.join("x").is_symlink());
             let args = [&["restore", "2"], more, place].concat();
-            let foreseen = b.expect(0, &[&args[..], &["-n"]].concat());
-            assert!(foreseen.contains("/x: replaces") && foreseen.contains("/x/f: new"), "{args:?}: {foreseen}");
+            let predicted = b.expect(0, &[&args[..], &["-n"]].concat());
+            assert!(predicted.contains("/x: replaces") && predicted.contains("/x/f: new"), "{args:?}: {predicted}");
             b.expect(0, &args);
             assert_untouched(&b);
             assert_eq!(furnished(&top, ["x"]), ["x"], "{args:?}");
@@ -139,7 +139,7 @@ fn personal_accounts_are_matched_by_name_and_system_accounts_keep_their_numbers(
     assert_eq!((owners(&b.restored("out")), group(&b.restored("out"))), ([7001, 7003, 120], 7050));
     assert!(kept_folders(&b.path("out")).is_empty());
 
-    // The names outlive a layer that is written anew, and the home.
+    // The names outlive a layer that is written anew, and the state directory.
     ended_with(0, &on("new", &["backup", "--synthetic"]));
     b.write("words", b.words());
     let recover = ["--home", "new-home", "--passphrase-file", "words", "recover", "--target", "target"];

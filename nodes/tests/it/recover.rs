@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use zoneward_sectors::header::Header;
-use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::stream::{RecordKeys, SectorLayout};
+use zoneward_sectors::format::encryption::{RecordKeys, SectorLayout};
+use zoneward_sectors::format::header::Header;
+use zoneward_sectors::keys::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::keys::owner::OwnerKeys;
 
 use crate::support::{
     Bench, PASSPHRASE, Terminal, copy_all, daemon, exits, file_of_copy, pointer, sector_files, text, tree, until,
@@ -36,7 +36,7 @@ impl Owner {
         Self { b, words }
     }
 
-    /// The home burns.
+    /// The state directory burns.
     fn lose(&self) {
         fs::remove_dir_all(self.b.path("zone")).unwrap();
     }
@@ -164,12 +164,12 @@ fn one_target_and_the_words_bring_all_of_it_back() {
         o.b.says(4, refused, "ZW-1612");
     }
     o.b.says(0, &["ls", "latest"], "src/b");
-    let trouble = |kind: &str| o.b.status()["troubles"].as_array().unwrap().iter().find(|t| t["kind"] == kind).cloned();
-    assert_eq!(trouble("recovery-unfinished").unwrap()["commands"][1], "zoneward recover --finish");
+    let issue = |kind: &str| o.b.status()["troubles"].as_array().unwrap().iter().find(|t| t["kind"] == kind).cloned();
+    assert_eq!(issue("recovery-unfinished").unwrap()["commands"][1], "zoneward recover --finish");
     o.b.says(0, &["status"], "the recovery is unfinished");
     o.b.expect(0, &["recover", "--finish"]);
-    assert_eq!(trouble("recovery-unfinished"), None);
-    assert_eq!(trouble("secret-stale").unwrap()["commands"][0], "zoneward backup");
+    assert_eq!(issue("recovery-unfinished"), None);
+    assert_eq!(issue("secret-stale").unwrap()["commands"][0], "zoneward backup");
     o.b.says(4, &["recover", "--finish"], "ZW-1613");
     // It goes on as the same zone: numbers, sources, what is stored.
     let said = o.b.run(&["--json", "backup"]);
@@ -186,7 +186,7 @@ fn one_target_and_the_words_bring_all_of_it_back() {
     copy_all(&o.b.path("zone"), &o.b.path("new"));
     copy_all(&o.b.path("burnt"), &o.b.path("zone"));
     o.b.says(4, &["backup"], "ZW-1206");
-    // The words still open it, and set a passphrase for this home.
+    // The words still open it, and set a passphrase for this state directory.
     copy_all(&o.b.path("new"), &o.b.path("zone"));
     let mut c = o.b.command(&["key", "passphrase"]);
     exits(0, c.env("ZONEWARD_PASSPHRASE", &o.words).env("ZONEWARD_NEW_PASSPHRASE", "another one"));
@@ -257,7 +257,7 @@ fn recover_in_place_blocks_backups_until_all_files_are_back() {
     assert_eq!((tree(&o.b.path("src")), tree(&o.b.path("photos"))), (src, photos));
     o.b.expect(0, &["backup"]);
     assert!(o.recover(2, &["--in-place"]).contains("ZW-1611"));
-    // A home that has a zone is never written over.
+    // A state directory that has a zone is never written over.
     assert_ne!(o.run_with(&o.words, &["recover", "--target", "one", "--state-only"]).0, 0);
     assert_eq!(o.checkpoints(), 2);
 }

@@ -1,4 +1,5 @@
-//! Reports of a restore: its dry run, an earlier one that was cut, and attributes that a disk or a user cannot keep.
+//! Reports of a restore: its dry run, an earlier one that was interrupted, and attributes that a disk or a user cannot
+//! keep.
 
 use std::collections::BTreeSet;
 use std::fs;

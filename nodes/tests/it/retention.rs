@@ -36,7 +36,7 @@ fn on_target(b: &Bench) -> u64 {
     sector_files(&b.path("target")).iter().filter_map(|file| fs::metadata(file).ok()).map(|m| m.len()).sum()
 }
 
-pub fn trouble(b: &Bench, kind: &str) -> Option<Value> {
+pub fn issue(b: &Bench, kind: &str) -> Option<Value> {
     b.status()["troubles"].as_array().unwrap().iter().find(|t| t["kind"] == kind).cloned()
 }
 
@@ -47,12 +47,12 @@ fn follow(b: &Bench, said: &str, after: &str) -> String {
     b.expect(0, &rest.split(['\n', ',', '.']).next().unwrap().split(' ').collect::<Vec<_>>())
 }
 
-/// Types the advice of a trouble, which must end it.
+/// Types the advice of a problem, which must end it.
 #[track_caller]
-pub fn mend(b: &Bench, kind: &str) {
-    let found = trouble(b, kind).unwrap_or_else(|| panic!("no {kind}"));
+pub fn repair(b: &Bench, kind: &str) {
+    let found = issue(b, kind).unwrap_or_else(|| panic!("no {kind}"));
     follow(b, found["commands"][0].as_str().unwrap(), "");
-    assert_eq!(trouble(b, kind), None);
+    assert_eq!(issue(b, kind), None);
 }
 
 pub fn level(b: &Bench) -> Value {
@@ -125,12 +125,12 @@ fn status_asks_for_a_prune_until_it_is_made() {
     let b = with_nights(5);
     b.says_all(0, &["status"], &["every backup is kept", "is full after about"]);
     b.expect(0, &["forget", "1", "--apply"]);
-    assert_eq!(trouble(&b, "prune-due"), None, "nothing is dead within the grace");
+    assert_eq!(issue(&b, "prune-due"), None, "nothing is dead within the grace");
     b.expect(0, &["forget", "--keep-last", "2", "--apply", "--now"]);
     let before = on_target(&b);
     assert!(night(&b, 6, &[]).contains("a prune would free"));
     assert!(on_target(&b) > before);
-    mend(&b, "prune-due");
+    repair(&b, "prune-due");
     assert!(on_target(&b) < before - 500_000);
 }
 
@@ -142,7 +142,7 @@ fn no_prune_is_due_while_all_data_is_still_needed() {
         b.expect(0, &["backup", "src"]);
     }
     b.expect(0, &["forget", "1", "2", "--apply", "--now"]);
-    assert_eq!(trouble(&b, "prune-due"), None);
+    assert_eq!(issue(&b, "prune-due"), None);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_backup_prunes_by_itself_within_the_grace_and_the_limit() {
     assert_eq!(b.json(&["backup", "src"])["schema"], "zoneward.backup/1");
     let (after, all) = (on_target(&b), before + 310_000);
     assert!(after < before && after > all * 2 / 3, "{after} of {all} are left");
-    assert_eq!(trouble(&b, "prune-due"), None, "the zone sees to the rest");
+    assert_eq!(issue(&b, "prune-due"), None, "the zone sees to the rest");
     for _ in 0..3 {
         b.expect(0, &["backup", "src"]);
     }
@@ -175,12 +175,12 @@ fn rules_that_wait_say_so_and_with_auto_they_keep_the_checked_one_and_go_on() {
     b.expect(0, &["retention", "set", "--keep-last", "1"]);
     let said = night(&b, 2, &["-q"]);
     assert!(said.contains("rules cannot forget 1 backup") && said.contains("zoneward check"), "{said}");
-    mend(&b, "rules-wait");
+    repair(&b, "rules-wait");
     b.expect(0, &["retention", "set", "--prune", "auto"]);
     for n in 3..=5 {
         assert_eq!(night(&b, n, &["-q"]), "");
     }
-    assert_eq!((kept(&b), trouble(&b, "rules-wait")), (vec![2, 5], None));
+    assert_eq!((kept(&b), issue(&b, "rules-wait")), (vec![2, 5], None));
 }
 
 #[test]
@@ -188,10 +188,10 @@ fn a_daemon_asks_for_a_prune_and_with_auto_makes_it() {
     let b = with_nights(4);
     b.expect(0, &["forget", "1", "--apply", "--now"]);
     let (before, _daemon) = (on_target(&b), daemon(&b));
-    until("the daemon has measured", || trouble(&b, "prune-due"));
+    until("the daemon has measured", || issue(&b, "prune-due"));
     b.expect(0, &["retention", "set", "--prune", "auto"]);
     until("the room is free", || (on_target(&b) < before - 200_000).then_some(()));
-    assert_eq!((kept(&b), trouble(&b, "prune-due")), (vec![2, 3, 4, 5], None));
+    assert_eq!((kept(&b), issue(&b, "prune-due")), (vec![2, 3, 4, 5], None));
     b.restores("out", &[]);
 }
 
@@ -246,7 +246,7 @@ fn the_short_sectors_of_one_slow_backup_are_not_merged() {
 
 #[test]
 #[ignore = "slow"]
-fn the_advice_of_a_full_target_frees_room_today() {
+fn the_advice_of_a_full_target_frees_space_today() {
     let b = Bench::new();
     let Some(_disk) = Disk::small(&b.path("target"), "12m") else { return };
     b.init();
@@ -267,7 +267,7 @@ fn the_advice_of_a_full_target_frees_room_today() {
 
 #[ignore = "slow"]
 #[test]
-fn a_backup_that_waits_for_room_gives_way_to_the_prune_that_frees_it() {
+fn a_backup_that_waits_for_space_gives_way_to_the_prune_that_frees_it() {
     for is_auto in [false, true] {
         let b = Bench::new();
         let Some(_disk) = Disk::small(&b.path("target"), "8m") else { return };
@@ -280,7 +280,7 @@ fn a_backup_that_waits_for_room_gives_way_to_the_prune_that_frees_it() {
         let _daemon = daemon(&b);
         let waiting = b.command(&["-q", "backup", "src"]).stderr(std::process::Stdio::null()).spawn();
         let mut waiting = waiting.unwrap();
-        let found = until("the backup finds no room", || trouble(&b, "no-room"));
+        let found = until("the backup finds no room", || issue(&b, "no-room"));
         if is_auto {
             b.expect(0, &["retention", "set", "--prune", "auto"]);
             b.expect(0, &["forget", "1", "2", "--apply", "--now"]);
@@ -289,7 +289,7 @@ fn a_backup_that_waits_for_room_gives_way_to_the_prune_that_frees_it() {
         }
         until("room is free", || (on_target(&b) < full - 200_000).then_some(()));
         waiting.wait().unwrap();
-        assert_eq!(trouble(&b, "no-room"), None);
+        assert_eq!(issue(&b, "no-room"), None);
         b.expect(0, &["backup", "src"]);
         b.restores("out", &[]);
     }

@@ -248,7 +248,7 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
         let o = b.command(args).env("ZONEWARD_HOME", b.path("deep/er/zone")).output().unwrap();
         (o.status.code(), text(&o))
     };
-    // The home lies at the top of one source, and deeper inside of another.
+    // The state directory is at the top of one source, and deeper inside of another.
     let target = b.path("target");
     assert_eq!(own(&["init", "--target", target.to_str().unwrap(), "--sector-min", "1MiB"]).0, Some(0));
     fs::rename(b.path("deep/er/zone"), b.path("src/zone")).unwrap();
@@ -364,7 +364,7 @@ fn sources_that_lay_apart_do_not_become_one() {
     assert_eq!(furnished(&m, ["a", "x/s"]), ["a", "x/s"]);
     assert!(m.join("b").is_symlink() && m.join("y").is_symlink());
     b.expect(0, &["rollback", "--release", "--apply"]);
-    // With a folder in the link's place there is room for all.
+    // With a folder in the link's place there is space for all.
     for link in ["b", "y"] {
         fs::remove_file(m.join(link)).unwrap();
         fs::create_dir(m.join(link)).unwrap();

@@ -1,4 +1,5 @@
-//! Ransomware: the alarm, the warnings and the undo. `chaos-tests/system/ruin.py` has the patterns and the everyday changes.
+//! Ransomware: the alarm, the warnings and the undo. `chaos-tests/system/ruin.py` has the patterns and the everyday
+//! changes.
 
 use std::fs;
 use std::ops::Range;
@@ -41,7 +42,7 @@ fn ruin(b: &Bench, numbers: Range<u32>, ending: &str) {
 
 fn alarms(b: &Bench) -> Vec<Value> {
     let mut all = b.status()["troubles"].as_array().unwrap().clone();
-    all.retain(|trouble| trouble["kind"] == "sudden-change");
+    all.retain(|issue| issue["kind"] == "sudden-change");
     all
 }
 
@@ -53,7 +54,7 @@ fn assert_whole(b: &Bench, numbers: Range<u32>) {
 }
 
 #[test]
-fn an_undo_gives_back_the_ruined_files_and_keeps_later_work() {
+fn an_undo_gives_back_the_corrupted_files_and_keeps_later_work() {
     let b = letters(&[], &[]);
     b.write("src/20.txt", "edited during the ruin");
     ruin(&b, 0..18, ".locked");
@@ -73,7 +74,7 @@ fn an_undo_gives_back_the_ruined_files_and_keeps_later_work() {
 }
 
 #[test]
-fn the_rescue_script_warns_until_the_ruin_is_undone() {
+fn the_rescue_script_warns_until_the_corruption_is_undone() {
     let b = letters(&[], &[]);
     b.write("words", b.words());
     let rescue = |more: &[&str]| {
@@ -122,11 +123,11 @@ fn an_undo_without_its_target_changes_nothing_and_can_be_typed_again() {
     let b = letters(&[], &[]);
     ruin(&b, 0..9, ".locked");
     b.expect(0, &["backup"]);
-    let ruined = names(&b.path("src"));
+    let corrupted = names(&b.path("src"));
     fs::rename(b.path("target"), b.path("away")).unwrap();
     b.says(0, &["undo"], "8.txt");
     assert!(!b.run(&["undo", "--apply"]).status.success());
-    assert_eq!((names(&b.path("src")), alarms(&b).len()), (ruined, 1));
+    assert_eq!((names(&b.path("src")), alarms(&b).len()), (corrupted, 1));
     fs::rename(b.path("away"), b.path("target")).unwrap();
     b.expect(0, &["undo", "--apply"]);
     assert_whole(&b, 0..30);
@@ -217,7 +218,7 @@ fn unchanged_files_from_before_the_upgrade_are_judged_by_their_content() {
 
 #[ignore = "slow"]
 #[test]
-fn ruin_in_moments_raises_the_alarm_and_a_moment_gives_the_good_version() {
+fn corruption_in_moments_raises_the_alarm_and_a_moment_gives_the_good_version() {
     let b = letters(&[], &["--continuous"]);
     let _daemon = daemon(&b);
     b.write("src/0.txt", "only a moment has this");
@@ -235,7 +236,7 @@ fn ruin_in_moments_raises_the_alarm_and_a_moment_gives_the_good_version() {
 
 #[ignore = "slow"]
 #[test]
-fn ruin_right_after_an_undo_raises_the_alarm_again() {
+fn corruption_right_after_an_undo_raises_the_alarm_again() {
     let b = letters(&[], &[]);
     for _ in 0..2 {
         ruin(&b, 0..9, "");
@@ -326,7 +327,7 @@ fn a_source_of_one_file_is_judged_by_its_name() {
 
 #[ignore = "slow"]
 #[test]
-fn excluding_ruined_files_does_not_undo_them() {
+fn excluding_corrupted_files_does_not_undo_them() {
     let b = letters(&[], &[]);
     ruin(&b, 0..9, "");
     b.expect(0, &["backup"]);

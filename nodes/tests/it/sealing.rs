@@ -97,7 +97,7 @@ fn sealing_and_unsealing_that_are_killed_at_any_call_lose_nothing() {
         let mut seen = std::collections::BTreeSet::new();
         let mut call = 0;
         loop {
-            // The first calls only open the home.
+            // The first calls only open the state directory.
             call += if seen.len() < 2 { 4 } else { 1 };
             fs::remove_dir_all(b.path("zone/secrets")).unwrap();
             copy_all(&before, &b.path("zone/secrets"));
@@ -109,7 +109,8 @@ fn sealing_and_unsealing_that_are_killed_at_any_call_lose_nothing() {
             let names = fs::read_dir(b.path("zone/secrets")).unwrap().map(|entry| entry.unwrap().file_name());
             let sealed = secrets(&b).map(|file| file.starts_with(b"zwsealed"));
             if seen.insert((names.collect::<std::collections::BTreeSet<_>>(), sealed)) {
-                // The home works as it is, the command can be finished, and the owner's copy of the key is right.
+                // The state directory works as it is, the command can be finished, and the owner's copy of the key is
+                // right.
                 b.expect(0, &["source", "ls"]);
                 b.expect(0, &["key", "seal"]);
                 fs::remove_file(b.path("zone/secrets/machine-key")).unwrap();
@@ -159,7 +160,7 @@ fn systemd_creds_asks_a_user_for_no_password() {
     exits(0, &mut as_ann(&b, &["init", "--target", "target"]));
     let path = format!("{}:{}", b.arg("tools"), std::env::var("PATH").unwrap());
     let seal = || text(&as_ann(&b, &["key", "seal"]).env("PATH", &path).output().unwrap());
-    // The installed version may not know the option. It gets no TPM here, so the home stays as it is.
+    // The installed version may not know the option. It gets no TPM here, so the state directory stays as it is.
     b.write("script", "#!/bin/sh\nPATH=${PATH#*:} exec systemd-creds --tpm2-device=\"$0.none\" \"$@\"\n");
     assert!(Command::new("cp").arg(b.path("script")).arg(b.path("tools/systemd-creds")).status().unwrap().success());
     let said = seal();

@@ -1,10 +1,11 @@
-//! `check` finds faults that only a whole chain of layers shows. This release stores none of them, so the tests edit the state.
+//! `check` finds faults that only a whole chain of layers shows. This release stores none of them, so the tests edit
+//! the state.
 
 use std::fs;
 
 use serde_json::json;
-use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
+use zoneward_model::records::State;
 
 use crate::support::{Bench, ended_with, last_json, settled};
 

@@ -96,8 +96,8 @@ fn files_that_vanish_at_once_raise_an_alarm_and_the_rules_spare_them() {
         songs.iter().filter(|_| !excluded).for_each(|song| fs::remove_file(song).unwrap());
         let said = b.expect(0, &["-q", "backup", "src", kind]);
         assert_eq!(said.contains("most stored files are gone: 30 of 31"), !excluded, "{said}");
-        let troubles = b.status()["troubles"].clone();
-        assert_eq!(troubles.as_array().unwrap().iter().any(|t| t["kind"] == "sudden-change"), !excluded);
+        let issues = b.status()["troubles"].clone();
+        assert_eq!(issues.as_array().unwrap().iter().any(|t| t["kind"] == "sudden-change"), !excluded);
         let shown = b.expect(0, &["forget", "--keep-last", "1"]);
         assert_eq!(shown.contains("before a sudden change"), !excluded, "{shown}");
     }

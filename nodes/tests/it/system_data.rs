@@ -59,7 +59,7 @@ fn file_of(b: &Bench, sector: &Value, target: &str) -> PathBuf {
     file_of_copy(&b.path(target), copy.unwrap()["id"].as_str().unwrap())
 }
 
-/// Recovers from one target into a new home. Returns the length of the note, and all that was printed.
+/// Recovers from one target into a new state directory. Returns the length of the note, and all that was printed.
 #[track_caller]
 fn fire(b: &Bench, target: &str) -> (usize, String) {
     for old in ["new", "out"] {
@@ -93,7 +93,7 @@ fn one_lost_file_of_system_data_costs_at_most_one_backup() {
         gives(&b, "first", usize::from(sector["id"] == last["id"] || sector["id"] == last["base"]));
         fs::rename(b.path("taken"), &file).unwrap();
     }
-    // Parity mends this.
+    // Parity repairs this.
     rot_at(&file_of(&b, &last["base"], "first"), 9000);
     gives(&b, "first", 0);
 }
@@ -233,7 +233,7 @@ fn the_lock_of_a_base_is_renewed() {
     let copy = base["copies"][0]["id"].as_str().unwrap();
     let until = || server.versions("locked-zone", copy).iter().filter_map(|v| v["until"].as_u64()).max().unwrap();
     let before = until();
-    // A longer grace makes each lock due.
+    // A longer grace period makes each lock due.
     b.expect(0, &["retention", "set", "--grace", "30d"]);
     back_up(&b);
     assert!(until() > before + 40 * 86_400);

@@ -195,7 +195,7 @@ fn a_target_server_takes_backups_with_the_right_token_and_after_a_restart() {
     assert!(run(7, &["target", "credentials", "first", "--credentials-file", &wrong]).contains("ZW-1316"));
     run(0, &["check"]);
     drop(serving);
-    assert!(run(7, &["check"]).contains("does not answer"));
+    assert!(run(7, &["check"]).contains("does not answer (Connection refused"));
     let serving = Serving::start(&data, &listen);
     assert_eq!(serving.url.to_string(), url);
     fs::write(source.join("more"), b"more").unwrap();
@@ -344,7 +344,7 @@ fn another_zone_takes_a_target_from_its_code() {
     refused("ZW-1661", &["target", "add", "-"], &with[..with.len() - 1]);
     refused("ZW-1665", &["target", "set", "first", "--url", &with], "");
     refused("ZW-1664", &["target", "qr", "first", "--with-credentials"], "");
-    // By its URL alone it could be a mistake: another zone's backups lie there.
+    // By its URL alone it could be a mistake: another zone's backups are there.
     let [_, told] = run("two", 4, &[&["target", "add", &url], &key_file[..]].concat(), "");
     assert!(told.contains("ZW-1315"), "{told}");
     run("two", 0, &["target", "add", "-", "--name", "shared"], &format!("{}\n", with.to_uppercase()));

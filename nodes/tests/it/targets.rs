@@ -45,7 +45,7 @@ fn a_disk_that_is_mounted_elsewhere_is_found_again_and_no_other_is_taken_for_it(
     b.expect(0, &["backup", "src"]);
     fs::rename(b.path("one"), b.path("moved")).unwrap();
     assert_eq!(named(&targets(&b), "first")["reachable"], false);
-    // Another target lies there, or nothing.
+    // Another target is there, or nothing.
     b.expect(4, &["target", "set", "first", "--url", "two/inner"]);
     b.expect(7, &["target", "set", "first", "--url", "nowhere"]);
     fs::create_dir(b.path("empty")).unwrap();
@@ -134,7 +134,7 @@ fn a_target_is_tried_and_nothing_is_left_behind() {
 }
 
 #[test]
-fn price_room_and_time_of_a_target_are_set_and_told() {
+fn price_space_and_time_of_a_target_are_set_and_told() {
     let b = Bench::new();
     fs::write(b.path("src/a"), vec![3u8; 500_000]).unwrap();
     b.init_and_back_up();
@@ -313,7 +313,7 @@ fn a_lost_backup_is_named_and_hides_no_version_of_the_others() {
     b.expect(0, &["restore", "src/other", "--to", "out"]);
     assert_eq!(std::fs::read(b.path("out/other")).unwrap(), b"in both");
     b.says(5, &["check"], "the catalog of backup [1] cannot be read");
-    // It stays for its grace, but nobody counts on it any more.
+    // It stays for its grace period, but nobody counts on it any more.
     b.expect(0, &["forget", "1", "--apply", "--owner"]);
     b.says(0, &["check"], "no damage");
 }

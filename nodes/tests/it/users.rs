@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, mknodat, setxattr};
 use serde_json::Value;
-use zoneward_consensus::export::export_state;
+use zoneward_model::records::export::export_state;
 use zoneward_restore::recover::{find, zones_on};
-use zoneward_sectors::keyfile::Words;
+use zoneward_sectors::keys::keyfile::Words;
 use zoneward_targets::{Target, Url};
 
 use crate::support::{
@@ -358,14 +358,14 @@ fn import_and_export_name_damage_and_put_nothing_in_place() {
         fs::read_dir(b.path("")).unwrap().all(|e| !e.unwrap().file_name().to_string_lossy().starts_with(".zoneward"))
     );
     assert!(two.there(4, &["user", "import", "export", "--give-up"]).contains("ZW-1687"));
-    // Mended, it goes on from where it ended, without her words.
+    // Repaired, it goes on from where it ended, without her words.
     two.there(5, &import);
     flip(&sector);
     let mut c = two.command(&import);
     exits(0, c.env_remove("ZONEWARD_USER_PASSPHRASE"));
     assert!(tree(&b.path("new")) == was);
 
-    // A head that is cut, forged, or speaks of what is not there: it is no whole export.
+    // A head that is interrupted, forged, or speaks of what is not there: it is no whole export.
     let zone = fs::read_dir(b.path("export/zones")).unwrap().next().unwrap().unwrap().path();
     let pointer = zone.join("pointer.json");
     let good = fs::read_to_string(&pointer).unwrap();
@@ -456,7 +456,7 @@ fn killed_at_any_moment_export_and_import_go_on_to_the_same_end() {
     assert!(none("zone/exports"));
     let at = two.at("new");
     let import = || two.command(&["user", "import", "export", "--grant", "--as-stored", "--at", &at]);
-    // It is begun, it counts, and something lies beside its place.
+    // It is begun, it counts, and something is beside its place.
     let steps: [Step; 3] = [
         ("zone-b/imports", |_| true),
         ("zone-b/imports", |p| p.ends_with("import.json")),

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use rustix::fs::{CWD, FlockOperation, RenameFlags, fcntl_lock, renameat_with};
 use zoneward_backup::packing::SourceReport;
 use zoneward_backup::work::checkpoint::{BackupRequest, backup};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{CheckpointKind, Source};
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::walk::FileClaim;
-use zoneward_sources::folder::watch::{FolderWatches, expect_fold};
-use zoneward_sources::look::{EventHints, ScanScope};
+use zoneward_sectors::scan::walk::FileClaim;
+use zoneward_sources::kinds::folder::watch::{FolderWatches, expect_fold};
+use zoneward_sources::partial_survey::{EventHints, ScanScope};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
@@ -92,7 +92,7 @@ fn changes(r: &SourceReport) -> u64 {
 }
 
 fn missed(r: &SourceReport) -> Option<u64> {
-    r.notes.iter().find_map(|note| note.strip_prefix(MISSED)?.split(' ').next()?.parse().ok())
+    r.notes.iter().find_map(|note| note.english().strip_prefix(MISSED)?.split(' ').next()?.parse().ok())
 }
 
 /// One change that five random bytes choose. Many fail, as a move of a folder into itself does.
@@ -266,7 +266,7 @@ fn our_own_work_in_a_source_raises_no_hints() {
     let b = Bench::new();
     let database = rusqlite::Connection::open(b.path("src/db")).unwrap();
     database.execute_batch("PRAGMA journal_mode=wal; CREATE TABLE t(x)").unwrap();
-    // The source holds the home and the target.
+    // The source holds the state directory and the target.
     let mut w = Watched::new(&b, &["."]);
     w.back_up(false);
     let mut hints = w.hints();
@@ -336,7 +336,7 @@ fn another_folder_or_mount_hints_at_everything_and_is_watched_from_then_on() {
     begins_anew("a mount that has gone");
     let Some(_share) = Disk::share(&b.path("old"), &b.path("two/share")) else { return };
     assert!(hints.take().is_all() && hints.take().is_all());
-    assert!(hints.blind().unwrap().contains("can change without telling"));
+    assert!(hints.blind().unwrap().english().contains("can change without telling"));
 }
 
 #[test]

@@ -1,12 +1,12 @@
-//! Write-only sources: the zone forgets the keys of what it stored, goes on backing up, makes lost copies anew by relaying
-//! stored bytes, and gives nothing back without the owner's key.
+//! Write-only sources: the zone forgets the keys of what it stored, goes on backing up, makes lost copies anew by
+//! relaying stored bytes, and gives nothing back without the owner's key.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_consensus::store::Store;
+use zoneward_model::records::{Copy, CopyState, State};
 
 use crate::support::{Bench, daemon, exits, files_below, fill, flip, noise, text, tree, until};
 
@@ -19,7 +19,7 @@ fn zone() -> Bench {
     b
 }
 
-/// The state that this home holds.
+/// The state that this state directory holds.
 fn state(b: &Bench) -> State {
     Store::open(&b.path("zone/zone.redb")).unwrap().state().clone()
 }
@@ -253,7 +253,7 @@ fn a_lost_copy_is_relayed_goes_on_after_a_kill_and_is_enough() {
     if b.rescue("two", "rescued") {
         assert_eq!(fs::read(b.restored("rescued").join("large")).unwrap(), noise(3, 12_000_000));
     }
-    // After a fire: the newest system data does not know of the relayed copy yet.
+    // After a disaster: the newest system data does not know of the relayed copy yet.
     let words = b.words();
     fs::rename(b.path("zone"), b.path("burnt")).unwrap();
     let mut c = b.command(&["recover", "--target", "two", "--to", "out", "--verify"]);

@@ -1,4 +1,5 @@
-//! One walk through a zone of three daemons: by command, by REST and in the console. The program `cluster` has the rest.
+//! One walk through a zone of three daemons: by command, by REST and in the console. The program `cluster` has the
+//! rest.
 
 use serde_json::{Value, json};
 

@@ -6,6 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
+use super::temporary_daemon::TemporaryDaemon;
 use crate::support::{
     PASSPHRASE, Running, flip, largest_sector, last_json, start, text, tree, words_in, write_credentials, write_file,
     zoneward,
@@ -43,7 +44,7 @@ impl Bench {
         Self { switch: Some(("ZONEWARD_PLANTED", "NoForms")), ..Self::new() }
     }
 
-    /// On a RAM disk, where there is one with room: some disks take minutes to delete many files.
+    /// On a RAM disk, where there is one with space: some disks take minutes to delete many files.
     pub fn of_many_files() -> Self {
         let memory = "/dev/shm";
         let is_roomy = rustix::fs::statvfs(memory).is_ok_and(|s| s.f_bavail.saturating_mul(s.f_frsize) > 2 << 30);
@@ -84,6 +85,7 @@ impl Bench {
     }
 
     pub fn run(&self, args: &[&str]) -> Output {
+        let _daemon = TemporaryDaemon::for_command(self, args);
         self.command(args).output().unwrap()
     }
 
@@ -167,7 +169,7 @@ impl Bench {
         serde_json::from_slice(&o.stdout).unwrap()
     }
 
-    /// The 24 words, from the recovery kit in the home.
+    /// The 24 words, from the recovery kit in the state directory.
     pub fn words(&self) -> String {
         words_in(&self.path("zone/recovery-kit.html"))
     }

@@ -1,10 +1,10 @@
 //! Zones, devices and programs that tests start, and how they wait for them.
 //!
-//! All tests run side by side in one process. So each has its own folder and gets its ports from the system. None changes
-//! the environment, the working directory or the signals of this process.
+//! All tests run side by side in one process. So each has its own folder and gets its ports from the system. None
+//! changes the environment, the working directory or the signals of this process.
 //!
-//! A child of any test holds all open files of this process until it executes its program. Closing a file therefore does
-//! not free its lock or port at once, and a program that this process wrote may still be busy.
+//! A child of any test holds all open files of this process until it executes its program. Closing a file therefore
+//! does not free its lock or port at once, and a program that this process wrote may still be busy.
 
 mod bench;
 mod disk;
@@ -18,6 +18,7 @@ mod process;
 mod program;
 mod rest;
 mod stored;
+mod temporary_daemon;
 mod terminal;
 mod user;
 mod wait;

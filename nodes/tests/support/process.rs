@@ -16,24 +16,25 @@ const SEATS: usize = 4;
 static TAKEN: Mutex<usize> = Mutex::new(0);
 static FREED: Condvar = Condvar::new();
 
-/// The right of one test to run any number of daemons. A test that has it never waits for it again, so none can deadlock.
-struct Seat {
+/// The right of one test to run any number of daemons. A test that has it never waits for it again, so none can
+/// deadlock.
+struct RosterEntry {
     width: usize,
 }
 
 thread_local! {
     /// Taken at its first use, and freed when the test's thread ends.
-    static SEAT: OnceCell<Seat> = const { OnceCell::new() };
+    static SEAT: OnceCell<RosterEntry> = const { OnceCell::new() };
 }
 
-impl Seat {
+impl RosterEntry {
     fn take(width: usize) -> Self {
         *FREED.wait_while(TAKEN.lock().unwrap(), |taken| *taken + width > SEATS).unwrap() += width;
         Self { width }
     }
 }
 
-impl Drop for Seat {
+impl Drop for RosterEntry {
     fn drop(&mut self) {
         *TAKEN.lock().unwrap() -= self.width;
         FREED.notify_all();
@@ -114,18 +115,19 @@ pub fn stop_when(running: &mut Running, ready: impl Fn() -> bool) {
 
 /// Waits until this test may run daemons. Call it on the test's own thread.
 pub fn take_seat() {
-    SEAT.with(|seat| _ = seat.get_or_init(|| Seat::take(1)));
+    SEAT.with(|seat| _ = seat.get_or_init(|| RosterEntry::take(1)));
 }
 
 /// Waits until no other test has daemons, and keeps it so. For a test whose processes keep a core busy by themselves.
 pub fn take_all_seats() {
     SEAT.with(|seat| {
         assert!(seat.get().is_none(), "this test has started a daemon already");
-        seat.get_or_init(|| Seat::take(SEATS));
+        seat.get_or_init(|| RosterEntry::take(SEATS));
     });
 }
 
-/// Starts a process that stays, and reads its first line. Call it on the test's own thread, which holds the [`Seat`].
+/// Starts a process that stays, and reads its first line. Call it on the test's own thread, which holds the
+/// [`RosterEntry`].
 pub fn first_line(command: &mut Command) -> (Running, String) {
     take_seat();
     let mut running = Running(command.stdout(Stdio::piped()).spawn().unwrap());

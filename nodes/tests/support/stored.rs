@@ -48,7 +48,7 @@ pub fn drop_parity(sector: &Path) {
     zoneward_sectors::fsx::remove_file(&parity_of(sector)).unwrap();
 }
 
-/// Flips a bit of one byte, so that no parity mends it.
+/// Flips a bit of one byte, so that no parity repairs it.
 pub fn flip_at(path: &Path, at: u64) {
     drop_parity(path);
     rot_at(path, at);

@@ -1,5 +1,5 @@
-//! The table of acts and ways in `docs/dev/promises.md`. The NAS asks for each act on the laptop, where nobody has consented.
-//! Each test then takes one way to those acts.
+//! The table of acts and ways in `docs/dev/promises.md`. The NAS asks for each act on the laptop, where nobody has
+//! consented. Each test then takes one way to those acts.
 
 use std::fs;
 
@@ -184,7 +184,7 @@ fn a_schedule_consents_to_nothing() {
     let drill = until("a drill", || Some(asked.drill(NAS)).filter(|drill| drill["passed"] == false));
     assert!(drill["proven"].is_null(), "{drill}");
     let status = asked.zone.json(NAS, &["status"]);
-    let failed = status["troubles"].as_array().unwrap().iter().find(|trouble| trouble["kind"] == "drill-failed");
+    let failed = status["troubles"].as_array().unwrap().iter().find(|issue| issue["kind"] == "drill-failed");
     assert!(failed.unwrap().to_string().contains("nobody has allowed"), "{status}");
 }
 
@@ -192,15 +192,15 @@ fn a_schedule_consents_to_nothing() {
 fn drills_that_another_device_switches_on_consent_to_nothing() {
     let Some(asked) = Asked::new() else { return };
     asked.zone.ok(NAS, &["source", "set", DATABASE, "--auto-drill"]);
-    let trouble = until("the refusal", || {
+    let issue = until("the refusal", || {
         let status = asked.zone.json(NAS, &["status"]);
-        status["troubles"].as_array().unwrap().iter().find(|trouble| trouble["kind"] == "drill-not-run").cloned()
+        status["troubles"].as_array().unwrap().iter().find(|issue| issue["kind"] == "drill-not-run").cloned()
     });
-    assert!(trouble.to_string().contains("nobody has allowed") && asked.drill(NAS).is_null(), "{trouble}");
+    assert!(issue.to_string().contains("nobody has allowed") && asked.drill(NAS).is_null(), "{issue}");
 }
 
 #[test]
-fn a_side_backup_and_its_adoption_consent_to_nothing() {
+fn a_offline_backup_and_its_adoption_consent_to_nothing() {
     let Some(mut asked) = Asked::new() else { return };
     let address = asked.nas()["address"].clone();
     asked.zone.kill(NAS);
@@ -214,7 +214,8 @@ fn a_side_backup_and_its_adoption_consent_to_nothing() {
 #[test]
 fn a_recovery_consents_only_to_folders_as_they_were_stored() {
     let Some(mut asked) = Asked::new() else { return };
-    // The NAS stores a folder of its own, and gives that to the laptop. Another one becomes write-only without a change.
+    // The NAS stores a folder of its own, and gives that to the laptop. Another one becomes write-only without a
+    // change.
     let [decoy, diary] = ["decoy", "diary"].map(|name| asked.path(name));
     for (node, folder) in [(NAS, &decoy), (LAPTOP, &diary)] {
         fs::create_dir(folder).unwrap();

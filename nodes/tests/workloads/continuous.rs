@@ -150,7 +150,8 @@ fn outlives_a_crash_a_mistake_and_a_fire(kind: Kind) {
     assert_eq!((db.server.types(SUM), db.server.types("facts shop")), ("15".into(), facts));
 
     let in_journal = db.add(16);
-    // Quiet times are not written down, so only a time before the last change outlives the daemon. PostgreSQL may lag a little.
+    // Quiet times are not written down, so only a time before the last change outlives the daemon. PostgreSQL may lag a
+    // little.
     db.add(0);
     db.wait_for(&db.add(0));
     let is_sent = r#"[ "$(cat zone/journal/*.zwj | wc -c)" = "$(cat target/zones/*/journal/*.zwj | wc -c)" ]"#;
@@ -465,7 +466,8 @@ fn a_receiver_takes_over_a_buffer_that_has_grown_beyond_its_mark() {
 fn after_a_switch_only_an_unwritten_record_makes_a_backup_wait() {
     let Some(shell) = POSTGRES.shell() else { return };
     let server = Server::filled(&shell, POSTGRES, "live");
-    let status = include_str!("../../../actors/sources/src/database/postgres/status.sql").replace(":'slot'", "''");
+    let status =
+        include_str!("../../../actors/sources/src/kinds/database/postgres/status.sql").replace(":'slot'", "''");
     for (record, lag_ms) in [("", 0), ("select pg_logical_emit_message(false, '', '');", 600)] {
         std::fs::write(shell.arg("status.sql"), format!("select pg_switch_wal(); {record}\n{status}")).unwrap();
         // The server may add a record of its own in between, or write this one.

@@ -377,7 +377,7 @@ fn a_replica_set_is_stored_with_its_log() {
 }
 
 #[test]
-fn a_folder_with_a_running_database_has_a_trouble_until_its_advice_is_typed() {
+fn a_folder_with_a_running_database_has_a_issue_until_its_advice_is_typed() {
     let Some(sh) = POSTGRES.shell() else { return };
     let live = Server::filled(&sh, POSTGRES, "src/db");
     sh.expect(0, &["source", "add", "src", "--exclude", "db"]);

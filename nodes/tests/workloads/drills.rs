@@ -62,9 +62,9 @@ fn a_drill_of_the_daemon_makes_way_for_a_backup() {
 }
 
 #[test]
-fn a_drill_leaves_the_disk_its_last_room_and_says_so() {
+fn a_drill_leaves_the_disk_its_last_space_and_says_so() {
     let Some(sh) = POSTGRES.shell() else { return };
-    // It has room for the dump, but not for a server.
+    // It has space for the dump, but not for a server.
     let Some(disk) = Disk::small(&sh.path("small"), "140m") else { return };
     set_mode(disk.path(), 0o755);
     let live = Server::filled(&sh, POSTGRES, "live");

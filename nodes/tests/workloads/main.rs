@@ -1,5 +1,5 @@
-//! Streams, databases, Docker, disks and machines, with real servers. They have a program of their own, because `doctor` in the other
-//! tests would find these servers.
+//! Streams, databases, Docker, disks and machines, with real servers. They have a program of their own, because
+//! `doctor` in the other tests would find these servers.
 //!
 //! This is a long program: `cargo test --test workloads` runs it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

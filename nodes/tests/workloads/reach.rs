@@ -1,5 +1,5 @@
-//! Other computers, cloud drives, deliveries and old backups, with real Samba, OpenSSH, rclone, restic and the others. The
-//! steps are in `reach/`.
+//! Other computers, cloud drives, deliveries and old backups, with real Samba, OpenSSH, rclone, restic and the others.
+//! The steps are in `reach/`.
 
 use std::io::Write;
 
@@ -39,7 +39,7 @@ scripted! {
         a_server_that_freezes_in_a_listing_or_a_file_costs_nothing,
         a_daemon_knocks_and_begins_when_it_is_answered,
         a_cut_backup_deletes_nothing_and_the_next_one_does_its_rest,
-        ruined_files_come_back_as_a_folder,
+        corrupted_files_come_back_as_a_folder,
         unchanged_files_from_before_the_upgrade_are_judged_by_their_content,
         a_share_that_wants_encryption_gets_it,
         a_second_client_holds_locks_renames_and_saves_files,
@@ -89,11 +89,11 @@ scripted! {
     }
     smb_wakings in "wakings" with "smbd smbpasswd faketime" after "kind=smb" {
         documents_go_first_and_a_large_file_goes_on_where_it_was_cut,
-        a_file_that_always_changes_is_never_stitched_and_becomes_a_trouble,
+        a_file_that_always_changes_is_never_stitched_and_becomes_a_issue,
         a_full_home_keeps_what_fits,
         programs_folders_are_listed_again_only_before_the_end,
         a_container_is_read_again_and_never_resumed,
-        a_usual_profile_ends_with_0_and_old_patterns_are_a_trouble,
+        a_usual_profile_ends_with_0_and_old_patterns_are_a_issue,
     }
     sftp_wakings in "wakings" with "sshd ssh ssh-keygen setpriv faketime" after "kind=sftp" {
         documents_go_first_and_a_large_file_goes_on_where_it_was_cut,
@@ -107,7 +107,7 @@ scripted! {
     google in "google" with "rclone openssl" after "serve_google" {
         each_file_comes_as_it_is_given_and_only_once,
         a_shortcut_is_followed_unless_it_leads_in_a_circle,
-        a_full_drive_says_so_and_our_advice_frees_its_room,
+        a_full_drive_says_so_and_our_advice_frees_its_space,
         a_listing_that_lags_is_no_damage_and_a_lost_copy_is,
     }
     import in "imports" with "restic borg rsnapshot fusermount3 setfacl" after "true" {

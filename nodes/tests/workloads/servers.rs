@@ -12,7 +12,7 @@ pub struct Kind {
     pub scheme: &'static str,
     /// The name of its shell functions, and of its page.
     pub family: &'static str,
-    /// The server's program, and whether it must lie in a folder of `ZONEWARD_TEST_SERVERS`.
+    /// The server's program, and whether it must be in a folder of `ZONEWARD_TEST_SERVERS`.
     program: &'static str,
     is_extra: bool,
     pub socket: &'static str,

@@ -9,8 +9,8 @@ mod rows;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use zoneward_consensus::model::Source;
-use zoneward_consensus::workloads::{DatabaseFamily, Protocol, SCHEMES, Workload};
+use zoneward_model::records::Source;
+use zoneward_model::sources::workloads::{DatabaseFamily, Protocol, SCHEMES, Workload};
 use zoneward_sectors::ids::SourceId;
 
 use self::fixture::Fixture;

@@ -2,6 +2,7 @@
 
 use crate::crypto::{Signer, verify_ed25519};
 use crate::ids::NodeId;
+use crate::message::messages;
 
 /// Bytes of a node certificate.
 pub const CERT_LEN: usize = 152;
@@ -9,6 +10,7 @@ const VERSION: u16 = 1;
 const SIGNED_LEN: usize = 88;
 
 /// Why a certificate is refused.
+#[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CertError {
     #[error("a device certificate has {CERT_LEN} bytes, not {0}")]

@@ -6,6 +6,7 @@ use sha2::Digest as _;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::ids::Digest;
+use crate::message::messages;
 
 /// Bytes of an AES-GCM tag.
 pub const TAG_LEN: usize = 16;
@@ -30,6 +31,7 @@ impl Secret32 {
 }
 
 /// The bytes did not authenticate: another key, or changed bytes.
+#[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("the bytes do not authenticate under this key")]
 pub struct NotAuthentic;

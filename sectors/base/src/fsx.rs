@@ -6,7 +6,7 @@
 //! `ZONEWARD_POINT=<name>:<n>` kills the process at the n-th passing of a named fail point, and
 //! `ZONEWARD_POINT_LOG=<file>` appends each name passed.
 
-pub mod heir;
+pub mod file_owner;
 mod lock;
 
 use std::fs::{self, File, OpenOptions};
@@ -14,7 +14,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use self::heir::PendingFile;
+use self::file_owner::PendingFile;
 pub use self::lock::LockedFile;
 
 /// The kinds of file call that can be failed.
@@ -134,7 +134,7 @@ pub fn open_read(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Creates a file that must not exist yet, for reading and writing. [`heir`] says whose it is.
+/// Creates a file that must not exist yet, for reading and writing. [`file_owner`] says whose it is.
 pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
     gate(FileCall::Create)?;
     PendingFile::new(path, path).create(mode)
@@ -189,8 +189,8 @@ pub fn write_all_at(file: &File, buf: &[u8], offset: u64) -> io::Result<()> {
     }
 }
 
-/// Gives a range of a file that holds nothing yet its room on the disk: it reads as zeros, and none were written. `false`
-/// where the file system knows no such thing.
+/// Gives a range of a file that holds nothing yet its space on the disk: it reads as zeros, and none were written.
+/// `false` where the file system knows no such thing.
 pub fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
     use rustix::fs::{FallocateFlags, fallocate};
     use rustix::io::Errno;
@@ -245,14 +245,14 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
 /// Makes a directory and those above it; existing ones are kept as they are.
 pub fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
     gate(FileCall::Mkdir)?;
-    heir::make_folders(path, mode, false);
+    file_owner::make_folders(path, mode, false);
     fs::DirBuilder::new().recursive(true).mode(mode).create(path)
 }
 
 /// Creates the folder of a target, which may lie anywhere.
 pub fn create_target_dir(path: &Path, mode: u32) -> io::Result<()> {
     gate(FileCall::Mkdir)?;
-    heir::make_folders(path, mode, true);
+    file_owner::make_folders(path, mode, true);
     fs::DirBuilder::new().recursive(true).mode(mode).create(path)
 }
 
@@ -288,11 +288,10 @@ pub fn read_limited(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = open_read(path)?;
     let meta = file.metadata()?;
     let len = meta.len();
-    let too_long =
-        |len| io::Error::new(io::ErrorKind::InvalidData, format!("{len} bytes, more than the limit of {limit}"));
+    let too_long = |len| io::Error::new(io::ErrorKind::InvalidData, t!("{len} bytes, more than the limit of {limit}"));
     if !meta.is_file() {
         // A pipe, or what a shell puts in a file's place: its length shows at its end.
-        // Room at once: a secret that comes so leaves no pieces in memory.
+        // Space at once: a secret that comes so leaves no pieces in memory.
         let mut buf = Vec::with_capacity(limit.min(1 << 16) as usize + 1);
         io::Read::read_to_end(&mut io::Read::take(&file, limit.saturating_add(1)), &mut buf)?;
         return if buf.len() as u64 > limit { Err(too_long(buf.len() as u64)) } else { Ok(buf) };

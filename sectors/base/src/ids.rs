@@ -5,7 +5,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::message::messages;
+
 /// Why a text is not an id.
+#[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("not an id: {text:?} (32 hex digits are expected)")]
 pub struct IdError {

@@ -26,7 +26,7 @@ const MEMFD_CREATE: Version = (3, 17);
 const STATX: Version = (4, 11);
 const OPENAT2: Version = (5, 6);
 
-/// Folders that lie in memory on most systems.
+/// Folders that are in memory on most systems.
 const IN_MEMORY: [&str; 3] = ["/dev/shm", "/run", "/tmp"];
 const TMPFS: u64 = 0x0102_1994;
 
@@ -210,11 +210,11 @@ pub fn rename_free(from: impl AsFd, name: impl Arg + Copy, to: impl AsFd, new: i
     }
 }
 
-/// A file without a name that lies in memory alone. `label` shows in `/proc`.
+/// A file without a name that is in memory alone. `label` shows in `/proc`.
 pub fn memory_file(label: &str) -> io::Result<File> {
     match since(MEMFD_CREATE, || memfd_create(label, MemfdFlags::CLOEXEC)) {
         Err(Errno::NOSYS) => IN_MEMORY.iter().find_map(|dir| nameless_in_memory(dir, label)).ok_or_else(|| {
-            io::Error::other("this kernel makes no files in memory: mount a tmpfs on /dev/shm, for all to write in")
+            io::Error::other(t!("this kernel makes no files in memory: mount a tmpfs on /dev/shm, for all to write in"))
         }),
         made => Ok(made?.into()),
     }

@@ -7,6 +7,10 @@
 //! Start at [`ids`], then [`crypto`] and [`fsx`].
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+// First, so that the other modules have its macro.
+#[macro_use]
+pub mod message;
+
 pub mod base32;
 pub mod beneath;
 pub mod cert;
@@ -16,11 +20,11 @@ pub mod fsx;
 pub mod ids;
 pub mod kernel;
 pub mod limits;
+pub mod log_throttle;
 pub mod medium;
 pub mod page_cache;
 pub mod parity;
+pub mod path_display;
 pub mod planted;
-pub mod repeats;
-pub mod shown;
 pub mod stripes;
 pub mod text;

@@ -1,4 +1,4 @@
-//! Tells whether a file lies on a spinning disk, where a seek costs as much as reading a megabyte or two.
+//! Tells whether a file is on a spinning disk, where a seek costs as much as reading a megabyte or two.
 //!
 //! The answer only chooses the order of reads. A wrong one costs time, and never changes what is read.
 
@@ -9,13 +9,13 @@ use rustix::fs::{fstat, fstatfs, fstatvfs, major, minor};
 
 const BTRFS: u32 = 0x9123_683e;
 const ZFS: u32 = 0x2fc1_2fc1;
-/// overlayfs and eCryptfs, which lie on another file system.
+/// overlayfs and eCryptfs, which are on another file system.
 const STACKED: [u32; 2] = [0x794c_7630, 0xf15f];
 /// Parts of the sysfs path of a disk of KVM, Xen or Hyper-V.
 const VIRTUAL_BUSES: [&str; 3] = ["/virtio", "/vbd-", "/VMBUS"];
 /// Beginnings of the model of an emulated disk.
 const VIRTUAL_MODELS: [&str; 4] = ["QEMU", "VBOX", "VMware", "Virtual"];
-/// How many block devices may lie on top of each other.
+/// How many block devices may be on top of each other.
 const DEPTH_MAX: usize = 12;
 
 /// The storage below a file system. Of several disks, the greatest counts.
@@ -92,7 +92,7 @@ fn of_btrfs(sys: &Path, id: u32) -> Medium {
     of_machine(sys)
 }
 
-/// For a file system that may lie on any of the machine's disks.
+/// For a file system that may be on any of the machine's disks.
 fn of_machine(sys: &Path) -> Medium {
     for disk in entries(&sys.join("block")) {
         // Loop devices, card readers and optical drives claim to spin too.

@@ -1,4 +1,5 @@
-//! A backup reads and writes far more than fits into memory, and would push other programs' files out of the page cache.
+//! A backup reads and writes far more than fits into memory, and would push other programs' files out of the page
+//! cache.
 //!
 //! So it evicts the pages that it has brought in, and leaves those that were there. The kernel counts the bytes that
 //! each thread fetches from storage, which tells the two apart. Where it counts none, nothing that was read is evicted.
@@ -101,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_pass_evicts_what_it_has_fetched_and_leaves_what_was_cached() {
-        // The usual folder for temporary files may lie in memory.
+        // The usual folder for temporary files may be in memory.
         let file = tempfile::tempfile_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
         let mut buf = vec![0; WINDOW as usize];
         blake3::Hasher::new().finalize_xof().fill(&mut buf);

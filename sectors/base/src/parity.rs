@@ -178,7 +178,8 @@ impl ParityLayout {
         Ok(made)
     }
 
-    /// Reads a range of the sector, and mends what it can. It fails only for a block that can be neither read nor rebuilt.
+    /// Reads a range of the sector, and repairs what it can. It fails only for a block that can be neither read nor
+    /// rebuilt.
     pub fn read(self, sector: ReadAt<'_>, parity: ReadAt<'_>, buf: &mut [u8], offset: u64) -> io::Result<BlockDamage> {
         let end = offset.checked_add(buf.len() as u64).filter(|end| *end <= self.len);
         let end = end.ok_or(io::ErrorKind::UnexpectedEof)?;

@@ -39,10 +39,10 @@ impl StripeSpan {
 
 /// Where in the window that begins at `offset` the block lies that this key asks for, and how long it is.
 pub fn block_of(key: &Secret32, offset: u64, len: u64) -> (u64, usize) {
-    let room = len.saturating_sub(BLOCK_LEN as u64);
+    let space = len.saturating_sub(BLOCK_LEN as u64);
     let drawn = keyed_fingerprint(&key.0, &offset.to_be_bytes());
     let [a, b, c, d, e, f, g, h, ..] = drawn;
-    (u64::from_le_bytes([a, b, c, d, e, f, g, h]) % (room + 1), len.min(BLOCK_LEN as u64) as usize)
+    (u64::from_le_bytes([a, b, c, d, e, f, g, h]) % (space + 1), len.min(BLOCK_LEN as u64) as usize)
 }
 
 /// The tag of a block.

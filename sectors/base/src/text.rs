@@ -3,10 +3,13 @@
 
 use zeroize::Zeroizing;
 
+use crate::message::messages;
+
 /// The byte order mark, which some editors put before a text.
 pub const MARK: char = '\u{feff}';
 
 /// Why a file is no text.
+#[messages]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
     #[error("line {0} is not UTF-8: save the file as UTF-8")]
@@ -45,7 +48,7 @@ pub fn unmarked(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => return Ok(Zeroizing::new(rest.to_vec())),
     };
     let (pairs, []) = rest.as_chunks::<2>() else { return Err(TextError::NotUtf16) };
-    // Room for all of it at once: a vector that grows leaves copies behind.
+    // Space for all of it at once: a vector that grows leaves copies behind.
     let mut out = Zeroizing::new(Vec::with_capacity(3 * pairs.len()));
     for c in char::decode_utf16(pairs.iter().copied().map(unit)) {
         out.extend_from_slice(c.map_err(|_| TextError::NotUtf16)?.encode_utf8(&mut [0; 4]).as_bytes());
@@ -53,7 +56,7 @@ pub fn unmarked(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
     Ok(out)
 }
 
-/// Whether a character takes no room on a screen. Pages and chats leave such ones in what is copied from them.
+/// Whether a character takes no space on a screen. Pages and chats leave such ones in what is copied from them.
 pub fn is_invisible(c: char) -> bool {
     matches!(c, MARK | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}')
 }

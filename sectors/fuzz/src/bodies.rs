@@ -10,18 +10,18 @@ use std::sync::Arc;
 use zoneward_sectors::catalog::{CatalogLine, CatalogPartWriter, PartReader, SectorTable};
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
-use zoneward_sectors::entry::EntryKind;
-use zoneward_sectors::frames::{FrameReader, SeekTable};
-use zoneward_sectors::header::{Header, HeaderCore};
+use zoneward_sectors::format::encryption::{RecordKeys, Trailer, raw_id};
+use zoneward_sectors::format::frames::{FrameReader, SeekTable};
+use zoneward_sectors::format::header::{Header, HeaderCore};
+use zoneward_sectors::format::pax::{self, MemberKind, TarReader};
+use zoneward_sectors::format::sector_reader::{ExpectedSector, SectorIn, SectorReader, read_header};
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, ZoneAlias, ZoneId};
 use zoneward_sectors::journal::{JournalKey, RecordError, RecordNote, RecordSector};
-use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::keys::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::keys::zone_keys::ZoneSecrets;
 use zoneward_sectors::limits::{PATH_LEN_MAX, SEGMENT_LEN};
 use zoneward_sectors::pack::IndexJson;
-use zoneward_sectors::pax::{self, MemberKind, TarReader};
-use zoneward_sectors::sector_reader::{ExpectedSector, SectorIn, SectorReader, read_header};
-use zoneward_sectors::stream::{RecordKeys, Trailer, raw_id};
-use zoneward_sectors::zonekeys::ZoneSecrets;
+use zoneward_sectors::tree::entry::EntryKind;
 
 pub const SOURCE: SourceId = SourceId([0x88; 16]);
 pub const LAYER: LayerId = LayerId([0x91; 16]);
@@ -296,7 +296,7 @@ pub fn reading(bytes: &[u8]) -> impl Fn(&mut [u8], u64) -> io::Result<()> {
 
 /// Whatever a parity file holds, a damaged block comes out right or as it was.
 pub fn fuzz_parity(data: &[u8]) {
-    zoneward_sectors::salvage::members(&|_| Ok(Some(data.to_vec())), 1, &mut |_, _, _| Ok(())).unwrap();
+    zoneward_sectors::format::salvage::members(&|_| Ok(Some(data.to_vec())), 1, &mut |_, _, _| Ok(())).unwrap();
     let (copy, right) = (CopyId([7; 16]), sector_with_parity());
     let Some(layout) = zoneward_sectors::parity::ParityLayout::of_file(&reading(data), data.len() as u64, copy) else {
         return;

@@ -5,7 +5,7 @@
 //! after the first error.
 
 use super::{CatalogError, CatalogLine};
-use crate::entry::{Entry, path_cmp};
+use crate::tree::entry::{Entry, path_cmp};
 
 /// One layer: a sorted run of lines.
 type LayerLines = Box<dyn Iterator<Item = Result<CatalogLine, CatalogError>> + Send>;

@@ -17,20 +17,22 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde::Deserialize;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
+use zoneward_base::message::{Text, messages};
 
 use super::SectorTable;
-use crate::entry::{Entry, EntryKind, Extent, Meta, Stamp, Xattrs, path_cmp};
-use crate::extents::{Extents, ExtentsBuilder};
-use crate::form::ContentForm;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::limits::{
     CATALOG_LINE_MAX, CATALOG_PART_MAX, EXTENTS_PER_LINE, FRAME_TAR_MAX, PATH_LEN_MAX, XATTRS_LEN_MAX,
 };
-use crate::walk::PathSelection;
+use crate::ransomware::content_profile::ContentProfile;
+use crate::scan::walk::PathSelection;
+use crate::tree::entry::{Entry, EntryKind, Extent, Meta, Stamp, Xattrs, path_cmp};
+use crate::tree::extents::{Extents, ExtentsBuilder};
 
 pub use open_part::OpenPart;
 
 /// Why a catalog is refused.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogError {
     #[error("a catalog cannot be read")]
@@ -38,7 +40,7 @@ pub enum CatalogError {
     #[error("line {line} of a catalog part is damaged: {what}")]
     Damaged { line: u64, what: &'static str },
     #[error("line {line} of a catalog part is not the JSON it should be: {detail}")]
-    Json { line: u64, detail: String },
+    Json { line: u64, detail: Text },
     #[error("a catalog part belongs to another source or layer than expected")]
     Other,
 }
@@ -208,7 +210,7 @@ pub fn path_is_inside(path: &[u8]) -> bool {
 }
 
 impl<'a> PartReader<'a> {
-    /// Begins to read a part of this source and layer that lies in the sector `own`.
+    /// Begins to read a part of this source and layer that is in the sector `own`.
     pub fn new(
         input: impl BufRead + Send + 'a,
         table: &SectorTable,
@@ -272,7 +274,7 @@ impl<'a> PartReader<'a> {
     }
 
     fn json(&self, e: &serde_json::Error) -> CatalogError {
-        CatalogError::Json { line: self.line, detail: e.to_string() }
+        CatalogError::Json { line: self.line, detail: Text::of(e) }
     }
 
     fn bad(&self, what: &'static str) -> CatalogError {
@@ -464,7 +466,7 @@ impl<'a> PartReader<'a> {
             link,
             extents: Extents::default(),
             unsteady,
-            form: ContentForm::of_fields(raw.z, raw.y).ok_or_else(|| self.bad("the profile"))?,
+            form: ContentProfile::of_fields(raw.z, raw.y).ok_or_else(|| self.bad("the profile"))?,
         });
         Ok(OpenLine { line, extents, is_split: raw.c.is_some() })
     }

@@ -1,8 +1,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::entry::{Entry, EntryKind, Extent, Meta, Stamp, path_cmp};
 use crate::ids::{LayerId, SectorId, SourceId};
+use crate::tree::entry::{Entry, EntryKind, Extent, Meta, Stamp, path_cmp};
 
 fn entry(path: &[u8], kind: EntryKind, extents: Vec<Extent>) -> Entry {
     let link =

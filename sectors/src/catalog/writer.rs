@@ -11,9 +11,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 
 use super::SectorTable;
-use crate::entry::{Entry, EntryKind, Extent, Stamp};
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::limits::EXTENTS_PER_LINE;
+use crate::tree::entry::{Entry, EntryKind, Extent, Stamp};
 
 /// Collects the lines of one part.
 #[derive(Debug)]
@@ -195,8 +195,8 @@ impl CatalogPartWriter {
         self.is_empty = false;
     }
 
-    /// Adds an entry with all its extents. Entries must come in the order of [`crate::entry::path_cmp`] over the whole
-    /// layer.
+    /// Adds an entry with all its extents. Entries must come in the order of [`crate::tree::entry::path_cmp`] over the
+    /// whole layer.
     pub fn push(&mut self, entry: &Entry) -> io::Result<()> {
         self.push_end(entry, 0, &entry.extents.to_vec()?);
         Ok(())

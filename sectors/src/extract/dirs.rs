@@ -17,8 +17,8 @@ use rustix::io::Errno;
 use super::metadata::held;
 use super::{ExtractError, ExtractRoot};
 use crate::beneath::open_beneath;
-use crate::entry::is_at_or_below;
 use crate::fsx::{FileCall, gate};
+use crate::tree::entry::is_at_or_below;
 
 /// Directories that one worker keeps open.
 const DIRS_MAX: usize = 32;

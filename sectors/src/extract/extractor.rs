@@ -19,15 +19,15 @@ use super::dirs::{DirCache, ExtractDir};
 use super::metadata::{
     CurrentMeta, NEW_FILE, UNDER_WAY, adjust, apply_metadata, apply_to_made, has_no_extra_names, set_time,
 };
-use super::over::{EntryPlacement, existing_meta, id_at};
+use super::overwrite::{EntryPlacement, existing_meta, id_at};
 use super::{ExtractError, ExtractResult, ExtractRoot, Overwrite, PlacedFile};
-use crate::attrs;
 use crate::beneath::split;
 use crate::catalog::path_is_inside;
-use crate::entry::{EntryKind, Meta, Stamp, Xattrs};
 use crate::fsx::{self, FileCall, gate};
 use crate::kernel::{status, status_of};
 use crate::limits::PATH_LEN_MAX;
+use crate::tree::attrs;
+use crate::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 
 /// Opens a path-only descriptor of any entry, without following a symlink.
 pub(super) const HOLD: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use rustix::fs::fstat;
 
 use super::metadata::{CurrentMeta, apply_metadata};
-use super::over::{FileId, TempEntry};
+use super::overwrite::{FileId, TempEntry};
 use super::{ExtractError, ExtractResult};
-use crate::entry::{Meta, Xattrs};
 use crate::fsx;
+use crate::tree::entry::{Meta, Xattrs};
 
 /// A file that is being written, by any thread. It has its whole size from the start: what is not written is a hole.
 #[derive(Debug)]
@@ -139,7 +139,7 @@ mod tests {
             }
         }
         assert_eq!(std::fs::read(&path).unwrap(), content);
-        let room = std::fs::metadata(&path).unwrap().blocks() * 512;
-        assert!(room >= content.len() as u64, "{room} bytes of room for {}", content.len());
+        let space = std::fs::metadata(&path).unwrap().blocks() * 512;
+        assert!(space >= content.len() as u64, "{space} bytes of room for {}", content.len());
     }
 }

@@ -16,11 +16,11 @@ use super::ExtractError;
 use super::dirs::ExtractDir;
 use super::extractor::Extractor;
 use super::metadata::{DIR_UNDER_WAY, open_up, set_mode};
-use crate::above::ParentFolder;
-use crate::attrs;
 use crate::beneath::split;
-use crate::entry::{EntryKind, Meta, Stamp};
 use crate::fsx::{FileCall, gate};
+use crate::tree::ancestors::ParentFolder;
+use crate::tree::attrs;
+use crate::tree::entry::{EntryKind, Meta, Stamp};
 
 /// The mode of a folder above a source whose stored mode is unknown.
 const PLAIN_MODE: u32 = 0o755;

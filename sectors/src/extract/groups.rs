@@ -2,7 +2,7 @@
 //! each user a private group, which may write in all their folders. This module tells the two apart, by `/etc/passwd`
 //! and `/etc/group`. A group that cannot be looked up there is never private.
 
-use crate::accounts::system_list;
+use crate::tree::accounts::system_list;
 
 /// The fields of each line of `/etc/passwd` or `/etc/group`.
 fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {

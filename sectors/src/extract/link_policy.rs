@@ -16,9 +16,9 @@ use rustix::fs::{lstat, readlink, stat};
 use rustix::io::Errno;
 
 use super::indirect_dirs::only_trusted_may_write;
-use super::over::FileId;
+use super::overwrite::FileId;
 use super::{ExtractError, ExtractRoot, Extractor};
-use crate::shown::show_path;
+use crate::path_display::show_path;
 
 /// The most symlinks in one path, as in the kernel.
 const LINKS_MAX: usize = 40;
@@ -162,7 +162,7 @@ struct FollowedLinks {
     links: BTreeMap<PathBuf, PathBuf>,
 }
 
-/// The first of these paths that is `path` or lies in it.
+/// The first of these paths that is `path` or is in it.
 fn first_in<'m>(all: &'m BTreeMap<PathBuf, PathBuf>, path: &Path) -> Option<(&'m PathBuf, &'m PathBuf)> {
     // Paths sort by component, so a folder's content comes right after it.
     let from = (Bound::Included(path), Bound::Unbounded);

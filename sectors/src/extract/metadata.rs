@@ -7,9 +7,10 @@
 //! 3. the mode;
 //! 4. the mtime, which marks the entry as complete.
 //!
-//! A call that fails becomes a [`LackWarning`]. An entry that did not get its owner gets no set-uid or set-gid bit.
+//! A call that fails becomes a [`MissingPropertyWarning`]. An entry that did not get its owner gets no set-uid or
+//! set-gid bit.
 
-mod lack;
+mod unsupported;
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -19,16 +20,17 @@ use rustix::fs::{
     fremovexattr, fsetxattr, futimens, openat, removexattr, setxattr, utimensat,
 };
 use rustix::io::Errno;
+use zoneward_base::message::Text;
 
-use self::lack::{compare, reason};
+use self::unsupported::{compare, reason};
 use super::dirs::ExtractDir;
 use super::{ExtractError, ExtractResult};
-use crate::attrs;
-use crate::entry::{EntryKind, Meta, Stamp, Xattrs};
 use crate::fsx::{FileCall, gate};
 use crate::kernel::status_of;
+use crate::tree::attrs;
+use crate::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 
-pub use lack::{Lack, LackWarning};
+pub use unsupported::{MissingProperty, MissingPropertyWarning};
 
 /// Mode of a file before it is complete.
 pub(super) const NEW_FILE: u32 = 0o600;
@@ -67,26 +69,27 @@ fn times(mtime: Stamp) -> Timestamps {
 
 /// Runs a call that sets one property of `fd`. A failure is added to `out` as a warning.
 fn set(
-    out: &mut Vec<LackWarning>,
+    out: &mut Vec<MissingPropertyWarning>,
     fd: impl AsFd,
-    lack: Lack,
-    what: &str,
+    lack: MissingProperty,
+    what: &Text,
     call: impl FnOnce() -> rustix::io::Result<()>,
 ) {
     let done = gate(FileCall::SetMeta).and_then(|()| Ok(call()?));
     if let Err(e) = done {
-        out.push(LackWarning { lack, what: what.into(), source: reason(fd.as_fd(), e) });
+        out.push(MissingPropertyWarning { lack, what: what.into(), source: reason(fd.as_fd(), e) });
     }
 }
 
 fn set_attribute(
-    out: &mut Vec<LackWarning>,
+    out: &mut Vec<MissingPropertyWarning>,
     fd: impl AsFd,
     name: &[u8],
     call: impl FnOnce() -> rustix::io::Result<()>,
 ) {
-    let lack = if name.starts_with(b"system.posix_acl_") { Lack::AccessList } else { Lack::Attribute };
-    set(out, fd, lack, &format!("attribute {}", name.escape_ascii()), call);
+    let lack =
+        if name.starts_with(b"system.posix_acl_") { MissingProperty::AccessList } else { MissingProperty::Attribute };
+    set(out, fd, lack, &t!("attribute {}", name.escape_ascii()), call);
 }
 
 /// Treats the removal of a missing attribute as a success.
@@ -114,13 +117,13 @@ pub(super) fn apply_metadata(
     now: &CurrentMeta,
     meta: &Meta,
     xattrs: &[(Vec<u8>, Vec<u8>)],
-) -> Vec<LackWarning> {
+) -> Vec<MissingPropertyWarning> {
     let fd = fd.as_fd();
     let mut lacks = Vec::new();
     let needs_owner = (meta.uid, meta.gid) != (now.uid, now.gid);
     if needs_owner {
         let own = || fchown(fd, Some(Uid::from_raw(meta.uid)), Some(Gid::from_raw(meta.gid)));
-        set(&mut lacks, fd, Lack::Owner, "owner", own);
+        set(&mut lacks, fd, MissingProperty::Owner, &t!("owner"), own);
     }
     let wanted = if lacks.is_empty() { meta.mode } else { mode_without_owner(meta.mode) };
     let mut mode = now.mode;
@@ -142,11 +145,11 @@ pub(super) fn apply_metadata(
     // A change of the owner or the ACL may have changed the mode.
     let needs_mode = wanted != mode || needs_owner || has_inherited_acl || has_acl;
     if needs_mode {
-        set(&mut lacks, fd, Lack::Mode, "mode", || fchmod(fd, Mode::from_raw_mode(wanted)));
+        set(&mut lacks, fd, MissingProperty::Mode, &t!("mode"), || fchmod(fd, Mode::from_raw_mode(wanted)));
     }
     let needs_time = now.mtime != Some(meta.mtime);
     if needs_time {
-        set(&mut lacks, fd, Lack::Time, "time", || futimens(fd, &times(meta.mtime)));
+        set(&mut lacks, fd, MissingProperty::Time, &t!("time"), || futimens(fd, &times(meta.mtime)));
     }
     if needs_mode || needs_time {
         compare(&mut lacks, fd, meta, wanted);
@@ -155,7 +158,7 @@ pub(super) fn apply_metadata(
 }
 
 /// Corrects the metadata of an existing entry. Right values are left alone, and surplus attributes are removed.
-pub(super) fn adjust(fd: impl AsFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) -> Vec<LackWarning> {
+pub(super) fn adjust(fd: impl AsFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) -> Vec<MissingPropertyWarning> {
     let fd = fd.as_fd();
     let has = attrs::read_xattrs(fd).unwrap_or_default();
     let mut lacks = Vec::new();
@@ -171,8 +174,8 @@ pub(super) fn adjust(fd: impl AsFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) ->
     lacks.extend(apply_metadata(fd, &CurrentMeta::of(now), meta, &different));
     let me = rustix::process::geteuid().as_raw();
     let is_foreign = me != 0 && me != now.uid;
-    if is_foreign && !lacks.is_empty() && lacks.iter().all(LackWarning::is_natural) {
-        return vec![LackWarning::foreign()];
+    if is_foreign && !lacks.is_empty() && lacks.iter().all(MissingPropertyWarning::is_natural) {
+        return vec![MissingPropertyWarning::foreign()];
     }
     lacks
 }
@@ -207,13 +210,13 @@ pub(super) fn hold_made(dir: &ExtractDir, name: &[u8], meta: &Meta) -> Result<(O
 }
 
 /// Sets the metadata through a path-only descriptor, whatever the name means by now.
-pub(super) fn apply_to_held(fd: &OwnedFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) -> Vec<LackWarning> {
+pub(super) fn apply_to_held(fd: &OwnedFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) -> Vec<MissingPropertyWarning> {
     let mut lacks = Vec::new();
     let needs_owner = (meta.uid, meta.gid) != (now.uid, now.gid);
     if needs_owner {
         let uid = Some(Uid::from_raw(meta.uid));
         let gid = Some(Gid::from_raw(meta.gid));
-        set(&mut lacks, fd, Lack::Owner, "owner", || chownat(fd, c"", uid, gid, AtFlags::EMPTY_PATH));
+        set(&mut lacks, fd, MissingProperty::Owner, &t!("owner"), || chownat(fd, c"", uid, gid, AtFlags::EMPTY_PATH));
     }
     let wanted = if lacks.is_empty() { meta.mode } else { mode_without_owner(meta.mode) };
     for (name, value) in xattrs {
@@ -222,9 +225,11 @@ pub(super) fn apply_to_held(fd: &OwnedFd, now: &Meta, meta: &Meta, xattrs: &Xatt
     }
     let needs_mode = wanted != now.mode || needs_owner || !xattrs.is_empty();
     if needs_mode && meta.kind != EntryKind::Symlink {
-        set(&mut lacks, fd, Lack::Mode, "mode", || chmod(held(fd).as_str(), Mode::from_raw_mode(wanted)));
+        set(&mut lacks, fd, MissingProperty::Mode, &t!("mode"), || {
+            chmod(held(fd).as_str(), Mode::from_raw_mode(wanted))
+        });
     }
-    set(&mut lacks, fd, Lack::Time, "time", || set_time(fd.as_fd(), meta.mtime));
+    set(&mut lacks, fd, MissingProperty::Time, &t!("time"), || set_time(fd.as_fd(), meta.mtime));
     lacks
 }
 

@@ -13,9 +13,9 @@ use parking_lot::RwLock;
 use rustix::fs::{AtFlags, Mode, OFlags, openat, statat};
 use rustix::io::Errno;
 
-use super::aside::numbered;
 use super::dirs::ExtractDir;
 use super::extractor::Extractor;
+use super::move_aside::numbered;
 use super::{ExtractError, ExtractRoot};
 use crate::beneath::split;
 use crate::fsx::{FileCall, gate};

@@ -1,10 +1,12 @@
-use super::*;
-use crate::entry::{EntryKind, Meta, Stamp, Xattrs};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, symlink};
 use std::path::PathBuf;
+
 use tempfile::TempDir;
+
+use super::*;
+use crate::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 
 mod hostile;
 mod keep;
@@ -73,7 +75,7 @@ fn takes_attributes(y: &Yard) -> bool {
 }
 
 fn attributes(path: &std::path::Path) -> Xattrs {
-    crate::attrs::read_xattrs(fs::File::open(path).unwrap()).unwrap()
+    crate::tree::attrs::read_xattrs(fs::File::open(path).unwrap()).unwrap()
 }
 
 fn stamp_of(path: &std::path::Path) -> (i64, i64) {
@@ -202,7 +204,7 @@ fn attributes_are_set_on_entries_that_end_up_read_only() {
     let odd = vec![(b"nonsense.a".to_vec(), vec![1]), (b"user.ok".to_vec(), vec![2]), (b"user.n\0".to_vec(), vec![3])];
     let lacks = p.write_small(b"g", b"x", &meta(EntryKind::File, 0o604), &odd).unwrap();
     assert_eq!(
-        lacks.iter().map(|w| &w.what[..]).collect::<Vec<_>>(),
+        lacks.iter().map(|w| w.what.english()).collect::<Vec<_>>(),
         ["attribute nonsense.a", "attribute user.n\\x00"]
     );
     assert_eq!(attributes(&y.dest.join("g")), [odd[1].clone()]);
@@ -298,7 +300,7 @@ fn root_sets_owners_and_other_users_get_a_report() {
             assert_eq!((s.uid(), s.gid()), (12_345, 54_321), "{name}");
             assert!(name == "l" || s.mode() & 0o7777 == 0o6755, "{name}: {:o}", s.mode());
         } else {
-            assert_eq!(lacks.iter().map(|w| &w.what[..]).collect::<Vec<_>>(), ["owner"], "{name}");
+            assert_eq!(lacks.iter().map(|w| w.what.english()).collect::<Vec<_>>(), ["owner"], "{name}");
             assert!(name == "l" || s.mode() & 0o7777 == 0o755, "{name} must not run as this user: {:o}", s.mode());
         }
         assert_eq!(stamp_of(&y.dest.join(name)), (1_600_000_000, 123_456_789), "{name}");

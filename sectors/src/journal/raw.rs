@@ -8,12 +8,12 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::crypto::Secret32;
-use crate::header::Header;
+use crate::format::encryption::{RecordKeys, SectorLayout, Trailer};
+use crate::format::header::Header;
+use crate::format::sector_reader::{SectorIn, SectorReadError, SectorReader, SectorRecords};
+use crate::format::sector_writer::{SectorFacts, SectorOut, SkippedHashing};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN};
 use crate::pack::OpenedSector;
-use crate::sector_reader::{SectorIn, SectorReadError, SectorReader, SectorRecords};
-use crate::sector_writer::{SectorFacts, SectorOut, SkippedHashing};
-use crate::stream::{RecordKeys, SectorLayout, Trailer};
 
 /// A file in memory.
 #[derive(Debug, Default)]

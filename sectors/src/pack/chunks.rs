@@ -8,14 +8,14 @@
 use std::mem::take;
 
 use super::tracking::{BlockTracking, HashUse};
-use super::unit::{BufferedChunk, HERE, MEMBER_HEAD_LEN, PackUnit, UnitNews};
+use super::unit::{BufferedChunk, HERE, MEMBER_HEAD_LEN, PackUnit, UnitEvent};
 use super::work::{LargeFile, PackWorker, PiecePart, StoreMode};
 use super::{PackContext, PackError};
-use crate::blocks::{BlockHash, grains};
-use crate::entry::Extent;
-use crate::leaves::ChunkHash;
+use crate::dedup::blocks::{BlockHash, dirty_bitmap};
+use crate::format::leaves::ChunkHash;
+use crate::format::pax;
 use crate::limits::CHUNK_MIN;
-use crate::pax;
+use crate::tree::entry::Extent;
 
 /// Tar bytes in one frame of a large file, about: at least one chunk.
 pub(super) const FRAME_LEN: usize = 1 << 20;
@@ -52,7 +52,7 @@ impl PackWorker<'_> {
             let content = &buf[range.clone()];
             used = range.end;
             if start == 0 && tracking == BlockTracking::Grains {
-                hashes.push(grains::SIGN);
+                hashes.push(dirty_bitmap::SIGN);
             }
             let PackContext { hasher, fingerprint_key, .. } = self.shared;
             let mut track = |fingerprint: &[u8; 32]| match tracking {
@@ -127,7 +127,7 @@ impl PackWorker<'_> {
         if pad > 0 {
             unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
         }
-        unit.news.push(UnitNews::Extents(extents));
+        unit.news.push(UnitEvent::Extents(extents));
         Ok(unit)
     }
 
@@ -172,7 +172,7 @@ impl PackWorker<'_> {
             if pad > 0 {
                 unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
             }
-            unit.news.push(UnitNews::Extents(take(&mut extents)));
+            unit.news.push(UnitEvent::Extents(take(&mut extents)));
             units.push(unit);
         }
         units.push(self.patches(seq, units.len(), patches, extents)?);
@@ -187,7 +187,7 @@ impl PackWorker<'_> {
 
     /// The unit of these extents. Their new content, if any, is one member.
     fn patches(&mut self, seq: u64, n: usize, content: Vec<u8>, extents: Vec<Extent>) -> Result<PackUnit, PackError> {
-        let mut unit = PackUnit { is_patches: true, news: vec![UnitNews::Extents(extents)], ..PackUnit::default() };
+        let mut unit = PackUnit { is_patches: true, news: vec![UnitEvent::Extents(extents)], ..PackUnit::default() };
         if !content.is_empty() {
             let name = self.extents_name(seq, n);
             unit.add_member(&mut self.writer, &name, &[content])?;

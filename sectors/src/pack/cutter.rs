@@ -11,22 +11,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::PackContext;
-use super::outlet::{Outlet, PipelineClosed};
+use super::backpressure::{PieceSender, PipelineClosed};
 use super::patch::{Patcher, UnchangedRun};
 use super::spans::DataSpan;
 use super::work::{LargeEnd, LargeFile, PieceBody, PiecePart, StoreMode};
-use crate::form::FormReader;
+use crate::format::leaves::ChunkHash;
+use crate::format::pax::{self, SparseMap};
 use crate::fsx;
-use crate::leaves::ChunkHash;
 use crate::limits::CHUNK_MAX;
 use crate::page_cache::DropBehind;
-use crate::pax::{self, SparseMap};
+use crate::ransomware::content_profile::ProfileReader;
 
-/// Bytes read of a large file at a time. They are still in the processor's cache when they are cut.
+/// Bytes read of a large file at a time. They are still in the processor's cache when they are interrupted.
 pub(super) const READ_LEN: usize = 256 << 10;
 /// A piece is sent once its chunks have this many bytes.
 pub(super) const PIECE_LEN: usize = 1 << 20;
-/// Room for the longest piece. Most pieces touch only the first pages.
+/// Space for the longest piece. Most pieces touch only the first pages.
 pub(super) const BUFFER_LEN: usize = LOOK_AHEAD * CHUNK_MAX + 2 * READ_LEN;
 /// The number of chunks at a file's start that are looked up, to tell whether the file is stored already.
 const LOOK_AHEAD: usize = 2;
@@ -53,33 +53,33 @@ pub(super) struct FileInput<'a> {
     pub short: bool,
     /// Reading failed: the rest is zeros, and the entry will not count.
     pub error: Option<io::Error>,
-    pub form: FormReader,
+    pub form: ProfileReader,
 }
 
 impl FileInput<'_> {
     /// Fills `room`: from the file, or with zeros once the file has failed or ended.
-    fn read(&mut self, room: &mut [u8], at: u64, shared: &PackContext<'_>) {
+    fn read(&mut self, space: &mut [u8], at: u64, shared: &PackContext<'_>) {
         let file = self.file;
         let mut got = 0;
         if self.error.is_none() {
-            match self.behind.read(file, at, room.len(), || fsx::read_full_at(file, room, at)) {
+            match self.behind.read(file, at, space.len(), || fsx::read_full_at(file, space, at)) {
                 Ok(len) => got = len,
                 Err(error) => self.error = Some(error),
             }
         }
-        if got < room.len() {
+        if got < space.len() {
             self.short = true;
         }
-        room[got..].fill(0);
-        self.form.add(at, room);
-        shared.progress.read.fetch_add(room.len() as u64, Ordering::Relaxed);
+        space[got..].fill(0);
+        self.form.add(at, space);
+        shared.progress.read.fetch_add(space.len() as u64, Ordering::Relaxed);
     }
 }
 
 /// Turns the content of one large file or disk into pieces.
 pub(super) struct ContentCutter<'f, 'a, I> {
     pub shared: &'a PackContext<'a>,
-    pub out: &'f mut Outlet<'a>,
+    pub out: &'f mut PieceSender<'a>,
     pub input: I,
     pub large: Arc<LargeFile>,
     pub mode: StoreMode,
@@ -120,15 +120,15 @@ impl ContentCutter<'_, '_, FileInput<'_>> {
     ) -> Result<CutBuffer, PipelineClosed> {
         let mut cut = self.begin();
         let mut at = 0;
-        let mut room = Vec::new();
+        let mut space = Vec::new();
         for (start, end) in spans {
             self.hole(&mut cut, start - at);
             at = start;
             while at < end {
                 let len = patcher.step(at, end);
-                room.resize(room.len().max(len), 0);
-                self.input.read(&mut room[..len], at, self.shared);
-                patcher.compare(at, &room[..len], &mut |bytes, same| self.take(&mut cut, bytes, same))?;
+                space.resize(space.len().max(len), 0);
+                self.input.read(&mut space[..len], at, self.shared);
+                patcher.compare(at, &space[..len], &mut |bytes, same| self.take(&mut cut, bytes, same))?;
                 at += len as u64;
             }
             patcher.end(&mut |bytes, same| self.take(&mut cut, bytes, same))?;
@@ -179,13 +179,13 @@ impl<I> ContentCutter<'_, '_, I> {
     }
 
     fn copy(&mut self, cut: &mut CutBuffer, bytes: &[u8]) -> Result<(), PipelineClosed> {
-        self.make_room(cut, bytes.len())?;
+        self.make_space(cut, bytes.len())?;
         cut.buf[cut.used..cut.used + bytes.len()].copy_from_slice(bytes);
         cut.used += bytes.len();
         Ok(())
     }
 
-    fn make_room(&mut self, cut: &mut CutBuffer, len: usize) -> Result<(), PipelineClosed> {
+    fn make_space(&mut self, cut: &mut CutBuffer, len: usize) -> Result<(), PipelineClosed> {
         if cut.used - cut.tail >= PIECE_LEN || cut.used + len > BUFFER_LEN { self.send_full(cut) } else { Ok(()) }
     }
 

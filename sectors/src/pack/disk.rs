@@ -11,17 +11,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::PackContext;
+use super::backpressure::{PieceSender, PipelineClosed};
 use super::cutter::{ContentCutter, CutBuffer};
-use super::outlet::{Outlet, PipelineClosed};
 use super::patch::Patcher;
 use super::tracking::BlockTracking;
 use super::work::{LargeEnd, LargeFile, StoreMode};
-use crate::blocks::BlockHashes;
 use crate::crypto::keyed_fingerprint;
-use crate::diff::{DiskAsFile, DiskBlocks, DiskTally};
-use crate::entry::Extent;
+use crate::dedup::blocks::BlockHashes;
 use crate::limits::CHUNK_AVG;
-use crate::walk::FallbackEntry;
+use crate::scan::diff::{DiskAsFile, DiskBlocks, DiskTally};
+use crate::scan::walk::FallbackEntry;
+use crate::tree::entry::Extent;
 
 /// No further extent is split into grains once a disk has so many more extents than chunks: each backup lists them all.
 const SPLIT_EXTENTS_MAX: usize = 250_000;
@@ -51,7 +51,7 @@ impl From<io::Error> for Halt {
 
 pub(super) fn feed<'a>(
     shared: &'a PackContext<'a>,
-    out: &mut Outlet<'a>,
+    out: &mut PieceSender<'a>,
     disk: DiskAsFile,
 ) -> Result<(), PipelineClosed> {
     let DiskAsFile { path, meta, xattrs, blocks, former, has_bitmap, is_audited, tally } = disk;
@@ -97,23 +97,23 @@ impl Reading<'_, '_> {
     fn all(&mut self, len: u64) -> Result<(), Halt> {
         let mut start = 0;
         let mut at = 0;
-        let mut room = Vec::new();
+        let mut space = Vec::new();
         while at < len {
             let (is_data, end) = self.cutter.input.run_at(at)?;
             let end = end.clamp(at + 1, len);
             // Neighbouring runs of data are joined, so that their borders cut no extent.
             if !is_data {
-                self.data(start..at, &mut room)?;
+                self.data(start..at, &mut space)?;
                 start = end;
             }
             at = end;
         }
-        self.data(start..len, &mut room)?;
+        self.data(start..len, &mut space)?;
         Ok(self.hole_until(len)?)
     }
 
     /// Stores a range that holds data. `room` is a read buffer that is reused.
-    fn data(&mut self, Range { start: mut at, end }: Range<u64>, room: &mut Vec<u8>) -> Result<(), Halt> {
+    fn data(&mut self, Range { start: mut at, end }: Range<u64>, space: &mut Vec<u8>) -> Result<(), Halt> {
         while at < end {
             if self.cutter.out.is_stopped() {
                 return Err(Halt::Closed);
@@ -134,8 +134,8 @@ impl Reading<'_, '_> {
                     self.patcher.keep(extent, &mut |bytes, same| self.cutter.take(&mut self.cut, bytes, same))?;
                 }
                 None => {
-                    room.resize(room.len().max(len as usize), 0);
-                    self.read(&mut room[..len as usize], at, unchanged)?;
+                    space.resize(space.len().max(len as usize), 0);
+                    self.read(&mut space[..len as usize], at, unchanged)?;
                 }
             }
             at += len;

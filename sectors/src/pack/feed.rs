@@ -12,8 +12,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::backpressure::{PieceSender, PipelineClosed};
 use super::cutter::{ContentCutter, FileInput};
-use super::outlet::{Outlet, PipelineClosed};
 use super::patch::Patcher;
 use super::prefetch::{DiskFetcher, PrefetchedChanges};
 use super::spans::{DataSpan, DataSpans, split};
@@ -21,17 +21,17 @@ use super::stream::StreamOrigin;
 use super::tracking::{BlockTracking, HashUse, is_written_in_place};
 use super::work::{LargeEnd, LargeFile, PieceBody, StoreMode, is_too_deep};
 use super::{CloneUse, PackContext, PackError, PackTask};
-use crate::attrs;
-use crate::blocks::{BlockHashes, TRACKED_MIN};
 use crate::catalog::CatalogError;
-use crate::database;
-use crate::diff::{EntryChange, FetchedBody, FetchedEntry, GeneratedEntry};
-use crate::entry::{EntryKind, Meta, Xattrs};
-use crate::form::{FormReader, judged_name};
+use crate::dedup::blocks::{BlockHashes, TRACKED_MIN};
+use crate::format::pax::{self, SparseMap};
 use crate::limits::SMALL_FILE_MAX;
 use crate::page_cache::DropBehind;
-use crate::pax::{self, SparseMap};
-use crate::walk::{InUse, OpenedFile, ScannedEntry};
+use crate::ransomware::content_profile::{ProfileReader, judged_name};
+use crate::scan::database;
+use crate::scan::diff::{EntryChange, FetchedBody, FetchedEntry, GeneratedEntry};
+use crate::scan::walk::{InUse, OpenedFile, ScannedEntry};
+use crate::tree::attrs;
+use crate::tree::entry::{EntryKind, Meta, Xattrs};
 
 /// Bytes of small files in one batch: one frame's worth.
 const BATCH_BYTES: u64 = 1 << 20;
@@ -45,19 +45,19 @@ const LARGE_RETRIES: u32 = 1;
 struct Feed<'a> {
     shared: &'a PackContext<'a>,
     task: &'a PackTask,
-    out: Outlet<'a>,
+    out: PieceSender<'a>,
     batch: Vec<EntryChange>,
     batch_bytes: u64,
     /// The paths of databases that were stored with their logs' changes, for as long as their logs may follow.
     whole_databases: Vec<Vec<u8>>,
 }
 
-/// A large file that is open and ready to be cut.
+/// A large file that is open and ready to be interrupted.
 struct OpenedLarge {
     file: OpenedFile,
     meta: Meta,
     xattrs: Xattrs,
-    form: FormReader,
+    form: ProfileReader,
     /// `file` is a clone or a copy of a database, so it cannot change.
     is_copy: bool,
     /// It is a database that needs no log.
@@ -96,7 +96,12 @@ impl LargeReading {
 }
 
 /// Runs until the changes or the later stages end.
-pub(super) fn run<I>(shared: &PackContext<'_>, task: &PackTask, changes: I, out: Outlet<'_>) -> Result<(), PackError>
+pub(super) fn run<I>(
+    shared: &PackContext<'_>,
+    task: &PackTask,
+    changes: I,
+    out: PieceSender<'_>,
+) -> Result<(), PackError>
 where
     I: Iterator<Item = Result<EntryChange, CatalogError>>,
 {
@@ -235,7 +240,7 @@ impl Feed<'_> {
         let live = seen.open()?;
         let (mut meta, may_hide_writes) = self.shared.fresh.meta_of_seen(&live, seen)?;
         if !seen.is_still(&meta) {
-            return Err(io::Error::other("another file took its place while it was scanned"));
+            return Err(io::Error::other(t!("another file took its place while it was scanned")));
         }
         if may_hide_writes {
             // The inode 0 makes the next backup read it again.
@@ -250,7 +255,7 @@ impl Feed<'_> {
             None => (live, meta),
         };
         let has_changed = seen.had_base || self.shared.settings.is_full;
-        let form = FormReader::of_file(judged_name(&self.task.prefix, &seen.path), &file, meta.size, has_changed)?;
+        let form = ProfileReader::of_file(judged_name(&self.task.prefix, &seen.path), &file, meta.size, has_changed)?;
         // Spans beyond the tar's map are found later.
         let spans_max = SPARSE_MAP_MAX + 1;
         let spans = DataSpans::of(&file, meta.size).take(spans_max).collect::<io::Result<Vec<DataSpan>>>()?;

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use rustix::fs::{IFlags, ioctl_getflags};
 use rustix::io::Errno;
 
-use super::untold::{AffectedPaths, OmittedAttributes};
-use crate::walk::ScannedEntry;
+use super::unreadable_xattrs::{AffectedPaths, OmittedAttributes};
+use crate::scan::walk::ScannedEntry;
 
 /// Flags that people set, with their letters. File systems set most others by themselves.
 const LETTERS: [(IFlags, char); 7] = [
@@ -56,7 +56,7 @@ impl FlaggedEntries {
 
     pub fn report(&self) -> Option<OmittedAttributes> {
         let found = self.found.lock();
-        let why = format!("a restore does not set them again (+{})", letters(found.0));
+        let why = t!("a restore does not set them again (+{})", letters(found.0));
         if found.0 == 0 { None } else { Some(found.1.report("chattr flags", why)) }
     }
 }

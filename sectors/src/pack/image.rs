@@ -6,11 +6,11 @@
 use std::fs::File;
 
 use super::{PackContext, PackTask};
-use crate::attrs;
-use crate::database::{self, NoDatabaseCopy};
-use crate::entry::{Meta, Stamp};
 use crate::limits::SMALL_FILE_MAX;
-use crate::walk::{InUse, ScannedEntry};
+use crate::scan::database::{self, NoDatabaseCopy};
+use crate::scan::walk::{InUse, ScannedEntry};
+use crate::tree::attrs;
+use crate::tree::entry::{Meta, Stamp};
 
 /// Which files are read from a reflink copy, where their file system supports that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl PackTask {
         let is_worth_a_clone = again || (may_be_written && now.size >= SMALL_FILE_MAX);
         let clone = || match self.clones {
             CloneUse::Always => seen.image(file),
-            CloneUse::WhenWritten if is_worth_a_clone && crate::clone::may_support(file) => seen.image(file),
+            CloneUse::WhenWritten if is_worth_a_clone && crate::system::reflink::may_support(file) => seen.image(file),
             CloneUse::WhenWritten | CloneUse::Never => None,
         };
         let has_active_log = seen.in_use == Some(InUse::Database);

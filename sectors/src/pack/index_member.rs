@@ -7,9 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
-use crate::above::ParentFolder;
-use crate::accounts::IndexAccounts;
 use crate::ids::{LayerId, SectorId, SourceId};
+use crate::tree::accounts::IndexAccounts;
+use crate::tree::ancestors::ParentFolder;
 
 /// The index member (`docs/dev/format.md` §4.1).
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct IndexJson {
     pub catalogs: Vec<IndexPart>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub system: Option<IndexSystem>,
-    /// Where the state lies, in the record of a side backup.
+    /// Where the state lies, in the record of an offline backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<(u64, u64)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -75,7 +75,7 @@ pub struct IndexPart {
 pub struct IndexSystem {
     pub state: (u64, u64),
     pub secret: (u64, u64),
-    /// The channels for notices, if the zone has any.
+    /// The channels for notifications, if the zone has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notices: Option<(u64, u64)>,
     /// The records of devices.

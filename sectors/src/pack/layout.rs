@@ -5,11 +5,11 @@
 //! locations, and writes the catalog. It seals the sector when that is full, is due, or reaches another limit of the
 //! format.
 //!
-//! A sector never ends inside a tar member, and always keeps room for the catalog part under way and for its index
+//! A sector never ends inside a tar member, and always keeps space for the catalog part under way and for its index
 //! member. All extents of a unit get their sector before any of its lines is written, because a line may end the
 //! sector.
 
-mod news;
+mod catalog_lines;
 mod parts;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -21,24 +21,24 @@ use crossbeam_channel::{Receiver, Sender};
 use super::index_member::{IndexAbove, IndexJson, IndexPart, IndexStarts};
 use super::links::LinkHolders;
 use super::tracking::{HashTracker, HashUse};
-use super::unit::{BufferedChunk, HERE, PackUnit, UnitFrame, UnitNews};
+use super::unit::{BufferedChunk, HERE, PackUnit, UnitEvent, UnitFrame};
 use super::work::{DonePiece, LargeFile};
 use super::{PackBounds, PackContext, PackError, PackReport, PackSettings, PackTask, PlacedPart, SectorSupply};
-use crate::above::ParentFolder;
-use crate::accounts::{IndexAccounts, SystemAccounts};
 use crate::catalog::{CatalogPartWriter, SectorTable};
-use crate::entry::Extent;
-use crate::extents::{Extents, ExtentsBuilder};
-use crate::frames::FrameWriter;
+use crate::dedup::index::ChunkLocation;
+use crate::format::frames::FrameWriter;
+use crate::format::sector_writer::{SealJob, SectorWriter};
 use crate::ids::{LayerId, SectorId, SourceId};
-use crate::index::ChunkLocation;
-use crate::sector_writer::{SealJob, SectorWriter};
+use crate::tree::accounts::{IndexAccounts, SystemAccounts};
+use crate::tree::ancestors::ParentFolder;
+use crate::tree::entry::Extent;
+use crate::tree::extents::{Extents, ExtentsBuilder};
 
 /// A catalog part is written when it has grown to this. That bounds the memory for writing it and for reading it.
 const PART_FLUSH_LEN: usize = 2 << 20;
 
-/// Room kept for the index member, the end of the tar and the rest that closes a sector.
-const CLOSING_ROOM: u64 = 64 << 10;
+/// Space kept for the index member, the end of the tar and the rest that closes a sector.
+const CLOSING_SPACE: u64 = 64 << 10;
 
 /// The sector that is being written.
 struct CurrentSector {
@@ -200,7 +200,7 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
 
     /// Bytes that closing the sector will take, about, with a catalog part of this length under way.
     fn reserve_with(&self, part_len: u64) -> u64 {
-        let without_lists = CLOSING_ROOM + part_len + part_len / 64;
+        let without_lists = CLOSING_SPACE + part_len + part_len / 64;
         let Some(open) = &self.open else { return without_lists };
         let folders: usize = open.above.iter().map(|above| above.folders.len() + 2).sum();
         let above_len = ParentFolder::JSON_LEN_MAX * folders as u64;
@@ -233,13 +233,13 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
         open.writer.frames() >= frames || open.parts.len() >= parts || open.refs.len() >= refs
     }
 
-    /// Goes on to the next sector if the open one is due or crowded, or has no room for `need` bytes.
-    fn make_room(&mut self, need: u64) -> Result<(), PackError> {
+    /// Goes on to the next sector if the open one is due or crowded, or has no space for `need` bytes.
+    fn make_space(&mut self, need: u64) -> Result<(), PackError> {
         let open = self.open.as_ref().ok_or(PackError::Threads)?;
         let at_least = if need > self.room() {
-            need + 2 * CLOSING_ROOM
+            need + 2 * CLOSING_SPACE
         } else if self.sectors.is_due(open.writer.raw_len()) || self.is_crowded() {
-            // Whole members that are on their way were promised the room of this class.
+            // Whole members that are on their way were promised the space of this class.
             open.writer.class_len()
         } else {
             return Ok(());
@@ -295,8 +295,8 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
         let catalog = 300 * unit.news.len() as u64;
         let need = unit.raw_len() as u64 + catalog;
         if !is_inside_member && !unit.frames.is_empty() {
-            // A whole member was promised its room, but a long catalog may have taken that since.
-            self.make_room(if unit.open_end { unit.member_len + unit.member_len / 128 } else { need })?;
+            // A whole member was promised its space, but a long catalog may have taken that since.
+            self.make_space(if unit.open_end { unit.member_len + unit.member_len / 128 } else { need })?;
         }
         let open = self.open.as_mut().ok_or(PackError::Threads)?;
         let base = open.writer.tar_len();
@@ -320,10 +320,10 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
         // All extents get their sector first: it may end with any line of the catalog.
         for news in &mut unit.news {
             match news {
-                UnitNews::Entry(entry) | UnitNews::Moved(entry, _) => {
+                UnitEvent::Entry(entry) | UnitEvent::Moved(entry, _) => {
                     self.settle(entry.extents.in_memory(), base, !unit.is_patches, shared)?
                 }
-                UnitNews::Extents(extents) | UnitNews::Overlaps(extents) => {
+                UnitEvent::Extents(extents) | UnitEvent::Overlaps(extents) => {
                     self.settle(extents, base, !unit.is_patches, shared)?
                 }
                 _ => {}

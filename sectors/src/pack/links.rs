@@ -8,9 +8,9 @@ use std::collections::HashSet;
 use std::ops::Range;
 
 use super::PackError;
-use super::unit::{HERE, PackUnit, UnitNews};
-use crate::entry::{Entry, EntryKind, Extent, Meta};
-use crate::frames::FrameWriter;
+use super::unit::{HERE, PackUnit, UnitEvent};
+use crate::format::frames::FrameWriter;
+use crate::tree::entry::{Entry, EntryKind, Extent, Meta};
 
 /// Files with several names that are remembered for one sector: about 8 MiB. Links to further ones get no member.
 const HOLDERS_MAX: usize = 200_000;
@@ -56,8 +56,8 @@ impl LinkHolders {
     /// Takes the sector's next unit, and compresses it again without its dangling links if it has any.
     pub fn remove_dangling(&mut self, unit: &mut PackUnit, writer: &mut FrameWriter) -> Result<(), PackError> {
         let UnitLinks { holders, members, tar } = std::mem::take(&mut unit.links);
-        let room = HOLDERS_MAX - self.0.len();
-        self.0.extend(holders.into_iter().take(room));
+        let space = HOLDERS_MAX - self.0.len();
+        self.0.extend(holders.into_iter().take(space));
         // For each removed member: its old end, and the bytes removed up to there.
         let mut shifts = Vec::new();
         let mut kept = Vec::new();
@@ -72,7 +72,7 @@ impl LinkHolders {
         }
         kept.extend_from_slice(&tar[from..]);
         for news in &mut unit.news {
-            let (UnitNews::Entry(entry) | UnitNews::Moved(entry, _)) = news else { continue };
+            let (UnitEvent::Entry(entry) | UnitEvent::Moved(entry, _)) = news else { continue };
             for extent in entry.extents.in_memory() {
                 if let Extent::Data { sector: HERE, offset, .. } = extent {
                     let before = &shifts[..shifts.partition_point(|(end, _)| *end <= *offset)];

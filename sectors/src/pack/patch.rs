@@ -1,5 +1,5 @@
 //! A large file that is written in place changes in a few blocks, and storing their whole chunks again would waste much
-//! room. So it is compared with its former content, position by position, by block hashes (decision 0140).
+//! space. So it is compared with its former content, position by position, by block hashes (decision 0140).
 //!
 //! Unchanged runs name the former extents, or parts of them. Changed runs go to the chunker like any new data, so
 //! content that has moved is still found by the index.
@@ -11,13 +11,13 @@ use std::ops::Range;
 
 use super::PackContext;
 use super::tracking::BlockTracking;
-use crate::blocks::grains::{self, Grain};
-use crate::blocks::{BlockHash, BlockHashes, blocks};
 use crate::crypto::keyed_fingerprint;
-use crate::entry::Extent;
-use crate::extents::{Extents, ExtentsIter};
+use crate::dedup::blocks::dirty_bitmap::{self, DirtyBlock};
+use crate::dedup::blocks::{BlockHash, BlockHashes, blocks};
 use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
-use crate::walk::FormerContent;
+use crate::scan::walk::PreviousContent;
+use crate::tree::entry::Extent;
+use crate::tree::extents::{Extents, ExtentsIter};
 
 /// A shorter run beside a change is stored again, bytes. Its extent would soon have cost more in catalogs.
 const RUN_MIN: u64 = 12 << 10;
@@ -39,7 +39,7 @@ pub(super) type RunSink<'a, E> = dyn FnMut(&[u8], Option<UnchangedRun>) -> Resul
 
 pub(super) struct Patcher<'a> {
     shared: &'a PackContext<'a>,
-    former: &'a FormerContent,
+    former: &'a PreviousContent,
     hashes: Option<BlockHashes>,
     /// Whether the former hashes have records of grains, and whether the new ones get them.
     had_grains: bool,
@@ -61,14 +61,14 @@ pub(super) struct Patcher<'a> {
 impl<'a> Patcher<'a> {
     pub fn new(
         shared: &'a PackContext<'a>,
-        former: &'a FormerContent,
+        former: &'a PreviousContent,
         hashes: Option<BlockHashes>,
         tracking: BlockTracking,
     ) -> Self {
         let mut later = former.extents.iter();
         let next = later.next().and_then(Result::ok);
         let had_grains = match &hashes {
-            Some(hashes) => hashes.read(0, 1) == [grains::SIGN],
+            Some(hashes) => hashes.read(0, 1) == [dirty_bitmap::SIGN],
             None => false,
         };
         Self {
@@ -132,7 +132,7 @@ impl<'a> Patcher<'a> {
     /// The length of the next extent's grain records, counted in hashes, in a cache file with or without grains.
     fn records_len(&self, has_grains: bool) -> usize {
         match self.next {
-            Some(next) if has_grains => grains::records_len(self.rest_at, next.len()),
+            Some(next) if has_grains => dirty_bitmap::records_len(self.rest_at, next.len()),
             _ => 0,
         }
     }
@@ -145,7 +145,7 @@ impl<'a> Patcher<'a> {
         }
     }
 
-    fn grains(&self) -> Vec<Grain> {
+    fn grains(&self) -> Vec<DirtyBlock> {
         let Some(Extent::Data { len, fingerprint, .. }) = self.usable() else { return Vec::new() };
         self.shared.hasher.grains(&self.cached(0, self.records_len(self.had_grains)), &fingerprint, self.rest_at, len)
     }
@@ -156,7 +156,7 @@ impl<'a> Patcher<'a> {
         let Some(Extent::Data { sector, offset, .. }) = self.usable() else { return Ok(0) };
         let mut extents = Vec::new();
         let mut saves = false;
-        for Grain { range, fingerprint } in self.grains() {
+        for DirtyBlock { range, fingerprint } in self.grains() {
             saves = saves || is_unchanged(self.rest_at + range.start as u64..self.rest_at + range.end as u64)?;
             extents.push(Extent::Data {
                 sector,

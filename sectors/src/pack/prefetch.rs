@@ -12,12 +12,12 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::catalog::CatalogError;
-use crate::diff::EntryChange;
-use crate::entry::EntryKind;
 use crate::limits::SMALL_FILE_MAX;
 use crate::medium::Medium;
 use crate::page_cache;
-use crate::walk::ScannedEntry;
+use crate::scan::diff::EntryChange;
+use crate::scan::walk::ScannedEntry;
+use crate::tree::entry::EntryKind;
 
 /// The weight of a window: bytes of its files, and [`ENTRY_WEIGHT`] for each entry.
 const WINDOW_WEIGHT: u64 = 64 << 20;
@@ -210,7 +210,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
-    use crate::entry::Meta;
+    use crate::tree::entry::Meta;
 
     /// Notes the inodes that are fetched.
     impl Fetcher for &mut Vec<u64> {
@@ -225,7 +225,7 @@ mod tests {
     }
 
     fn file(ino: u64, size: u64) -> EntryChange {
-        let any = crate::attrs::meta_of(std::fs::File::open("/").unwrap()).unwrap();
+        let any = crate::tree::attrs::meta_of(std::fs::File::open("/").unwrap()).unwrap();
         EntryChange::Put(ScannedEntry::remote(Vec::new(), Vec::new(), Meta { kind: EntryKind::File, ino, size, ..any }))
     }
 

@@ -10,16 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::PackContext;
+use super::backpressure::{PieceSender, PipelineClosed};
 use super::cutter::{BUFFER_LEN, PIECE_LEN, READ_LEN};
-use super::outlet::{Outlet, PipelineClosed};
 use super::tracking::BlockTracking;
 use super::work::{LargeEnd, LargeFile, PieceBody, PiecePart, StoreMode};
-use crate::chunk::ChunkSizes;
-use crate::diff::UnsteadyContent;
-use crate::entry::{Meta, Xattrs};
-use crate::form::{FormReader, is_named_in_place};
-use crate::frames::FrameWriter;
-use crate::walk::FallbackEntry;
+use crate::dedup::chunk::ChunkSizes;
+use crate::format::frames::FrameWriter;
+use crate::ransomware::content_profile::{ProfileReader, is_named_in_place};
+use crate::scan::diff::UnsteadyContent;
+use crate::scan::walk::FallbackEntry;
+use crate::tree::entry::{Meta, Xattrs};
 
 /// The origin of a stream, which decides the length of its chunks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ fn end_of_stream(error: Option<io::Error>) -> LargeEnd {
 
 pub(super) fn feed(
     shared: &PackContext<'_>,
-    out: &mut Outlet<'_>,
+    out: &mut PieceSender<'_>,
     path: &[u8],
     meta: Meta,
     (xattrs, fallback): (Xattrs, FallbackEntry),
@@ -100,7 +100,7 @@ pub(super) fn feed(
         }
         if origin == StreamOrigin::File {
             let has_changed = fallback.lost.is_none() || shared.settings.is_full;
-            let begin = || FormReader::new(path, &buf[..used], at_end, has_changed);
+            let begin = || ProfileReader::new(path, &buf[..used], at_end, has_changed);
             form.get_or_insert_with(begin).add(at, &buf[..cut]);
         }
         let mut next = shared.buffers.take_full(BUFFER_LEN);

@@ -17,20 +17,21 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
+use zoneward_base::message::Text;
 
 use super::*;
 use crate::catalog::{CatalogError, CatalogLine, MergedEntries, PartReader};
 use crate::cert::NodeCertificate;
 use crate::crypto::{Secret32, Signer, SigningKey};
-use crate::database;
-use crate::diff::{Differ, EntryChange};
-use crate::entry::{Entry, Extent};
 use crate::extract::ExtractRoot;
-use crate::header::HeaderCore;
+use crate::format::header::HeaderCore;
+use crate::format::sector_reader::{ExpectedSector, SectorIn, SectorReadError, SectorReader};
 use crate::ids::{CheckpointId, CopyId, Digest, NodeId, ZoneAlias, ZoneId};
 use crate::restore::{self, NoReadableCopy, OpenSectors, RestoreReport};
-use crate::sector_reader::{ExpectedSector, SectorIn, SectorReadError, SectorReader};
-use crate::walk::{ScannedEntry, Walk, WalkOptions};
+use crate::scan::database;
+use crate::scan::diff::{Differ, EntryChange};
+use crate::scan::walk::{ScannedEntry, Walk, WalkOptions};
+use crate::tree::entry::{Entry, Extent};
 
 const KEY: [u8; 32] = [5; 32];
 const NODE: NodeId = NodeId([2; 16]);
@@ -212,7 +213,7 @@ impl OpenSectors for Shelf {
         }
         let open = SectorReader::open(bytes.clone(), header, &owner().public_key(), dek, &ExpectedSector::default());
         open.map(Arc::new).map_err(|e| NoReadableCopy {
-            why: e.to_string(),
+            why: Text::plain(e.to_string()),
             damage: e.is_damage(),
             owner_only: e.is_owner_only(),
         })
@@ -224,7 +225,11 @@ impl OpenSectors for Shelf {
         _: &Arc<SectorReader>,
         why: &SectorReadError,
     ) -> Result<Arc<SectorReader>, NoReadableCopy> {
-        Err(NoReadableCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
+        Err(NoReadableCopy {
+            why: Text::plain(why.to_string()),
+            damage: why.is_damage(),
+            owner_only: why.is_owner_only(),
+        })
     }
 }
 
@@ -284,7 +289,7 @@ fn pack_changes(
     let task = PackTask { databases: shelf.writer.clone().map(|w| w as Arc<dyn DatabaseCopier>), ..task(src, layer) };
     // Where a program writes, all files changed just now.
     let settings = if shelf.writer.is_some() {
-        PackSettings::of_live(2, 2, 0, FormUse::Complete)
+        PackSettings::of_live(2, 2, 0, ProfileMode::Complete)
     } else {
         PackSettings::of_stored(2, 2)
     };
@@ -307,10 +312,10 @@ fn bring_back(shelf: &Shelf, layers: &[LayerId], to: &Path, fresh: bool) -> Rest
 }
 
 /// Bytes that do not compress.
-/// The record of a file that lies on no disk.
-fn meta_of(content: &[u8]) -> crate::entry::Meta {
-    let any = crate::attrs::meta_of(tempfile::tempfile().unwrap()).unwrap();
-    crate::entry::Meta { size: content.len() as u64, nlink: 1, ..any }
+/// The record of a file that is on no disk.
+fn meta_of(content: &[u8]) -> crate::tree::entry::Meta {
+    let any = crate::tree::attrs::meta_of(tempfile::tempfile().unwrap()).unwrap();
+    crate::tree::entry::Meta { size: content.len() as u64, nlink: 1, ..any }
 }
 
 /// Packs one file, and checks that it comes back. Returns its entry and the new bytes.

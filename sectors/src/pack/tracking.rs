@@ -1,6 +1,6 @@
-//! Block hashes take room in the home, and help only with files that are changed in place. This chooses the files whose
-//! hashes are kept, and writes them: files that look like disks or databases, and files of which a part has been seen
-//! to change.
+//! Block hashes take space in the state directory, and help only with files that are changed in place. This chooses the
+//! files whose hashes are kept, and writes them: files that look like disks or databases, and files of which a part has
+//! been seen to change.
 //!
 //! The hashes are only a cache. A failure to write them is reported, and fails no backup.
 
@@ -8,10 +8,10 @@ use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 
-use crate::blocks::{BlockHash, NewHashes};
-use crate::database;
-use crate::extents::Extents;
-use crate::form::is_named_in_place;
+use crate::dedup::blocks::{BlockHash, NewHashes};
+use crate::ransomware::content_profile::is_named_in_place;
+use crate::scan::database;
+use crate::tree::extents::Extents;
 
 /// The use that a packer makes of block hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

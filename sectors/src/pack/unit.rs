@@ -12,14 +12,14 @@ use blake3::hazmat::ChainingValue;
 
 use super::PackError;
 use super::links::UnitLinks;
-use super::moving::UnmovedContent;
+use super::repack::UnmovedContent;
 use super::work::{LargeEnd, LargeFile};
-use crate::blocks::BlockHash;
-use crate::entry::{Entry, Extent};
-use crate::frames::{FrameWriter, stored_len};
+use crate::dedup::blocks::BlockHash;
+use crate::format::frames::{FrameWriter, stored_len};
+use crate::format::pax;
 use crate::limits::FRAME_TAR_MAX;
-use crate::pax;
-use crate::walk::FallbackEntry;
+use crate::scan::walk::FallbackEntry;
+use crate::tree::entry::{Entry, Extent};
 
 /// The placeholder in an extent for the sector that the last stage will choose. The offset then counts from the unit's
 /// start.
@@ -55,11 +55,11 @@ pub(super) struct PackUnit {
     /// Its content is short patches. The index does not list them: they would fill it, and no lookup would ask for
     /// them.
     pub is_patches: bool,
-    pub news: Vec<UnitNews>,
+    pub news: Vec<UnitEvent>,
 }
 
 /// One message for the catalog or the report. The last stage handles them in order.
-pub(super) enum UnitNews {
+pub(super) enum UnitEvent {
     Entry(Entry),
     /// A hard link. It counts as unread if its first name does.
     Link(Entry, FallbackEntry),

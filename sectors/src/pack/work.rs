@@ -15,25 +15,25 @@ use std::sync::atomic::Ordering;
 use crossbeam_channel::{Receiver, Sender, select_biased};
 
 use super::chunks::HashedPart;
-use super::moving::MovedPiece;
+use super::repack::MovedPiece;
 use super::tracking::BlockTracking;
-use super::unit::{HERE, PackUnit, UnitNews};
+use super::unit::{HERE, PackUnit, UnitEvent};
 use super::{PackContext, PackError, PackTask};
-use crate::attrs;
-use crate::blocks::BlockHash;
 use crate::catalog::CatalogLine;
-use crate::diff::{EntryChange, FetchedBody, FetchedEntry, GeneratedEntry};
-use crate::entry::{Entry, EntryKind, Extent, Meta, Xattrs};
-use crate::extents::Extents;
-use crate::form::{ContentForm, judged_name};
-use crate::frames::FrameWriter;
+use crate::dedup::blocks::BlockHash;
+use crate::format::frames::FrameWriter;
+use crate::format::leaves::ChunkHash;
+use crate::format::pax;
+use crate::format::sector_writer::SealJob;
 use crate::fsx;
-use crate::leaves::ChunkHash;
 use crate::limits::{PATH_LEN_MAX, SMALL_FILE_MAX, WHOLE_PATH_LEN_MAX};
 use crate::page_cache::DropBehind;
-use crate::pax;
-use crate::sector_writer::SealJob;
-use crate::walk::{FallbackEntry, ScannedEntry};
+use crate::ransomware::content_profile::{ContentProfile, judged_name};
+use crate::scan::diff::{EntryChange, FetchedBody, FetchedEntry, GeneratedEntry};
+use crate::scan::walk::{FallbackEntry, ScannedEntry};
+use crate::tree::attrs;
+use crate::tree::entry::{Entry, EntryKind, Extent, Meta, Xattrs};
+use crate::tree::extents::Extents;
 
 /// How often a small file is read at most, if it keeps changing.
 const SMALL_RETRIES: u32 = 3;
@@ -105,7 +105,7 @@ pub(super) enum PiecePart {
     Hole(u64),
     /// An extent of the former content, and its block hashes. The buffer does not have its bytes.
     Kept(Extent, Vec<BlockHash>),
-    /// Bytes that lie inside an extent of the former content, at this place.
+    /// Bytes that are inside an extent of the former content, at this place.
     Inside {
         len: usize,
         sector: u32,
@@ -133,7 +133,7 @@ pub(super) struct LargeEnd {
     /// The file is read again, so this reading gets no entry.
     pub again: bool,
     pub error: Option<io::Error>,
-    pub form: ContentForm,
+    pub form: ContentProfile,
 }
 
 /// A finished piece. The last stage places pieces in the order of `seq`.
@@ -241,18 +241,18 @@ impl PackWorker<'_> {
                 if !hashes.is_empty()
                     && let Some(last) = units.last_mut()
                 {
-                    last.news.push(UnitNews::Hashes { hashes, shares });
+                    last.news.push(UnitEvent::Hashes { hashes, shares });
                 }
                 *read = buf;
                 if let Some(end) = end {
-                    units.push(PackUnit { news: vec![UnitNews::LargeEnd(large, end)], ..PackUnit::default() });
+                    units.push(PackUnit { news: vec![UnitEvent::LargeEnd(large, end)], ..PackUnit::default() });
                 }
                 Ok(units)
             }
             PieceBody::Lines(lines) => Ok(vec![self.moved_lines(lines)?]),
             PieceBody::Extents(moved) => self.moved_extents(piece.seq, moved),
             PieceBody::Failed { path, error, fallback } => {
-                Ok(vec![PackUnit { news: vec![UnitNews::Failed { path, error, fallback }], ..PackUnit::default() }])
+                Ok(vec![PackUnit { news: vec![UnitEvent::Failed { path, error, fallback }], ..PackUnit::default() }])
             }
         }
     }
@@ -279,34 +279,34 @@ impl PackWorker<'_> {
         for change in changes {
             let start = tar.len();
             let news = match change {
-                EntryChange::Gone(path) => UnitNews::Gone(path),
+                EntryChange::Gone(path) => UnitEvent::Gone(path),
                 EntryChange::Fetched(fetched) => {
                     if fetched.entry.unsteady {
-                        unit.news.push(UnitNews::Unsteady(fetched.entry.path.clone()));
+                        unit.news.push(UnitEvent::Unsteady(fetched.entry.path.clone()));
                     }
                     self.fetched(&mut tar, *fetched)
                 }
-                EntryChange::Keep(entry) => UnitNews::Kept(entry),
+                EntryChange::Keep(entry) => UnitEvent::Kept(entry),
                 // The first stage reads disks, and puts none into a batch.
                 EntryChange::Disk(_) => return Err(PackError::Threads),
                 EntryChange::Made(GeneratedEntry { path, meta, .. }) => {
                     pax::append_header(&mut tar, &member_name(&self.task.prefix, &path), &meta, b"", &[], 0, None);
-                    UnitNews::Entry(Entry {
+                    UnitEvent::Entry(Entry {
                         path,
                         meta,
                         xattrs: Xattrs::new(),
                         link: Vec::new(),
                         extents: Extents::default(),
                         unsteady: false,
-                        form: ContentForm::default(),
+                        form: ContentProfile::default(),
                     })
                 }
                 EntryChange::Put(seen) if seen.formless.is_some() => {
                     let Some(entry) = self.with_form(&seen).or_else(|| seen.line.as_deref().cloned()) else { continue };
-                    UnitNews::Kept(entry)
+                    UnitEvent::Kept(entry)
                 }
                 EntryChange::Put(seen) | EntryChange::Link { seen, .. } if is_too_deep(self.task, &seen) => {
-                    failed(&seen, io::Error::other(format!("its path is longer than {WHOLE_PATH_LEN_MAX} bytes")))
+                    failed(&seen, io::Error::other(t!("its path is longer than {WHOLE_PATH_LEN_MAX} bytes")))
                 }
                 EntryChange::Link { seen, holder } => self.link(&mut tar, &seen, holder),
                 EntryChange::Put(seen) if seen.meta.kind == EntryKind::File => {
@@ -314,7 +314,7 @@ impl PackWorker<'_> {
                 }
                 EntryChange::Put(seen) => self.other(&mut tar, &seen),
             };
-            if let UnitNews::Entry(entry) | UnitNews::Link(entry, _) = &news {
+            if let UnitEvent::Entry(entry) | UnitEvent::Link(entry, _) = &news {
                 unit.links.note(entry, start..tar.len());
             }
             unit.news.push(news);
@@ -336,8 +336,8 @@ impl PackWorker<'_> {
         }
     }
 
-    /// The stored entry of an unchanged file, with its form. `None` if the file cannot be read, or has changed since the
-    /// scan. That is no failure, because the backup has its content. The next backup tries again.
+    /// The stored entry of an unchanged file, with its form. `None` if the file cannot be read, or has changed since
+    /// the scan. That is no failure, because the backup has its content. The next backup tries again.
     fn with_form(&self, seen: &ScannedEntry) -> Option<Entry> {
         let stored = seen.formless.as_ref()?;
         self.shared.progress.current.tell(&seen.path);
@@ -351,7 +351,7 @@ impl PackWorker<'_> {
         stored.with_form(judged_name(&self.task.prefix, &seen.path), &head[..len])
     }
 
-    fn link(&self, tar: &mut Vec<u8>, seen: &ScannedEntry, holder: Vec<u8>) -> UnitNews {
+    fn link(&self, tar: &mut Vec<u8>, seen: &ScannedEntry, holder: Vec<u8>) -> UnitEvent {
         let prefix = &self.task.prefix;
         let meta = Meta { kind: EntryKind::HardLink, ..seen.meta };
         let name = member_name(prefix, &seen.path);
@@ -361,17 +361,15 @@ impl PackWorker<'_> {
         entry.link = holder;
         // Its bytes count with the first name.
         let FallbackEntry { lost, line } = seen.fallback();
-        UnitNews::Link(entry, FallbackEntry { lost: lost.map(|_| 0), line })
+        UnitEvent::Link(entry, FallbackEntry { lost: lost.map(|_| 0), line })
     }
 
     /// Directories, symbolic links, fifos and devices.
-    fn other(&self, tar: &mut Vec<u8>, seen: &ScannedEntry) -> UnitNews {
+    fn other(&self, tar: &mut Vec<u8>, seen: &ScannedEntry) -> UnitEvent {
         let read = || -> io::Result<(Xattrs, Vec<u8>)> {
             let link = if seen.meta.kind == EntryKind::Symlink { seen.read_link()? } else { Vec::new() };
             if seen.meta.kind == EntryKind::Symlink && !(1..=PATH_LEN_MAX).contains(&link.len()) {
-                return Err(io::Error::other(format!(
-                    "the link's target is empty, or longer than {PATH_LEN_MAX} bytes"
-                )));
+                return Err(io::Error::other(t!("the link's target is empty, or longer than {PATH_LEN_MAX} bytes")));
             }
             Ok((self.shared.untold.take(&seen.path, seen.xattrs()?), link))
         };
@@ -384,22 +382,22 @@ impl PackWorker<'_> {
                 pax::append_header(tar, &name, &seen.meta, &link, &xattrs, 0, None);
                 let mut entry = self.entry(seen, seen.meta, xattrs);
                 entry.link = link;
-                UnitNews::Entry(entry)
+                UnitEvent::Entry(entry)
             }
             Err(error) => failed(seen, error),
         }
     }
 
-    fn small(&self, tar: &mut Vec<u8>, seen: &ScannedEntry, news: &mut Vec<UnitNews>) -> UnitNews {
+    fn small(&self, tar: &mut Vec<u8>, seen: &ScannedEntry, news: &mut Vec<UnitEvent>) -> UnitEvent {
         let start = tar.len();
         self.shared.progress.current.tell(&seen.path);
         for left in (0..SMALL_RETRIES).rev() {
             tar.truncate(start);
             match self.small_once(tar, seen, left) {
-                Ok((entry, true)) => return UnitNews::Entry(entry),
+                Ok((entry, true)) => return UnitEvent::Entry(entry),
                 Ok((entry, false)) if left == 0 => {
-                    news.push(UnitNews::Unsteady(entry.path.clone()));
-                    return UnitNews::Entry(entry);
+                    news.push(UnitEvent::Unsteady(entry.path.clone()));
+                    return UnitEvent::Entry(entry);
                 }
                 Ok(_) => {}
                 Err(error) => {
@@ -408,7 +406,7 @@ impl PackWorker<'_> {
                 }
             }
         }
-        failed(seen, io::Error::other("it kept changing"))
+        failed(seen, io::Error::other(t!("it kept changing")))
     }
 
     /// Reads a small file into the tar. The flag tells whether the content is consistent. `left` is how often the file
@@ -418,10 +416,10 @@ impl PackWorker<'_> {
         let file = seen.open()?;
         let (meta, may_hide_writes) = self.shared.fresh.meta_of_seen(&file, seen)?;
         if !seen.is_still(&meta) {
-            return Err(io::Error::other("another file took its place while it was scanned"));
+            return Err(io::Error::other(t!("another file took its place while it was scanned")));
         }
         if meta.size > GROWN_MAX {
-            return Err(io::Error::other("it grew while it was scanned; the next backup takes it"));
+            return Err(io::Error::other(t!("it grew while it was scanned; the next backup takes it")));
         }
         let xattrs = self.shared.untold.take(&seen.path, attrs::told_xattrs(&file));
         self.shared.flagged.look(seen, &file);
@@ -472,7 +470,7 @@ impl PackWorker<'_> {
         let size = tar.len() - body;
         let name = judged_name(&self.task.prefix, &entry.path);
         let settings = self.shared.settings;
-        entry.form = settings.form(name, || ContentForm::of(name, &tar[body..], had_base || settings.is_full));
+        entry.form = settings.form(name, || ContentProfile::of(name, &tar[body..], had_base || settings.is_full));
         if size > 0 {
             let fingerprint = self.fingerprint(&tar[body..]);
             let known = self.known(&fingerprint, size);
@@ -491,12 +489,12 @@ impl PackWorker<'_> {
         }
     }
 
-    fn fetched(&self, tar: &mut Vec<u8>, FetchedEntry { mut entry, body, fallback }: FetchedEntry) -> UnitNews {
+    fn fetched(&self, tar: &mut Vec<u8>, FetchedEntry { mut entry, body, fallback }: FetchedEntry) -> UnitEvent {
         let content = match body {
             FetchedBody::Short(content) => content,
-            FetchedBody::Failed(error) => return UnitNews::Failed { path: entry.path, error, fallback },
+            FetchedBody::Failed(error) => return UnitEvent::Failed { path: entry.path, error, fallback },
             FetchedBody::Long(_) => {
-                return UnitNews::Failed { path: entry.path, error: io::ErrorKind::FileTooLarge.into(), fallback };
+                return UnitEvent::Failed { path: entry.path, error: io::ErrorKind::FileTooLarge.into(), fallback };
             }
         };
         let start = tar.len();
@@ -515,18 +513,18 @@ impl PackWorker<'_> {
         tar.extend_from_slice(&content);
         self.shared.progress.read.fetch_add(len, Ordering::Relaxed);
         self.place(tar, start, body, &mut entry, fallback.lost.is_none());
-        UnitNews::Entry(entry)
+        UnitEvent::Entry(entry)
     }
 }
 
-fn failed(seen: &ScannedEntry, error: io::Error) -> UnitNews {
-    UnitNews::Failed { path: seen.path.clone(), error, fallback: seen.fallback() }
+fn failed(seen: &ScannedEntry, error: io::Error) -> UnitEvent {
+    UnitEvent::Failed { path: seen.path.clone(), error, fallback: seen.fallback() }
 }
 
 /// Reads a whole file, and leaves the page cache as it was.
-fn read_small(file: &File, seen: &ScannedEntry, room: &mut [u8]) -> io::Result<usize> {
+fn read_small(file: &File, seen: &ScannedEntry, space: &mut [u8]) -> io::Result<usize> {
     let mut behind = DropBehind::after_prefetch(seen.prefetched);
-    let got = behind.read(file, 0, room.len(), || fsx::read_full_at(file, room, 0));
+    let got = behind.read(file, 0, space.len(), || fsx::read_full_at(file, space, 0));
     behind.finish(file);
     got
 }
@@ -546,7 +544,7 @@ fn content_without_a_size(file: &File) -> io::Result<Vec<u8>> {
     let mut content = vec![0; GROWN_MAX as usize + 1];
     let len = fsx::read_full_at(file, &mut content, 0)?;
     if len == content.len() {
-        return Err(io::Error::other("its file system reports no size for it, and it is longer than 4 MiB"));
+        return Err(io::Error::other(t!("its file system reports no size for it, and it is longer than 4 MiB")));
     }
     content.truncate(len);
     Ok(content)

@@ -9,12 +9,13 @@ use std::collections::HashSet;
 use std::fs::File;
 
 use rustix::process::{Flock, FlockType, fcntl_getlk};
+use zoneward_base::message::Text;
 
 use crate::beneath::split;
-use crate::database::{self, JOURNAL, SHARED, WAL};
-use crate::entry::EntryKind;
 use crate::extract::{ExtractError, Extractor};
 use crate::fsx;
+use crate::scan::database::{self, JOURNAL, SHARED, WAL};
+use crate::tree::entry::EntryKind;
 
 /// Offset and length of SQLite's shared lock. Each reader locks one or all of these bytes; in WAL mode, for as long as
 /// it has the database open.
@@ -136,15 +137,15 @@ pub(super) fn refuse_if_used(extractor: &mut Extractor<'_>, at: &[u8]) -> Result
 }
 
 /// The program that has a database open, as far as its locks tell.
-fn used_by(file: &File) -> Option<String> {
+fn used_by(file: &File) -> Option<Text> {
     let asked = Flock { start: READERS.0, length: READERS.1, ..Flock::from(FlockType::WriteLock) };
     // On a file system without locks, the database counts as unused.
     let held = fcntl_getlk(file, &asked).ok().flatten()?;
-    let Some(pid) = held.pid else { return Some("a program".into()) };
+    let Some(pid) = held.pid else { return Some(t!("a program")) };
     let pid = pid.as_raw_nonzero();
     let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     Some(match name.trim() {
-        "" => format!("process {pid}"),
-        name => format!("{name} (process {pid})"),
+        "" => t!("process {pid}"),
+        name => t!("{name} (process {pid})"),
     })
 }

@@ -6,22 +6,24 @@
 
 use std::collections::HashMap;
 
-use super::ahead::{WishLookahead, with_logs};
-use super::judge::{DestinationState, EntryJudge, LinkTarget};
-use super::spare::HomeFilter;
+use zoneward_base::message::Text;
+
+use super::existing_entries::{DestinationState, EntryComparer, LinkTarget};
+use super::stale_logs::{ChunkLookahead, with_logs};
+use super::state_dirs::HomeFilter;
 use super::{
     COVERED, RestoreError, RestoreProgress, RestoreSettings, WantedEntry, is_covered, join, unlisted_ancestors,
 };
 use crate::catalog::CatalogError;
-use crate::entry::{Entry, EntryKind, is_at_or_below, is_below};
 use crate::extract::{ExtractError, ExtractRoot, Extractor, FolderPresence, Overwrite};
+use crate::tree::entry::{Entry, EntryKind, is_at_or_below, is_below};
 
 /// The reason for entries below a directory that cannot be created.
 const NOT_MADE: &str = "the directory above it cannot be made";
 
 /// The action that a restore would take on a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PathFate {
+pub enum PlannedAction {
     /// Nothing is there.
     New,
     /// The existing entry is right. At most its owner, mode or time change.
@@ -33,14 +35,14 @@ pub enum PathFate {
     /// The checkpoint does not hold it: it is put aside, to this path in the root.
     Goes { kept: Vec<u8> },
     /// It cannot be restored as things are.
-    Cannot(String),
+    Cannot(Text),
 }
 
 /// Findings of a dry run outside the source, by path in the destination.
 #[derive(Debug, Default)]
 pub struct DryRunFindings {
     /// Entries that are in the way of folders above the source.
-    pub above: Vec<(Vec<u8>, PathFate)>,
+    pub above: Vec<(Vec<u8>, PlannedAction)>,
     /// Kept folders of restores that were interrupted before they could report them.
     pub left_by_cut: Vec<Vec<u8>>,
 }
@@ -61,7 +63,7 @@ impl Below {
 }
 
 struct DryRun<'a> {
-    judge: EntryJudge<'a>,
+    judge: EntryComparer<'a>,
     extractor: Extractor<'a>,
     below: Option<Below>,
     /// The fates of entries that have hard links, by path in the root.
@@ -79,7 +81,7 @@ enum Holder {
 }
 
 /// Gets a path in the source, the wish for it, and its fate.
-type Each<'a> = dyn FnMut(&[u8], Option<&WantedEntry>, PathFate) + 'a;
+type Each<'a> = dyn FnMut(&[u8], Option<&WantedEntry>, PlannedAction) + 'a;
 
 /// Calls `each` with the fate of every wish, in order, by its path in the source. It also reports other entries that
 /// would go: logs beside a database, and entries in the way of a folder. Without a root, the destination counts as
@@ -95,13 +97,13 @@ pub fn dry_run<I>(
 where
     I: Iterator<Item = Result<WantedEntry, CatalogError>>,
 {
-    let mut wishes = WishLookahead::new(wishes);
+    let mut wishes = ChunkLookahead::new(wishes);
     // Without wishes, a restore creates no parent folders either.
     if wishes.peek().is_none() {
         return Ok(DryRunFindings::default());
     }
     let mut destination = root.map(|root| DryRun {
-        judge: EntryJudge { root, key: &settings.fingerprint_key, by_time: true },
+        judge: EntryComparer { root, key: &settings.fingerprint_key, by_time: true },
         extractor: root.worker(),
         below: None,
         holders: HashMap::new(),
@@ -123,7 +125,7 @@ where
         let at = join(top, &wish.entry.path);
         if is_covered(&wish.entry, wishes.peek()) {
             if wish.entry.meta.kind == EntryKind::Symlink {
-                each(&wish.entry.path, Some(&wish), PathFate::Cannot(COVERED.into()));
+                each(&wish.entry.path, Some(&wish), PlannedAction::Cannot(COVERED.into()));
             }
             if let Some(run) = &mut destination
                 && wish.entry.meta.nlink > 1
@@ -135,14 +137,14 @@ where
         let fate = match &mut destination {
             None if lacks_privilege_for(wish.entry.meta.kind) => {
                 let source = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
-                PathFate::Cannot(ExtractError::NotPermitted { what: "make the device", source }.to_string())
+                PlannedAction::Cannot(Text::of(ExtractError::NotPermitted { what: "make the device", source }))
             }
-            None => PathFate::New,
+            None => PlannedAction::New,
             Some(run) => {
                 if let Some(homes) = &mut spare
                     && homes.spares(&mut run.extractor, &wish.entry, false)
                 {
-                    each(&wish.entry.path, Some(&wish), PathFate::Stays);
+                    each(&wish.entry.path, Some(&wish), PlannedAction::Stays);
                     continue;
                 }
                 for dir in unlisted_ancestors(&mut above, &wish.entry) {
@@ -156,11 +158,11 @@ where
                 let rule = run.judge.root.overwrite();
                 let mut goes = |path: &[u8], fate| each(path, None, fate);
                 let fate = match run.below {
-                    // Its directory does not exist yet, so no logs lie beside it.
+                    // Its directory does not exist yet, so no logs are beside it.
                     Some(_) => Ok(fate),
                     None => with_logs(&mut run.extractor, &mut wishes, (&wish, &at), rule, fate, &mut goes),
                 };
-                fate.unwrap_or_else(|e| PathFate::Cannot(e.to_string()))
+                fate.unwrap_or_else(|e| PlannedAction::Cannot(Text::of(&e)))
             }
         };
         each(&wish.entry.path, Some(&wish), fate);
@@ -186,7 +188,7 @@ impl DryRun<'_> {
             {
                 // A restore adds no permissions to the existing folders above a source.
                 self.below = Some(Below::Closed(dir.to_vec(), NOT_MADE));
-                self.around.above.push((dir.to_vec(), PathFate::Cannot(e.to_string())));
+                self.around.above.push((dir.to_vec(), PlannedAction::Cannot(Text::of(&e))));
             }
             if self.below.is_some() {
                 return;
@@ -199,7 +201,7 @@ impl DryRun<'_> {
     }
 
     /// Judges a parent folder that has no wish of its own. Returns a fate only if something blocks it.
-    fn unlisted_folder(&mut self, at: &[u8]) -> Option<PathFate> {
+    fn unlisted_folder(&mut self, at: &[u8]) -> Option<PlannedAction> {
         if let Some(below) = &self.below
             && is_at_or_below(at, below.dir())
         {
@@ -207,28 +209,28 @@ impl DryRun<'_> {
         }
         self.below = None;
         match self.folder(at, None) {
-            PathFate::New | PathFate::Same => None,
+            PlannedAction::New | PlannedAction::Same => None,
             fate => Some(fate),
         }
     }
 
-    fn fate(&mut self, wish: &mut WantedEntry, at: &[u8], top: &[u8]) -> PathFate {
+    fn fate(&mut self, wish: &mut WantedEntry, at: &[u8], top: &[u8]) -> PlannedAction {
         if let Some(below) = &self.below
             && !is_below(at, below.dir())
         {
             self.below = None;
         }
         if let Some(Below::Closed(_, why)) = &self.below {
-            return PathFate::Cannot((*why).into());
+            return PlannedAction::Cannot((*why).into());
         }
         let is_new = self.below.is_some();
         if wish.entry.meta.kind == EntryKind::Dir {
-            return if is_new { PathFate::New } else { self.folder(at, Some(wish)) };
+            return if is_new { PlannedAction::New } else { self.folder(at, Some(wish)) };
         }
         if wish.entry.meta.kind == EntryKind::HardLink {
             let holder = self.inherit(wish, at, join(top, &wish.entry.link));
             if let Some(holder) = holder {
-                return if is_new { PathFate::New } else { self.hard_link(wish, at, &holder) };
+                return if is_new { PlannedAction::New } else { self.hard_link(wish, at, &holder) };
             }
         }
         let existing = match self.extractor.may_be(at, wish.entry.meta.kind) {
@@ -246,9 +248,9 @@ impl DryRun<'_> {
             self.holders.insert(at.to_vec(), holder);
         }
         match existing {
-            Ok(_) if is_new => PathFate::New,
+            Ok(_) if is_new => PlannedAction::New,
             Ok(existing) => self.fate_of(existing, at),
-            Err(e) => PathFate::Cannot(e.to_string()),
+            Err(e) => PlannedAction::Cannot(Text::of(&e)),
         }
     }
 
@@ -269,7 +271,7 @@ impl DryRun<'_> {
     }
 
     /// The fate of a hard link to `holder`.
-    fn hard_link(&mut self, wish: &WantedEntry, at: &[u8], holder: &[u8]) -> PathFate {
+    fn hard_link(&mut self, wish: &WantedEntry, at: &[u8], holder: &[u8]) -> PlannedAction {
         let first = match self.holders.get(holder) {
             Some(Holder::Same) => LinkTarget::At(holder),
             Some(Holder::Made(entry)) => LinkTarget::Coming(entry, holder),
@@ -277,18 +279,18 @@ impl DryRun<'_> {
         };
         match self.judge.hard_link(&mut self.extractor, wish, at, first) {
             Ok(existing) => self.fate_of(existing, at),
-            Err(e) => PathFate::Cannot(e.to_string()),
+            Err(e) => PlannedAction::Cannot(Text::of(&e)),
         }
     }
 
     /// The fate of a directory. `wish` is `None` for a parent folder without an entry of its own.
-    fn folder(&mut self, at: &[u8], wish: Option<&WantedEntry>) -> PathFate {
+    fn folder(&mut self, at: &[u8], wish: Option<&WantedEntry>) -> PlannedAction {
         let root = self.judge.root;
         let mtime = wish.map(|w| w.entry.meta.mtime);
         let existing = match self.extractor.find_dir(at) {
             Ok(FolderPresence::There) => {
                 self.around.left_by_cut.extend(self.extractor.see_left(at));
-                return PathFate::Same;
+                return PlannedAction::Same;
             }
             Ok(FolderPresence::Missing) => DestinationState::Nothing,
             Ok(FolderPresence::Other(None)) if root.overwrite() == Overwrite::Never => DestinationState::Stays,
@@ -297,13 +299,13 @@ impl DryRun<'_> {
             Ok(FolderPresence::Other(Some(now))) => DestinationState::Other { stored: root.is_stored(at, &now) },
             Err(e) => {
                 self.below = Some(Below::Closed(at.to_vec(), NOT_MADE));
-                return PathFate::Cannot(e.to_string());
+                return PlannedAction::Cannot(Text::of(&e));
             }
         };
         let fate = self.fate_of(existing, at);
         self.below = Some(match fate {
-            PathFate::Stays => Below::Closed(at.to_vec(), "something that is not a directory stays above it"),
-            PathFate::Cannot(_) => Below::Closed(at.to_vec(), NOT_MADE),
+            PlannedAction::Stays => Below::Closed(at.to_vec(), "something that is not a directory stays above it"),
+            PlannedAction::Cannot(_) => Below::Closed(at.to_vec(), NOT_MADE),
             _ => Below::New(at.to_vec()),
         });
         fate
@@ -318,23 +320,23 @@ impl DryRun<'_> {
         self.extractor.may_write_beside(at)
     }
 
-    fn fate_of(&mut self, existing: DestinationState, at: &[u8]) -> PathFate {
+    fn fate_of(&mut self, existing: DestinationState, at: &[u8]) -> PlannedAction {
         match existing {
-            DestinationState::Same => return PathFate::Same,
-            DestinationState::Stays => return PathFate::Stays,
+            DestinationState::Same => return PlannedAction::Same,
+            DestinationState::Stays => return PlannedAction::Stays,
             _ => {}
         }
         if let Err(e) = self.may_place(existing, at) {
-            return PathFate::Cannot(e.to_string());
+            return PlannedAction::Cannot(Text::of(&e));
         }
         match existing {
-            DestinationState::Nothing => PathFate::New,
-            DestinationState::Shared => PathFate::Same,
+            DestinationState::Nothing => PlannedAction::New,
+            DestinationState::Shared => PlannedAction::Same,
             DestinationState::Other { stored: false } => match self.extractor.would_keep(at) {
-                Ok(kept) => PathFate::Replaces { kept },
-                Err(e) => PathFate::Cannot(e.to_string()),
+                Ok(kept) => PlannedAction::Replaces { kept },
+                Err(e) => PlannedAction::Cannot(Text::of(&e)),
             },
-            _ => PathFate::Replaces { kept: None },
+            _ => PlannedAction::Replaces { kept: None },
         }
     }
 }

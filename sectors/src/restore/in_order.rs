@@ -5,7 +5,7 @@
 //! stored order, so a frame with many short extents is decompressed once. Only bytes that match their fingerprint are
 //! handed out, and nothing follows a failure.
 //!
-//! Patches may lie in more sectors than [`BorderCache`] can cache segments of. Each window would then fetch them again,
+//! Patches may be in more sectors than [`BorderCache`] can cache segments of. Each window would then fetch them again,
 //! however short it is. So in that case one long window takes the memory of all others and of the cache.
 
 mod borders;
@@ -18,16 +18,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
+use zoneward_base::message::Text;
 
 use self::borders::{BorderCache, SegmentClaim};
 use super::window::open_all;
 use super::{NoReadableCopy, OpenSectors};
 use crate::crypto::keyed_fingerprint;
-use crate::entry::Extent;
-use crate::extents::{Extents, ExtentsIter};
-use crate::frames::FrameReader;
+use crate::format::frames::FrameReader;
+use crate::format::sector_reader::{RawBuffer, SectorReadError, SectorReader};
 use crate::limits::SEGMENT_LEN;
-use crate::sector_reader::{RawBuffer, SectorReadError, SectorReader};
+use crate::tree::entry::Extent;
+use crate::tree::extents::{Extents, ExtentsIter};
 
 /// Bytes of a piece for each sector that its window needs, because each sector costs at least one segment.
 const WINDOW_LEN: u64 = 4 << 20;
@@ -143,7 +144,7 @@ impl InOrder {
         while len < (WINDOW_LEN * sectors.len() as u64).clamp(WINDOW_LEN, WINDOW_LEN_MAX)
             && let Some(extent) = self.next.take()
         {
-            len += match extent.map_err(|e| local(e.to_string()))? {
+            len += match extent.map_err(|e| local(Text::of(&e)))? {
                 Extent::Hole(n) => {
                     if n > WINDOW_LEN {
                         self.next = Some(Ok(Extent::Hole(n - WINDOW_LEN)));
@@ -193,7 +194,7 @@ impl InOrder {
             (out, failure, buffers)
         };
         let thread = std::thread::Builder::new().name("content".into()).spawn(read);
-        self.windows.push_back((thread.map_err(|e| local(format!("a thread cannot be started: {e}")))?, len));
+        self.windows.push_back((thread.map_err(|e| local(t!("a thread cannot be started: {e}")))?, len));
         Ok(())
     }
 
@@ -206,12 +207,12 @@ impl InOrder {
             self.begin_window()?;
         }
         let Some((thread, _)) = self.windows.pop_front() else { return Ok(None) };
-        let window = thread.join().map_err(|_| local("a reading thread ended unexpectedly".into()))?;
+        let window = thread.join().map_err(|_| local(t!("a reading thread ended unexpectedly")))?;
         Ok(Some(window))
     }
 }
 
-fn local(why: String) -> NoReadableCopy {
+fn local(why: Text) -> NoReadableCopy {
     NoReadableCopy { why, damage: false, owner_only: false }
 }
 
@@ -285,7 +286,7 @@ impl ReadBuffers {
                 Ok(readers) => readers,
                 Err(e) => {
                     out.clear();
-                    return Some(local(e.to_string()));
+                    return Some(local(Text::of(&e)));
                 }
             };
             let opened = readers.iter().map(|reader| reader.as_deref().ok());

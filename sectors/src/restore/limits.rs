@@ -1,15 +1,15 @@
 //! Some metadata cannot be restored at all on a given file system, or by a given user, and that may affect every file.
 //! Such limits are no failures. They are counted by kind, with a few example paths, so that each kind is reported once.
 
-use crate::extract::{Lack, LackWarning};
+use crate::extract::{MissingProperty, MissingPropertyWarning};
 
 /// Example paths for each kind.
 const EXAMPLES: usize = 3;
 
 /// The entries that lack one kind of property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LackGroup {
-    pub lack: Lack,
+pub struct MissingPropertyGroup {
+    pub lack: MissingProperty,
     pub files: u64,
     pub dirs: u64,
     /// The first of their paths.
@@ -18,10 +18,10 @@ pub struct LackGroup {
 
 /// All kinds that were met.
 #[derive(Clone, Debug, Default)]
-pub struct LackGroups(Vec<LackGroup>);
+pub struct MissingPropertyGroups(Vec<MissingPropertyGroup>);
 
-impl LackGroups {
-    pub fn all(&self) -> &[LackGroup] {
+impl MissingPropertyGroups {
+    pub fn all(&self) -> &[MissingPropertyGroup] {
         &self.0
     }
 
@@ -31,7 +31,7 @@ impl LackGroups {
     }
 
     /// Counts those warnings of an entry that are permanent limits, once for each kind.
-    pub(super) fn note(&mut self, path: &[u8], is_dir: bool, lacks: &[LackWarning]) {
+    pub(super) fn note(&mut self, path: &[u8], is_dir: bool, lacks: &[MissingPropertyWarning]) {
         for (i, warning) in lacks.iter().enumerate() {
             let is_counted = lacks[..i].iter().any(|before| before.is_natural() && before.lack == warning.lack);
             if warning.is_natural() && !is_counted {
@@ -40,9 +40,9 @@ impl LackGroups {
         }
     }
 
-    pub(super) fn count(&mut self, lack: Lack, path: &[u8], is_dir: bool) {
+    pub(super) fn count(&mut self, lack: MissingProperty, path: &[u8], is_dir: bool) {
         let (files, dirs) = if is_dir { (0, 1) } else { (1, 0) };
-        self.merge(&LackGroup { lack, files, dirs, paths: vec![path.to_vec()] });
+        self.merge(&MissingPropertyGroup { lack, files, dirs, paths: vec![path.to_vec()] });
     }
 
     pub fn add(&mut self, other: &Self) {
@@ -51,32 +51,34 @@ impl LackGroups {
         }
     }
 
-    fn merge(&mut self, more: &LackGroup) {
+    fn merge(&mut self, more: &MissingPropertyGroup) {
         let Some(limit) = self.0.iter_mut().find(|l| l.lack == more.lack) else {
             self.0.push(more.clone());
             return;
         };
         limit.files += more.files;
         limit.dirs += more.dirs;
-        let room = EXAMPLES.saturating_sub(limit.paths.len());
-        limit.paths.extend(more.paths.iter().take(room).cloned());
+        let space = EXAMPLES.saturating_sub(limit.paths.len());
+        limit.paths.extend(more.paths.iter().take(space).cloned());
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use zoneward_base::message::Text;
+
     use super::*;
     use rustix::io::Errno;
 
     #[test]
     fn each_entry_counts_once_for_each_kind_of_limit_and_three_are_named() {
-        let lack = |lack, e: Errno| LackWarning { lack, what: String::new(), source: e.into() };
-        let (mut one, mut two) = (LackGroups::default(), LackGroups::default());
+        let lack = |lack, e: Errno| MissingPropertyWarning { lack, what: Text::default(), source: e.into() };
+        let (mut one, mut two) = (MissingPropertyGroups::default(), MissingPropertyGroups::default());
         let lacks = [
-            lack(Lack::Owner, Errno::PERM),
-            lack(Lack::Attribute, Errno::NOTSUP),
-            lack(Lack::Attribute, Errno::NOTSUP),
-            lack(Lack::Mode, Errno::IO),
+            lack(MissingProperty::Owner, Errno::PERM),
+            lack(MissingProperty::Attribute, Errno::NOTSUP),
+            lack(MissingProperty::Attribute, Errno::NOTSUP),
+            lack(MissingProperty::Mode, Errno::IO),
         ];
         for name in ["a", "b", "c", "d"] {
             one.note(name.as_bytes(), false, &lacks);
@@ -84,6 +86,6 @@ mod tests {
         two.note(b"dir", true, &lacks[..1]);
         two.add(&one);
         let told: Vec<_> = two.all().iter().map(|l| (l.lack, l.files, l.dirs, l.paths.len())).collect();
-        assert_eq!(told, [(Lack::Owner, 4, 1, 3), (Lack::Attribute, 4, 0, 3)]);
+        assert_eq!(told, [(MissingProperty::Owner, 4, 1, 3), (MissingProperty::Attribute, 4, 0, 3)]);
     }
 }

@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicBool;
 
 use rustix::io::Errno;
 
-use super::judge::{DestinationState, is_copy};
-use crate::entry::Entry;
-use crate::extract::{ExtractError, ExtractResult, Extractor, Lack, LackWarning};
+use super::existing_entries::{DestinationState, is_copy};
+use crate::extract::{ExtractError, ExtractResult, Extractor, MissingProperty, MissingPropertyWarning};
+use crate::tree::entry::Entry;
 
 /// Accepts the errors that mean that no hard link is possible: two file systems, no support, or too many links. Any
 /// other error is passed on.
@@ -41,10 +41,14 @@ pub(super) fn name(
     };
     let mut lacks = extractor.copy_of(at, holder, &entry.meta, has_copy, stop)?;
     if verify && !is_copy(extractor, at, holder) {
-        let source = std::io::Error::other("it does not read back as it should: is the disk failing?");
+        let source = std::io::Error::other(t!("it does not read back as it should: is the disk failing?"));
         return Err(ExtractError::Io { what: "copy the file that it is a hard link to", source });
     }
-    lacks.push(LackWarning { lack: Lack::Link, what: "link to its other names".into(), source: why });
+    lacks.push(MissingPropertyWarning {
+        lack: MissingProperty::Link,
+        what: t!("link to its other names"),
+        source: why,
+    });
     Ok(lacks)
 }
 

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use super::LackGroups;
-use crate::entry::{Entry, EntryKind};
-use crate::extract::Lack;
+use super::MissingPropertyGroups;
+use crate::extract::MissingProperty;
+use crate::tree::entry::{Entry, EntryKind};
 
 /// The set-uid and set-gid bits. On a folder they give nobody a right.
 const SET_ID: u32 = 0o6000;
@@ -21,7 +21,7 @@ pub struct WithoutRights {
     /// The paths of dropped devices that have hard links.
     devices: BTreeSet<Vec<u8>>,
     /// The counts of removed rights.
-    pub taken: LackGroups,
+    pub taken: MissingPropertyGroups,
 }
 
 impl WithoutRights {
@@ -38,7 +38,7 @@ impl WithoutRights {
         let is_device = matches!(meta.kind, EntryKind::CharDevice | EntryKind::BlockDevice);
         let is_link_to_device = meta.kind == EntryKind::HardLink && self.devices.contains(&entry.link);
         if is_device || is_link_to_device {
-            note(Lack::Device);
+            note(MissingProperty::Device);
             if is_device && meta.nlink > 1 {
                 self.devices.insert(entry.path.clone());
             }
@@ -50,13 +50,13 @@ impl WithoutRights {
         }
         entry.xattrs.retain(|(name, _)| !name.starts_with(b"security.") && !name.starts_with(b"trusted."));
         if before != (meta.mode, entry.xattrs.len()) {
-            note(Lack::Rights);
+            note(MissingProperty::Rights);
         }
         if let Some(owner) = self.owner
             && owner != (meta.uid, meta.gid)
         {
             (meta.uid, meta.gid) = owner;
-            note(Lack::StoredOwner);
+            note(MissingProperty::StoredOwner);
         }
         true
     }
@@ -65,7 +65,7 @@ impl WithoutRights {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Meta, Stamp};
+    use crate::tree::entry::{Meta, Stamp};
 
     fn entry(path: &str, kind: EntryKind, link: &str) -> Entry {
         let time = Stamp::default();
@@ -114,9 +114,9 @@ mod tests {
                 assert_eq!((e.meta.uid, e.meta.gid), owner);
             }
             let of = |lack| filter.taken.all().iter().find(|l| l.lack == lack);
-            assert_eq!(of(Lack::Rights).map(|l| (l.files, l.dirs)), Some((2, 1)));
-            assert_eq!(of(Lack::Device).map(|l| (l.files, &l.paths[0][..])), Some((3, &b"top/block"[..])));
-            assert_eq!(of(Lack::StoredOwner).is_some(), owner == (1, 2));
+            assert_eq!(of(MissingProperty::Rights).map(|l| (l.files, l.dirs)), Some((2, 1)));
+            assert_eq!(of(MissingProperty::Device).map(|l| (l.files, &l.paths[0][..])), Some((3, &b"top/block"[..])));
+            assert_eq!(of(MissingProperty::StoredOwner).is_some(), owner == (1, 2));
         }
     }
 }

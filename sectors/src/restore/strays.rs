@@ -10,8 +10,8 @@ use std::collections::HashSet;
 use super::join;
 use crate::beneath::split;
 use crate::catalog::CatalogError;
-use crate::entry::{Entry, EntryKind, is_below};
 use crate::extract::{ExtractError, ExtractRoot, Extractor, KEPT_PREFIX, NEW_PREFIX};
+use crate::tree::entry::{Entry, EntryKind, is_below};
 
 /// A directory on the current path, with the names that the catalog has shown in it so far.
 struct ListedDir {

@@ -11,19 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use zoneward_base::message::Text;
 
 use super::database::{LogOwners, StoredLogs, refuse_log_of_used};
-use super::judge::{DestinationState, EntryJudge, LinkTarget, is_right};
+use super::existing_entries::{DestinationState, EntryComparer, LinkTarget, is_right};
 use super::{
     FailureCause, OpenSectors, RestoreError, RestoreProgress, RestoreReport, RestoreSettings, SharedReport,
     WantedEntry, join, link,
 };
-use crate::database;
-use crate::entry::{Entry, EntryKind};
 use crate::extract::{ExtractError, ExtractRoot, Extractor, PlacedFile};
+use crate::scan::database;
+use crate::tree::entry::{Entry, EntryKind};
 
+mod block_reuse;
 mod lanes;
-mod older;
 mod reading;
 mod writing;
 
@@ -70,7 +71,7 @@ enum Unmade {
     /// The hard link at this path has taken it over.
     Under(Vec<u8>),
     /// Its content is unreadable, so all its names fail.
-    Lost(String, FailureCause),
+    Lost(Text, FailureCause),
 }
 
 /// The most failed entries that are remembered for their hard links.
@@ -230,7 +231,7 @@ impl RestoreWindow {
 /// The way in which a hard link is restored.
 enum LinkAction {
     Link(WantedEntry, Vec<u8>, Vec<u8>),
-    Lost(Vec<u8>, String, FailureCause),
+    Lost(Vec<u8>, Text, FailureCause),
     /// The link takes over its target's content, and is created in the next round.
     Takes(WantedEntry, Vec<u8>),
 }
@@ -251,23 +252,23 @@ impl WindowRun<'_, '_> {
         update(&mut self.report.lock());
     }
 
-    fn fail(&self, path: &[u8], why: String, cause: FailureCause) {
+    fn fail(&self, path: &[u8], why: Text, cause: FailureCause) {
         self.with_report(|r| r.fail(path, why, cause));
     }
 
     /// Reports a failed entry, and remembers it for its hard links.
-    fn fail_entry(&self, entry: &Entry, at: &[u8], why: String, cause: FailureCause) {
+    fn fail_entry(&self, entry: &Entry, at: &[u8], why: Text, cause: FailureCause) {
         self.remember(entry, at, &why, cause);
         self.fail(at, why, cause);
     }
 
     /// Counts an entry that the overwrite rule skips. Its hard links still get the content.
     fn stays(&self, entry: &Entry, at: &[u8]) {
-        self.remember(entry, at, "", FailureCause::Destination);
+        self.remember(entry, at, &t!(""), FailureCause::Destination);
         self.with_report(|r| r.stayed += 1);
     }
 
-    fn remember(&self, entry: &Entry, at: &[u8], why: &str, cause: FailureCause) {
+    fn remember(&self, entry: &Entry, at: &[u8], why: &Text, cause: FailureCause) {
         if entry.meta.nlink > 1 {
             let mut unmade = self.unmade.lock();
             if unmade.len() < UNMADE_MAX {
@@ -353,8 +354,8 @@ impl WindowRun<'_, '_> {
         link::name(extractor, &wish.entry, (at, holder), existing, verify, stop)
     }
 
-    fn judge(&self) -> EntryJudge<'_> {
-        EntryJudge { root: self.root, key: &self.settings.fingerprint_key, by_time: false }
+    fn judge(&self) -> EntryComparer<'_> {
+        EntryComparer { root: self.root, key: &self.settings.fingerprint_key, by_time: false }
     }
 
     fn simple(&self, extractor: &mut Extractor<'_>, wish: &WantedEntry, at: &[u8]) {
@@ -395,7 +396,7 @@ impl WindowRun<'_, '_> {
                 if matches!(&err, ExtractError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull) {
                     self.with_report(|r| r.no_room = true);
                 }
-                self.fail_entry(entry, at, err.to_string(), FailureCause::Destination);
+                self.fail_entry(entry, at, Text::of(&err), FailureCause::Destination);
             }
         }
     }

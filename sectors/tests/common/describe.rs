@@ -2,14 +2,13 @@
 #![allow(dead_code)] // Each binary uses its own part.
 
 use serde_json::{Value, json};
-
 use zoneward_sectors::catalog::{CatalogLine, SectorTable};
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::entry::{Entry, EntryKind, Extent};
-use zoneward_sectors::frames::SeekTable;
-use zoneward_sectors::header::Header;
+use zoneward_sectors::format::encryption::{Leaf, Trailer};
+use zoneward_sectors::format::frames::SeekTable;
+use zoneward_sectors::format::header::Header;
 use zoneward_sectors::ids::hex;
-use zoneward_sectors::stream::{Leaf, Trailer};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent};
 
 pub const WORDS: &str = "abandon abandon abandon abandon abandon abandon abandon abandon abandon abandon abandon \
                          abandon abandon abandon abandon abandon abandon abandon abandon abandon abandon abandon \

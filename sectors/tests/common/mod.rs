@@ -7,15 +7,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
-use zoneward_sectors::entry::{EntryKind, Meta, Stamp, Xattrs};
-use zoneward_sectors::frames::{FrameWriter, SeekTable};
-use zoneward_sectors::header::{Header, HeaderCore, HeaderError};
+use zoneward_sectors::format::encryption::{RecordKeys, Trailer, TrailerError, raw_id};
+use zoneward_sectors::format::frames::{FrameWriter, SeekTable};
+use zoneward_sectors::format::header::{Header, HeaderCore, HeaderError};
+use zoneward_sectors::format::pax;
+use zoneward_sectors::format::sector_reader::{ExpectedSector, SectorIn, SectorReadError, SectorReader, read_header};
+use zoneward_sectors::format::sector_writer::{FinishedSector, SectorFacts, SectorOut, SectorWriter};
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, ZoneAlias, ZoneId};
 use zoneward_sectors::limits::SEGMENT_LEN;
-use zoneward_sectors::pax;
-use zoneward_sectors::sector_reader::{ExpectedSector, SectorIn, SectorReadError, SectorReader, read_header};
-use zoneward_sectors::sector_writer::{FinishedSector, SectorFacts, SectorOut, SectorWriter};
-use zoneward_sectors::stream::{RecordKeys, Trailer, TrailerError, raw_id};
+use zoneward_sectors::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 
 pub const ZONE: ZoneId = ZoneId([0x11; 16]);
 pub const NODE: NodeId = NodeId([0x22; 16]);
@@ -205,7 +205,7 @@ pub fn read_everything(reader: &SectorReader) -> Result<Vec<u8>, SectorReadError
             return Err(SectorReadError::Leaf(i));
         }
     }
-    let mut frames = zoneward_sectors::frames::FrameReader::new()?;
+    let mut frames = zoneward_sectors::format::frames::FrameReader::new()?;
     let mut tar = Vec::new();
     for i in 0..reader.table().frames() {
         tar.extend_from_slice(&reader.read_frame(i, &mut frames)?);

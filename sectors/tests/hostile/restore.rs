@@ -6,15 +6,17 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::common::{copy, frame, meta, raw_of};
+use zoneward_base::message::Text;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, Meta};
 use zoneward_sectors::extract::ExtractRoot;
+use zoneward_sectors::format::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::restore::{
     NoReadableCopy, OpenSectors, RestoreProgress, RestoreReport, RestoreSettings, restore,
 };
-use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Meta};
+
+use crate::common::{copy, frame, meta, raw_of};
 
 const KEY: [u8; 32] = [3; 32];
 /// Content that is there, at offset 0 of the tar.
@@ -25,7 +27,7 @@ struct One(Arc<SectorReader>);
 
 impl OpenSectors for One {
     fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoReadableCopy> {
-        let why = || NoReadableCopy { why: "no such sector".to_owned(), damage: false, owner_only: false };
+        let why = || NoReadableCopy { why: "no such sector".into(), damage: false, owner_only: false };
         (sector == 0).then(|| self.0.clone()).ok_or_else(why)
     }
 
@@ -35,7 +37,11 @@ impl OpenSectors for One {
         _: &Arc<SectorReader>,
         why: &SectorReadError,
     ) -> Result<Arc<SectorReader>, NoReadableCopy> {
-        Err(NoReadableCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
+        Err(NoReadableCopy {
+            why: Text::plain(why.to_string()),
+            damage: why.is_damage(),
+            owner_only: why.is_owner_only(),
+        })
     }
 }
 
@@ -89,7 +95,7 @@ fn yard() -> Yard {
 /// Mode, owner, links, time and content.
 type Seen = (u32, u32, u64, (i64, i64), Vec<u8>);
 
-/// All that lies below.
+/// All that is below.
 fn picture(at: &Path) -> BTreeMap<PathBuf, Seen> {
     let (mut all, mut todo) = (BTreeMap::new(), vec![at.to_owned()]);
     while let Some(at) = todo.pop() {

@@ -1,13 +1,13 @@
 //! The suite behind a relay that breaks one request in ways that pass: the result is the same, and nothing but that one
 //! request is sent again.
 //!
-//! A request is broken three times in a row, in other ways than the one before it, so that all ways have their turn. The ordinary
-//! run takes a sample of the requests; with `ZONEWARD_ALL_SERVERS=1` each is broken.
+//! A request is broken three times in a row, in other ways than the one before it, so that all ways have their turn.
+//! The ordinary run takes a sample of the requests; with `ZONEWARD_ALL_SERVERS=1` each is broken.
 
 use super::program::all_servers;
 use super::{Check, CheckOutcome, objects, reading, run_one, writing};
-use crate::net::served::{Fault, PASSING, Relay, Seen};
 use crate::target::Target;
+use crate::transfer::net::served::{Fault, PASSING, Relay, Seen};
 
 /// Of so many requests the ordinary run breaks one.
 const SAMPLE: usize = 61;

@@ -6,7 +6,8 @@
 use super::program::all_servers;
 use super::relayed::RACES;
 use super::{CheckOutcome, CheckResult};
-use crate::{directory, s3, server, sftp, webdav};
+use crate::adapters::{directory, s3, sftp, webdav};
+use crate::server;
 
 type Run = fn() -> Option<Vec<CheckResult>>;
 

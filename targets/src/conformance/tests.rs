@@ -4,10 +4,13 @@ use tempfile::TempDir;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use super::{CheckOutcome, report, run};
-use crate::directory::DirectoryTarget;
+use crate::adapters::directory::DirectoryTarget;
 use crate::errors::TargetError;
 use crate::marker::ExistingTargetPolicy;
-use crate::target::{Capabilities, IncomingSector, JournalSupport, ObjectName, SectorListing, Target, TargetReader};
+use crate::target::{
+    BeginOptions, Capabilities, IncomingSector, JournalSupport, Journals, ObjectName, SectorListing, Target,
+    TargetReader,
+};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Bug {
@@ -42,34 +45,42 @@ impl Target for Buggy {
     fn id(&self) -> TargetId {
         self.0.id()
     }
+
     fn describe(&self) -> String {
         self.0.describe()
     }
+
     fn capabilities(&self) -> Capabilities {
         self.0.capabilities()
     }
-    fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn IncomingSector>, TargetError> {
+
+    fn begin(&self, alias: ZoneAlias, copy: CopyId, how: BeginOptions) -> Result<Box<dyn IncomingSector>, TargetError> {
         if self.1 == Bug::ForgetsToResume {
             // A live writer still makes it busy.
             self.0.discard_incoming(alias, copy)?;
         }
-        match self.0.open(self.alias(alias), copy) {
+        match self.0.begin(self.alias(alias), copy, how) {
             Err(TargetError::Busy { .. }) if self.1 == Bug::SharesWriters => self.0.open(alias, CopyId::random()),
             r => Ok(Box::new(BuggyIncoming(r?, self.1))),
         }
     }
+
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
         self.0.discard_incoming(self.alias(alias), copy)
     }
+
     fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
         self.0.list_incoming(self.alias(alias))
     }
+
     fn len(&self, alias: ZoneAlias, copy: CopyId) -> Result<Option<u64>, TargetError> {
         self.0.len(self.alias(alias), copy)
     }
+
     fn reader(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn TargetReader>, TargetError> {
         Ok(Box::new(BuggyReader(self.0.reader(self.alias(alias), copy)?, self.1)))
     }
+
     fn list(&self, alias: ZoneAlias) -> Result<SectorListing, TargetError> {
         let mut list = self.0.list(self.alias(alias))?;
         if self.1 == Bug::ListsIncoming {
@@ -77,41 +88,56 @@ impl Target for Buggy {
         }
         Ok(list)
     }
+
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
         self.0.list_zones()
     }
+
     fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
         if self.1 == Bug::NeverRemoves { Ok(()) } else { self.0.remove(self.alias(alias), copy) }
     }
-    fn journals(&self) -> JournalSupport {
-        self.0.journals()
-    }
-    fn append_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
-        match self.0.append_journal(alias, id, offset, bytes) {
-            Err(TargetError::WrongLength { found, .. }) if self.1 == Bug::AppendsAnywhere => {
-                self.0.append_journal(alias, id, found, bytes)
-            }
-            r => r,
-        }
-    }
-    fn list_journals(&self, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {
-        self.0.list_journals(alias)
-    }
-    fn read_journal(&self, alias: ZoneAlias, id: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
-        self.0.read_journal(alias, id, offset, buf)
-    }
-    fn remove_journal(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
-        self.0.remove_journal(alias, id)
-    }
+
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
         self.0.put_object(self.alias(alias), name, bytes)
     }
+
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
         let limit = if self.1 == Bug::IgnoresTheLimit { u64::MAX } else { limit };
         match self.0.get_object(self.alias(alias), name, limit) {
             Err(e) if e.is_not_found() && self.1 == Bug::LosesNotFound => Ok(Vec::new()),
             r => r,
         }
+    }
+
+    fn journals(&self) -> &dyn Journals {
+        self
+    }
+}
+
+impl Journals for Buggy {
+    fn support(&self) -> JournalSupport {
+        self.0.journals().support()
+    }
+
+    fn append(&self, alias: ZoneAlias, id: CopyId, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+        match self.0.journals().append(alias, id, offset, bytes) {
+            Err(TargetError::WrongLength { found, .. }) if self.1 == Bug::AppendsAnywhere => {
+                self.0.journals().append(alias, id, found, bytes)
+            }
+            r => r,
+        }
+    }
+
+    fn lengths(&self, alias: ZoneAlias) -> Result<Vec<(CopyId, u64)>, TargetError> {
+        self.0.journals().lengths(alias)
+    }
+
+    fn read(&self, alias: ZoneAlias, id: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError> {
+        self.0.journals().read(alias, id, offset, buf)
+    }
+
+    fn delete(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
+        self.0.journals().delete(alias, id)
     }
 }
 

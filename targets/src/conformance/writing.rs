@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{ConformanceChecks, ConformanceResult, ConformanceStop, StoreUnderTest, bytes, join, refused, same, want};
 use crate::errors::TargetError;
-use crate::target::NewCopy;
+use crate::target::BeginOptions;
 
 pub(super) const CHECKS: ConformanceChecks = &[
     ("write, seal, read back", write_seal_read),
@@ -236,7 +236,7 @@ fn new_copy(s: &StoreUnderTest) -> ConformanceResult {
     let data = bytes(10, 5000);
     let begin = |probe| -> Result<_, ConformanceStop> {
         let copy = s.copy();
-        let writer = s.target.open_new(s.alias, copy, NewCopy { probe, ..NewCopy::default() })?;
+        let writer = s.target.begin(s.alias, copy, BeginOptions { is_new: true, probe, ..BeginOptions::default() })?;
         writer.write_at(0, &data)?;
         Ok((copy, writer))
     };

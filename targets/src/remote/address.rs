@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use zoneward_base::message::messages;
 
 use crate::remote_client::reach::reach;
 use crate::url::{RcloneUrl, SftpUrl, Url};
@@ -29,6 +30,7 @@ pub struct SmbShare {
 }
 
 /// No message repeats the text, which may hold a password.
+#[messages]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     #[error(

@@ -1,5 +1,7 @@
 //! What a login tells about a server beside its files, and why one got no answer.
 
+use zoneward_base::message::Text;
+
 use super::Remote;
 use crate::remote_client::reach::{CONNECT_TIME, ConnectFailure, reach};
 use crate::remote_client::{Caveats, RemoteFault};
@@ -15,7 +17,7 @@ impl Remote {
     }
 
     /// Finds the step at which a login has failed with this silence. `None` for a drive.
-    pub fn diagnose(&self, silence: String) -> Option<ConnectFailure> {
+    pub fn diagnose(&self, silence: Text) -> Option<ConnectFailure> {
         let (host, port) = self.address.computer()?;
         Some(reach(host, port, CONNECT_TIME).err().unwrap_or(ConnectFailure::Mute(port, silence)))
     }

@@ -122,7 +122,7 @@ mod tests {
         }
     }
 
-    /// All that comes if `abcdefgh` is cut after four bytes, and how the second try ends.
+    /// All that comes if `abcdefgh` is interrupted after four bytes, and how the second try ends.
     fn resumed(
         first: Option<i64>,
         content: &'static [u8],
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn reading_goes_on_only_in_the_same_version() {
-        // What lies before the overlap is not fetched again.
+        // What is before the overlap is not fetched again.
         assert_eq!(resumed(Some(1), b"??cdefgh", Some(1)), (b"abcdefgh".to_vec(), Ok(true)));
         let refused = (b"abcd".to_vec(), Err(RemoteFault::Changed));
         assert_eq!(resumed(Some(1), b"abcdEFGH", Some(2)), refused);

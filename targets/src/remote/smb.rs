@@ -1,7 +1,7 @@
 //! The files of a Windows share. No other module names the library (decision 0351).
 //!
-//! Its own calls map characters in names, which Samba does not map back, and hide a change during a read. So the requests
-//! are made here, and the library signs, sends and parses them.
+//! Its own calls map characters in names, which Samba does not map back, and hide a change during a read. So the
+//! requests are made here, and the library signs, sends and parses them.
 
 mod login;
 mod names;
@@ -22,18 +22,19 @@ use smb2::types::flags::{Capabilities, FileAccessMask};
 use smb2::types::status::NtStatus;
 use smb2::types::{Command, CreditCharge, FileId, OplockLevel, TreeId};
 use smb2::{CompoundOp, Error, ErrorKind, Frame};
+use zoneward_base::message::Text;
 
 use self::login::ShareConnection;
 use self::names::{LISTING, OpenRequest};
 use super::address::SmbShare;
 use crate::Credentials;
 use crate::limits::NAMES_MAX;
-use crate::net::request_ms;
 use crate::remote_client::{
     Caveats, ItemKind, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteHead, RemoteItem, RemoteTime,
     RemoteVersion, below,
 };
-use crate::runtime::runtime;
+use crate::transfer::net::request_ms;
+use crate::transfer::runtime::runtime;
 
 /// The bytes that one credit pays for.
 const CREDIT_LEN: u32 = 64 << 10;
@@ -79,17 +80,15 @@ fn fault(e: Error) -> RemoteFault {
     let status = e.status().map_or(0, |status| status.0);
     match e.kind() {
         _ if LOCKS.contains(&status) => RemoteFault::Locked,
-        _ if status == ILLEGAL_CHARACTER => {
-            RemoteFault::Other("its server cannot open this name. Rename it there".into())
-        }
-        _ if ENDED.contains(&status) => RemoteFault::Silent(e.to_string()),
+        _ if status == ILLEGAL_CHARACTER => RemoteFault::Other(t!("its server cannot open this name. Rename it there")),
+        _ if ENDED.contains(&status) => RemoteFault::Silent(Text::of(&e)),
         ErrorKind::ConnectionLost | ErrorKind::TimedOut | ErrorKind::Io | ErrorKind::SessionExpired => {
-            RemoteFault::Silent(e.to_string())
+            RemoteFault::Silent(Text::of(&e))
         }
         ErrorKind::NotFound => RemoteFault::Gone,
         ErrorKind::SharingViolation => RemoteFault::Locked,
         ErrorKind::AccessDenied => RemoteFault::Denied,
-        _ => RemoteFault::Other(e.to_string()),
+        _ => RemoteFault::Other(Text::of(&e)),
     }
 }
 
@@ -207,8 +206,8 @@ impl Smb {
         OpenRequest::new(request, &below(&self.folder, path))
     }
 
-    /// Waits for credits as long as the caller's deadline allows. The library gives up at once if no request is under way,
-    /// though another thread may just hold the last credits for its own. Nothing has been sent then.
+    /// Waits for credits as long as the caller's deadline allows. The library gives up at once if no request is under
+    /// way, though another thread may just hold the last credits for its own. Nothing has been sent then.
     async fn send(&self, ops: &[CompoundOp<'_>]) -> Result<Vec<Result<Frame, Error>>, Error> {
         loop {
             match self.connection.execute_compound(ops).await {
@@ -346,7 +345,7 @@ impl Smb {
 /// The server would take a backslash in a name for the way into a folder, and give another file.
 fn check_name(path: &[u8]) -> Result<(), RemoteFault> {
     if path.contains(&b'\\') {
-        Err(RemoteFault::Other("SMB cannot ask for a name with a backslash".into()))
+        Err(RemoteFault::Other(t!("SMB cannot ask for a name with a backslash")))
     } else {
         Ok(())
     }

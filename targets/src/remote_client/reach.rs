@@ -1,4 +1,5 @@
-//! Finds a computer by its name and connects to its port, or tells at which step that fails. Each step has another remedy.
+//! Finds a computer by its name and connects to its port, or tells at which step that fails. Each step has another
+//! remedy.
 //!
 //! Windows and macOS announce themselves as `NAME.local` by mDNS. A server often has no resolver for that, and a static
 //! program cannot load one. So such a name is asked for here, if the system does not know it (decision 0455).
@@ -11,9 +12,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use mdns_sd::{HostnameResolutionEvent, ScopedIp, ServiceDaemon};
 use tokio::net::TcpStream;
+use zoneward_base::message::{Text, messages};
 
 use crate::limits::CONNECT_MS;
-use crate::runtime::runtime;
+use crate::transfer::runtime::runtime;
 
 /// Longer than the three seconds after which Linux gives up on an address that nobody on its network has.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_millis(CONNECT_MS);
@@ -24,12 +26,13 @@ const MDNS_REST_TIME: Duration = Duration::from_millis(200);
 /// Addresses of one name that are tried.
 const ADDRESSES_MAX: usize = 8;
 
-/// Why a computer cannot be talked to. No text holds its name or address. Of several addresses, the greatest failure counts:
-/// it came furthest.
+/// Why a computer cannot be talked to. No text holds its name or address. Of several addresses, the greatest failure
+/// counts: it came furthest.
+#[messages]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum ConnectFailure {
     #[error("this device cannot look for it: {0}")]
-    Failed(String),
+    Failed(Text),
     #[error("its name cannot be looked up")]
     NoName,
     #[error("no computer on this network answers to its name")]
@@ -41,11 +44,11 @@ pub enum ConnectFailure {
     #[error("its port {0} is closed")]
     Closed(u16),
     #[error("its port {0} is open, but the login gets no answer ({1})")]
-    Mute(u16, String),
+    Mute(u16, Text),
 }
 
-fn failed(e: impl ToString) -> ConnectFailure {
-    ConnectFailure::Failed(e.to_string())
+fn failed(e: impl std::fmt::Display) -> ConnectFailure {
+    ConnectFailure::Failed(Text::of(&e))
 }
 
 pub(crate) fn is_mdns_name(host: &str) -> bool {

@@ -14,7 +14,7 @@ use zoneward_base::ids::ZoneAlias;
 
 use super::refusal::ServerRefusal;
 use super::tokens::TokenBearer;
-use crate::directory::DirectoryTarget;
+use crate::adapters::directory::DirectoryTarget;
 use crate::errors::TargetError;
 use crate::journal::JournalPieces;
 use crate::limits::{RESERVE_SYSTEMS, RESERVED_SYSTEM_LEN_MAX, SYSTEM_BEYOND_QUOTA};
@@ -57,7 +57,7 @@ pub(crate) struct ServerAccounts {
     inner: Mutex<Inner>,
 }
 
-/// Room that is taken before the bytes arrive, and given back when they do not.
+/// Space that is taken before the bytes arrive, and given back when they do not.
 pub(crate) struct Reservation<'a> {
     accounts: &'a ServerAccounts,
     account: String,
@@ -90,7 +90,7 @@ impl ServerAccounts {
         fsx::create_dir_all(&dir, 0o700)?;
         let accounts = Self::read(dir, target)?;
         for (alias, len) in &accounts.inner.lock().system_lens {
-            target.reserve_for(*alias, *len).map_err(std::io::Error::other)?;
+            target.upkeep().reserve_for(*alias, *len).map_err(std::io::Error::other)?;
         }
         Ok(accounts)
     }
@@ -153,7 +153,7 @@ impl ServerAccounts {
         fsx::sync_dir(&self.dir)
     }
 
-    /// Keeps room for a zone's system data, on the disk and in the quota.
+    /// Keeps space for a zone's system data, on the disk and in the quota.
     pub fn set_system_len(
         &self,
         target: &DirectoryTarget,
@@ -170,7 +170,7 @@ impl ServerAccounts {
             inner.system_lens.insert(alias, len);
         }
         drop(inner);
-        Ok(target.reserve_for(alias, len)?)
+        Ok(target.upkeep().reserve_for(alias, len)?)
     }
 
     /// The announced bytes of system data, of all zones of an account.
@@ -197,7 +197,7 @@ impl ServerAccounts {
         self.inner.lock().used.get(account).copied().unwrap_or(0)
     }
 
-    /// Takes room for `bytes` within the account's quota. System data may go beyond it.
+    /// Takes space for `bytes` within the account's quota. System data may go beyond it.
     pub fn reserve(&self, who: &TokenBearer, bytes: u64, is_system: bool) -> Result<Reservation<'_>, ServerRefusal> {
         let held_back = self.held_back(&who.name);
         let limit = |quota: u64| {

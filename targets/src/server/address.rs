@@ -17,7 +17,7 @@ pub fn read(data: &Path) -> io::Result<ServerUrl> {
     let bytes = fsx::read_limited(&file(data), URL_LEN_MAX as _)?;
     match String::from_utf8_lossy(&bytes).trim().parse().map_err(io::Error::other)? {
         Url::Server(url) => Ok(url),
-        _ => Err(io::Error::other("this is not the URL of a target server")),
+        _ => Err(io::Error::other(t!("this is not the URL of a target server"))),
     }
 }
 

@@ -119,7 +119,7 @@ impl TargetServer {
         if !is_system && free < announced.len.saturating_add(DISK_RESERVE) {
             return Err(ServerRefusal::new(ProblemCode::Full, "the disk is full"));
         }
-        let mut room = self.accounts.reserve(&announced.who, announced.len, is_system)?;
+        let mut space = self.accounts.reserve(&announced.who, announced.len, is_system)?;
         let server = self.clone();
         let spare = Vec::with_capacity(PIECE_LEN);
         let mut writing = Writing { server, sink: slot.take(), spare, running: None };
@@ -132,7 +132,7 @@ impl TargetServer {
         *slot = writing.sink.take();
         // After any interruption, the file's length says how much is held.
         let now = filled(&self, announced.key, &mut slot).await?;
-        room.keep(now.saturating_sub(held));
+        space.keep(now.saturating_sub(held));
         taken.and(settled)?;
         self.uploads.appended(announced.key, now);
         Ok(now)

@@ -1,7 +1,8 @@
 //! Hashes of what was received, so that the server finds its own damage without any key.
 //!
-//! A sector is hashed as its bytes arrive, 1 MiB at a time (BLAKE3); the hashes lie in `server/zones/<alias>/hashes/<copy>`, 32 bytes
-//! each, written before the sector is sealed: a sealed sector always has them.
+//! A sector is hashed as its bytes arrive, 1 MiB at a time (BLAKE3); the hashes are in
+//! `server/zones/<alias>/hashes/<copy>`, 32 bytes each, written before the sector is sealed: a sealed sector always has
+//! them.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! HTTP over TLS on connections that are read ahead.
 //!
-//! rustls asks its connection for 4 KiB at a time: each record of a sector would cost five calls of the system. A buffer
-//! below it takes what the kernel has at once, and rustls reads from that.
+//! rustls asks its connection for 4 KiB at a time: each record of a sector would cost five calls of the system. A
+//! buffer below it takes what the kernel has at once, and rustls reads from that.
 
 use std::io;
 use std::net::TcpListener;

@@ -5,9 +5,10 @@ use std::fmt;
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, HttpResponseBuilder, ResponseError};
 use tracing::{debug, error};
-use zoneward_base::repeats::{Repeats, count};
+use zoneward_base::log_throttle::{Repeats, count};
+use zoneward_base::message::Text;
 
-use super::credit::wall_ms;
+use super::trusted_time::wall_ms;
 use crate::errors::TargetError;
 use crate::protocol::{PROBLEM, ProblemCode, ServerProblem, UPLOAD_OFFSET};
 
@@ -18,7 +19,7 @@ const FAILED: &str = "the server's store failed";
 #[derive(Clone, Debug)]
 pub(crate) struct ServerRefusal {
     pub code: ProblemCode,
-    pub title: String,
+    pub title: Text,
     pub expected_offset: Option<u64>,
     pub provided_offset: Option<u64>,
     pub limit: Option<u64>,
@@ -26,7 +27,7 @@ pub(crate) struct ServerRefusal {
 }
 
 impl ServerRefusal {
-    pub fn new(code: ProblemCode, title: impl Into<String>) -> Self {
+    pub fn new(code: ProblemCode, title: impl Into<Text>) -> Self {
         let title = title.into();
         Self { code, title, expected_offset: None, provided_offset: None, limit: None, locked_s: None }
     }
@@ -44,13 +45,13 @@ impl ServerRefusal {
         }
     }
 
-    /// The server's own trouble. Its text may name paths of this machine: only the log has it.
+    /// The server's own problem. Its text may name paths of this machine: only the log has it.
     fn of_store(code: ProblemCode, title: &'static str, e: &dyn fmt::Display) -> Self {
         static SAID: Repeats = Repeats::new();
-        let error = e.to_string();
-        debug!(error, "{title}");
+        let error = Text::of(e);
+        debug!(%error, "{title}");
         if let Some(more) = SAID.say("store", title, wall_ms()) {
-            error!(error, more = count(more), "{title}");
+            error!(%error, more = count(more), "{title}");
         }
         Self::new(code, title)
     }
@@ -58,7 +59,7 @@ impl ServerRefusal {
 
 impl fmt::Display for ServerRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.title)
+        self.title.fmt(f)
     }
 }
 

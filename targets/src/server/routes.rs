@@ -19,17 +19,18 @@ use actix_web::{App, HttpRequest, HttpResponse};
 use tracing::{Instrument, debug, debug_span};
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::{CopyId, ZoneAlias, hex};
+use zoneward_base::message::Text;
 
 use super::append::{AnnouncedAppend, next};
-use super::credit::wall_ms;
 use super::range::RangeBody;
 use super::refusal::ServerRefusal;
 use super::tokens::TokenBearer;
+use super::trusted_time::wall_ms;
 use super::uploads::UploadKey;
 use super::{TargetServer, failed_thread};
-use crate::directory::ReplacedVersion;
+use crate::adapters::directory::ReplacedVersion;
+use crate::deleted_files::VersionedStore;
 use crate::errors::TargetError;
-use crate::kept::KeepingStore;
 use crate::limits::{APPEND_LEN_MAX, ASK_LEN_MAX, DISK_RESERVE, OBJECT_LEN_MAX, PAGE_LEN, SECTOR_LEN_MAX, WRITER_HOLD};
 use crate::protocol::{
     AHEAD, BegunUploads, Challenge, KeptPage, ListingPage, PARTIAL_UPLOAD, ProblemCode, ProofDigest, ROOT, RemovedList,
@@ -128,7 +129,7 @@ async fn nothing(server: ServerData, req: HttpRequest) -> RouteResult {
     Err(ServerRefusal::new(ProblemCode::NotFound, "there is nothing of this name"))
 }
 
-fn bad(what: &str) -> ServerRefusal {
+fn bad(what: impl Into<Text>) -> ServerRefusal {
     ServerRefusal::new(ProblemCode::BadRequest, what)
 }
 
@@ -148,7 +149,7 @@ fn field<'a>(req: &'a HttpRequest, name: &str) -> Option<&'a str> {
 
 fn number(req: &HttpRequest, name: &str) -> Result<u64, ServerRefusal> {
     let text = field(req, name).filter(|t| !t.is_empty() && t.bytes().all(|b| b.is_ascii_digit()));
-    text.and_then(|t| t.parse().ok()).ok_or_else(|| bad(&format!("{name} is missing or no number")))
+    text.and_then(|t| t.parse().ok()).ok_or_else(|| bad(t!("{name} is missing or no number")))
 }
 
 /// The writer's id: 32 hex digits of its own choice.
@@ -197,7 +198,7 @@ impl TargetServer {
         if let Some(role) = role
             && !who.roles.contains(&role)
         {
-            return Err(ServerRefusal::new(ProblemCode::Forbidden, format!("the token is no {}'s", role.name())));
+            return Err(ServerRefusal::new(ProblemCode::Forbidden, t!("the token is no {}'s", role.name())));
         }
         Ok(who)
     }
@@ -230,9 +231,9 @@ impl TargetServer {
 async fn document(server: ServerData, req: HttpRequest) -> RouteResult {
     let who = server.who(&req, None)?;
     let document = on_disk(&server, move |s| {
-        let room = s.target.capabilities();
+        let space = s.target.capabilities();
         let used = s.accounts.used(&who.name);
-        let free = room.free_bytes.unwrap_or(0).saturating_sub(DISK_RESERVE);
+        let free = space.free_bytes.unwrap_or(0).saturating_sub(DISK_RESERVE);
         let free_bytes = match who.account.quota_bytes {
             Some(quota) => free.min(quota.saturating_sub(used + s.accounts.held_back(&who.name))),
             None => free,
@@ -241,7 +242,7 @@ async fn document(server: ServerData, req: HttpRequest) -> RouteResult {
             protocol: VERSION,
             target: s.target.id(),
             fixed_sectors: s.settings.fixed_sectors,
-            max_class_log2: room.max_class_log2.min(s.settings.max_class_log2),
+            max_class_log2: space.max_class_log2.min(s.settings.max_class_log2),
             resume: true,
             proofs: vec![STRIPES.to_owned()],
             lock_days: s.settings.lock_days,
@@ -465,7 +466,7 @@ async fn removed(server: ServerData, req: HttpRequest) -> RouteResult {
     }
     let list = on_disk(&server, move |s| Ok(s.target.list_aside(alias)?)).await?;
     let now = server.now_ms();
-    let of = |a: &crate::directory::RemovedFile| TrashEntry {
+    let of = |a: &crate::adapters::directory::RemovedFile| TrashEntry {
         copy: a.copy,
         len: a.len,
         locked_s: server.locked_ms(a.mark, now).div_ceil(1000),
@@ -546,10 +547,10 @@ async fn put_object(server: ServerData, req: HttpRequest, payload: Payload) -> R
     let bytes = body(payload, OBJECT_LEN_MAX as usize).await?;
     let work = move |s: &TargetServer| {
         s.accounts.claim(&s.target, &who, alias)?;
-        let room = s.target.put_object_keeping(alias, name, &bytes, (s.now_ms(), s.lock_ms()))?;
+        let space = s.target.put_object_keeping(alias, name, &bytes, (s.now_ms(), s.lock_ms()))?;
         // An account whose quota is used up must still be able to write its head.
-        s.accounts.charge(&who.name, room.taken);
-        s.accounts.give_back(&who.name, room.freed);
+        s.accounts.charge(&who.name, space.taken);
+        s.accounts.give_back(&who.name, space.freed);
         Ok(())
     };
     on_disk(&server, work).await?;

@@ -16,7 +16,7 @@ use crate::credentials::Credentials;
 use crate::errors::{Op, TargetRetry};
 use crate::limits::{APPEND_LEN_MAX, LEAF_LEN};
 use crate::protocol::{Challenge, TokenRole};
-use crate::target::{IncomingSector, ObjectName, Target};
+use crate::target::{BeginOptions, IncomingSector, ObjectName, Target};
 use crate::url::ServerUrl;
 use crate::{ServerTarget, Url};
 
@@ -107,7 +107,7 @@ impl TargetServer {
         self.uploads.forget(time);
     }
 
-    /// As if so much credited time had passed.
+    /// As if so much trusted time had passed.
     pub(crate) fn let_time_pass(&self, time: Duration) {
         self.clock.lock().credit(time);
         self.purge_due();
@@ -257,7 +257,7 @@ fn another_server_than_the_pinned_one_gets_no_token() {
     let url = ServerUrl { pin: Some(other.server.fingerprint()), ..home.url() };
     let e = err(ServerTarget::open(&url, None, Some(&credentials(&token))));
     let found = home.server.fingerprint().to_string();
-    assert!(matches!(&e, TargetError::Untrusted { reason, .. } if reason.contains(&found)), "{e:?}");
+    assert!(matches!(&e, TargetError::Untrusted { reason, .. } if reason.english().contains(&found)), "{e:?}");
     // No fingerprint at all: not even tried. In the credentials it is as good as in the URL.
     let url = ServerUrl { pin: None, ..home.url() };
     assert!(matches!(err(ServerTarget::open(&url, None, Some(&credentials(&token)))), TargetError::Untrusted { .. }));
@@ -295,14 +295,14 @@ fn the_quota_ends_an_upload_and_leaves_what_was_acknowledged() {
     assert_eq!(writer.offset(), APPEND_LEN_MAX);
     writer.abandon().unwrap();
     assert_eq!(target.document().unwrap().used_bytes, 0);
-    // Another account is not touched by it; one with more room goes on.
+    // Another account is not touched by it; one with more space goes on.
     put(&home.open(&home.account("bob")).unwrap(), ZoneAlias::random(), &data);
     home.token(NewToken { account: "ann".into(), quota_bytes: Some(4 * APPEND_LEN_MAX), ..NewToken::default() });
     put(&target, alias, &data);
 }
 
 #[test]
-fn an_account_without_room_can_still_write_what_it_needs_to_forget_something() {
+fn an_account_without_space_can_still_write_what_it_needs_to_forget_something() {
     let home = Home::new();
     let token = home.token(NewToken { account: "ann".into(), quota_bytes: Some(1 << 20), ..NewToken::default() });
     let target = home.open(&token).unwrap();
@@ -315,22 +315,26 @@ fn an_account_without_room_can_still_write_what_it_needs_to_forget_something() {
     assert!(full(&err(write(target.open(alias, CopyId::random()).unwrap(), b"content"))));
     // System data, the head that leads to it, and the mark on what goes.
     let system = CopyId::random();
-    write(target.open_urgent(alias, system, None).unwrap(), &data).unwrap();
+    write(target.begin(alias, system, BeginOptions { urgent: true, ..BeginOptions::default() }).unwrap(), &data)
+        .unwrap();
     assert!(read(&target, alias, system) == data);
     target.put_object(alias, ObjectName::Pointer, b"{}").unwrap();
     target.remove(alias, old).unwrap();
     // Whoever calls everything system data does not get a disk by it.
     let much = bytes(crate::limits::SYSTEM_LEN_MAX as usize + 1);
-    assert!(full(&err(write(target.open_urgent(alias, CopyId::random(), None).unwrap(), &much))));
+    assert!(full(&err(write(
+        target.begin(alias, CopyId::random(), BeginOptions { urgent: true, ..BeginOptions::default() }).unwrap(),
+        &much
+    ))));
 }
 
 #[test]
-fn announced_system_data_finds_room_in_a_quota_that_is_used_up() {
+fn announced_system_data_finds_space_in_a_quota_that_is_used_up() {
     let home = Home::new();
     let token = home.token(NewToken { account: "ann".into(), quota_bytes: Some(80 << 20), ..NewToken::default() });
     let target = home.open(&token).unwrap();
     let alias = ZoneAlias::random();
-    target.reserve_for(alias, 1 << 40).unwrap();
+    target.upkeep().reserve_for(alias, 1 << 40).unwrap();
     let document = target.document().unwrap();
     assert_eq!((document.system_bytes, document.free_bytes), (Some(20 << 20), 64 << 20));
     home.server.accounts.charge("ann", 64 << 20);
@@ -338,14 +342,18 @@ fn announced_system_data_finds_room_in_a_quota_that_is_used_up() {
         writer.write_at(0, data).and_then(|()| writer.seal(data.len() as u64))
     };
     assert!(matches!(err(write(target.open(alias, CopyId::random()).unwrap(), b"content")), TargetError::Full { .. }));
-    write(target.open_urgent(alias, CopyId::random(), None).unwrap(), &vec![7; 20 << 20]).unwrap();
-    target.reserve_for(alias, 1000).unwrap();
+    write(
+        target.begin(alias, CopyId::random(), BeginOptions { urgent: true, ..BeginOptions::default() }).unwrap(),
+        &vec![7; 20 << 20],
+    )
+    .unwrap();
+    target.upkeep().reserve_for(alias, 1000).unwrap();
     assert_eq!(target.document().unwrap().system_bytes, Some(0));
 }
 
 #[test]
 fn kept_files_are_read_while_they_change_and_only_by_their_account() {
-    use crate::kept::{KeepingStore, KeptTarget};
+    use crate::deleted_files::{UndeletedTarget, VersionedStore};
 
     let home = Home::new();
     let token = home.account("ann");
@@ -353,17 +361,17 @@ fn kept_files_are_read_while_they_change_and_only_by_their_account() {
     let alias = ZoneAlias::random();
     let copy = put(&target, alias, b"good");
     let journal = CopyId::random();
-    target.append_journal(alias, journal, 0, b"some").unwrap();
-    let kept = KeptTarget::open(&Url::Server(home.url()), Some(&credentials(&token))).unwrap();
+    target.journals().append(alias, journal, 0, b"some").unwrap();
+    let kept = UndeletedTarget::open(&Url::Server(home.url()), Some(&credentials(&token))).unwrap();
     assert_eq!(kept.list(alias).unwrap().sectors, [(copy, 4)]);
     assert!(kept.remove(alias, copy).is_err());
 
     target.remove(alias, copy).unwrap();
-    target.append_journal(alias, journal, 4, b"more").unwrap();
+    target.journals().append(alias, journal, 4, b"more").unwrap();
     let mut buf = [0; 4];
     kept.read_at(alias, copy, 0, &mut buf).unwrap();
     assert_eq!(&buf, b"good");
-    kept.read_journal(alias, journal, 0, &mut buf).unwrap();
+    kept.journals().read(alias, journal, 0, &mut buf).unwrap();
     assert_eq!(&buf, b"some");
 
     let stranger = home.open(&home.account("bob")).unwrap();
@@ -449,7 +457,7 @@ fn a_scrub_without_keys_finds_what_is_not_as_it_was_received() {
 }
 
 #[test]
-fn a_scrub_gives_an_old_sector_parity_and_has_what_that_mends_written_anew() {
+fn a_scrub_gives_an_old_sector_parity_and_has_what_that_repairs_written_anew() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();
     let (alias, right) = (ZoneAlias::random(), bytes(LEAF_LEN + 9));
@@ -458,7 +466,7 @@ fn a_scrub_gives_an_old_sector_parity_and_has_what_that_mends_written_anew() {
     home.server.scrub_now();
     fs::File::options().write(true).open(home.sealed(alias, copy)).unwrap().write_all(&[0; 5000]).unwrap();
     home.server.scrub_now();
-    home.server.rewrite_mended();
+    home.server.rewrite_repaired();
     assert!(fs::read(home.sealed(alias, copy)).unwrap() == right);
     let report = target.scrub_report(alias).unwrap();
     let mended = Vec::from_iter(report.mended.iter().map(|it| (it.copy, it.is_rewritten)));
@@ -478,7 +486,7 @@ fn a_proof_is_right_only_over_the_right_bytes() {
     let (key, other) = (Secret32([1; 32]), Secret32([2; 32]));
     let ask = |key, first, count| Challenge::new(key, &spans, first, count);
     let truth = |c: &Challenge| c.answer(copy, disk.reader(alias, copy).unwrap().as_ref()).unwrap();
-    let prove = |c: &Challenge| target.prove(alias, copy, c).unwrap().unwrap();
+    let prove = |c: &Challenge| target.upkeep().prove(alias, copy, c).unwrap().unwrap();
     let (all, last) = (ask(&key, 0, 4), ask(&key, 3, 1));
     // By hand: header, two whole windows and a rest.
     let mut by_hand = StripeDigest::new(&key, copy, 0);
@@ -512,10 +520,10 @@ fn a_proof_is_right_only_over_the_right_bytes() {
     let many_spans = Challenge::new(&key, &[span(0, 1, 1); 9], 0, 1);
     let still = Challenge::new(&key, &[span(0, 100, 0)], 0, 1);
     for bad in [ask(&key, 0, 5), ask(&key, 4, 1), ask(&key, 0, 0), beyond, endless, too_many, many_spans, still] {
-        let refused = err(target.prove(alias, copy, &bad));
+        let refused = err(target.upkeep().prove(alias, copy, &bad));
         assert!(matches!(refused, TargetError::Protocol { op: Op::Prove, .. }), "{refused}");
     }
-    assert!(target.prove(alias, CopyId::random(), &all).unwrap_err().is_not_found());
+    assert!(target.upkeep().prove(alias, CopyId::random(), &all).unwrap_err().is_not_found());
 }
 
 #[test]
@@ -524,27 +532,27 @@ fn journals_have_the_roles_the_quota_and_the_lock_of_sectors() {
     let ann = || NewToken { account: "ann".into(), ..NewToken::default() };
     let token = home.token(NewToken { quota_bytes: Some(10), ..ann() });
     let only = |role| home.open(&home.token(NewToken { roles: [role].into(), ..ann() })).unwrap();
-    only(TokenRole::Writer).append_journal(alias, id, 0, b"123456").unwrap();
+    only(TokenRole::Writer).journals().append(alias, id, 0, b"123456").unwrap();
     for refused in [
-        err(only(TokenRole::Writer).remove_journal(alias, id)),
-        err(only(TokenRole::Writer).list_journals(alias)),
-        err(only(TokenRole::Auditor).append_journal(alias, id, 6, b"7")),
-        err(home.open(&home.account("bob")).unwrap().append_journal(alias, id, 6, b"7")),
+        err(only(TokenRole::Writer).journals().delete(alias, id)),
+        err(only(TokenRole::Writer).journals().lengths(alias)),
+        err(only(TokenRole::Auditor).journals().append(alias, id, 6, b"7")),
+        err(home.open(&home.account("bob")).unwrap().journals().append(alias, id, 6, b"7")),
     ] {
         assert!(matches!(refused, TargetError::Auth { .. }), "{refused:?}");
     }
     let home = home.again();
     let target = home.open(&token).unwrap();
-    let held = || (target.list_journals(alias).unwrap(), target.document().unwrap().used_bytes);
-    assert!(matches!(err(target.append_journal(alias, id, 6, b"78901")), TargetError::Full { .. }));
-    assert!(matches!(err(target.append_journal(alias, id, 5, b"7")), TargetError::WrongLength { .. }));
-    target.append_journal(alias, id, 6, b"7").unwrap();
-    target.remove_journal(alias, id).unwrap();
+    let held = || (target.journals().lengths(alias).unwrap(), target.document().unwrap().used_bytes);
+    assert!(matches!(err(target.journals().append(alias, id, 6, b"78901")), TargetError::Full { .. }));
+    assert!(matches!(err(target.journals().append(alias, id, 5, b"7")), TargetError::WrongLength { .. }));
+    target.journals().append(alias, id, 6, b"7").unwrap();
+    target.journals().delete(alias, id).unwrap();
     home.server.purge_due();
     assert_eq!(held(), (vec![], 7));
     target.take_back(alias, id).unwrap();
     assert_eq!(held(), (vec![(id, 7)], 7));
-    target.remove_journal(alias, id).unwrap();
+    target.journals().delete(alias, id).unwrap();
     home.server.let_time_pass(Duration::from_secs(8 * 86_400));
     assert_eq!(held(), (vec![], 0));
 }
@@ -553,6 +561,6 @@ fn journals_have_the_roles_the_quota_and_the_lock_of_sectors() {
 fn a_server_of_fixed_sectors_takes_no_journals() {
     let home = Home::with(TempDir::new().unwrap(), ServerSettings { fixed_sectors: true, ..ServerSettings::default() });
     let target = home.open(&home.account("ann")).unwrap();
-    assert_eq!(target.journals(), crate::JournalSupport::None);
-    assert!(err(target.append_journal(ZoneAlias::random(), CopyId::random(), 0, b"1")).is_not_found());
+    assert_eq!(target.journals().support(), crate::JournalSupport::None);
+    assert!(err(target.journals().append(ZoneAlias::random(), CopyId::random(), 0, b"1")).is_not_found());
 }

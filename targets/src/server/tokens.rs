@@ -11,20 +11,22 @@ use zeroize::Zeroizing;
 use zoneward_base::crypto::{Secret32, fill_random, same_secret, sha256};
 use zoneward_base::fsx;
 use zoneward_base::ids::{Digest, ZoneAlias, hex, unhex};
+use zoneward_base::message::{Text, messages};
 
-use super::credit::wall_ms;
+use super::trusted_time::wall_ms;
 use crate::limits::{ACCOUNT_NAME_LEN_MAX, TOKEN_FILE_LEN_MAX, TOKENS_MAX, ZONES_PER_ACCOUNT};
 use crate::protocol::{TOKEN_PREFIX, TokenRole};
 
 const DAY_MS: u64 = 86_400_000;
 
 /// Why the tokens cannot be read or changed.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     #[error("cannot read or write {path}: {source}")]
     Io { path: String, source: std::io::Error },
     #[error("{path} is not a token file of this release: {reason}")]
-    Damaged { path: String, reason: String },
+    Damaged { path: String, reason: Text },
     #[error("an account's name has 1 to {ACCOUNT_NAME_LEN_MAX} letters, digits, -, _ or .")]
     BadName,
     #[error("there are {TOKENS_MAX} tokens already: remove some")]
@@ -138,10 +140,10 @@ impl TokenFile {
             return Ok(Tokens::default());
         }
         let bytes = fsx::read_limited(&self.path, TOKEN_FILE_LEN_MAX).map_err(self.io())?;
-        let bad = |reason: String| TokenError::Damaged { path: self.path.display().to_string(), reason };
-        let tokens: Tokens = serde_json::from_slice(&bytes).map_err(|e| bad(e.to_string()))?;
+        let bad = |reason: Text| TokenError::Damaged { path: self.path.display().to_string(), reason };
+        let tokens: Tokens = serde_json::from_slice(&bytes).map_err(|e| bad(Text::of(&e)))?;
         if tokens.format != 1 {
-            return Err(bad(format!("format {}", tokens.format)));
+            return Err(bad(t!("format {}", tokens.format)));
         }
         Ok(tokens)
     }
@@ -198,7 +200,7 @@ impl TokenFile {
     fn change<T>(&self, change: impl FnOnce(&mut Tokens) -> Result<T, TokenError>) -> Result<T, TokenError> {
         // Whoever serves the folder has to read what `sudo` writes there.
         if let Some(data) = self.dir.parent() {
-            fsx::heir::follow(data, ".");
+            fsx::file_owner::follow(data, ".");
         }
         fsx::create_dir_all(&self.dir, 0o700).map_err(self.io())?;
         let _one =

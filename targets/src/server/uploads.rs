@@ -21,7 +21,7 @@ use super::{TargetServer, failed_thread};
 use crate::errors::TargetError;
 use crate::limits::{LEAF_LEN, SECTOR_LEN_MAX, UPLOADS_MAX, UPLOADS_PER_ACCOUNT, WRITER_HOLD};
 use crate::protocol::ProblemCode;
-use crate::target::{IncomingSector, Target};
+use crate::target::{BeginOptions, IncomingSector, Target};
 
 pub(crate) type UploadKey = (ZoneAlias, CopyId);
 
@@ -34,10 +34,7 @@ pub(crate) struct UploadFile {
 
 impl UploadFile {
     fn open(server: &TargetServer, (alias, copy): UploadKey, system: bool) -> Result<Self, ServerRefusal> {
-        let incoming = match system {
-            true => server.target.open_urgent(alias, copy, None)?,
-            false => server.target.open(alias, copy)?,
-        };
+        let incoming = server.target.begin(alias, copy, BeginOptions { urgent: system, ..BeginOptions::default() })?;
         let offset = incoming.offset();
         let mut leaves = LeafHasher::from(offset);
         // The beginning of the leaf that the next byte belongs to.
@@ -153,11 +150,11 @@ impl Uploads {
         epoch: Option<u64>,
         system: bool,
     ) -> Result<UploadSlot, ServerRefusal> {
-        let needs_room = {
+        let needs_space = {
             let map = self.map();
             !map.contains_key(&key) && is_at_limit(&map, account)
         };
-        if needs_room {
+        if needs_space {
             self.sweep();
         }
         let mut map = self.map();

@@ -49,7 +49,7 @@ impl RcloneUrl {
         self.folder.trim_start_matches('/')
     }
 
-    /// The path of `inner` below this folder, if it is this folder or lies in it. Many drives ignore case.
+    /// The path of `inner` below this folder, if it is this folder or is in it. Many drives ignore case.
     pub fn path_to(&self, inner: &Self) -> Option<String> {
         if self.remote != inner.remote {
             return None;

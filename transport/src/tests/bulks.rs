@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, duplex};
 use tokio::sync::mpsc;
+use zoneward_base::message::Text;
 
 use super::*;
 use crate::{BulkHandler, BulkReceiver, bulk::BulkSender};
@@ -26,7 +27,7 @@ impl Sink {
         if let Err(e) = stream.read_to_end(&mut bytes).await {
             let text = e.to_string();
             self.errors.send(e).unwrap();
-            return Err(CallRefusal::new(CallRetry::Later, text));
+            return Err(CallRefusal::new(CallRetry::Later, Text::plain(text)));
         }
         let answer = bytes.len().to_le_bytes().to_vec();
         *self.kept.lock() = bytes;
@@ -198,7 +199,12 @@ async fn bulk_streams_print_their_speed() {
         fn receive(&self, _: NodeId, _: BulkOpen, mut s: BulkReceiver) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
             Box::pin(async move {
                 let mut buf = vec![0u8; 256 << 10];
-                while s.read(&mut buf).await.map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))? > 0 {}
+                while s
+                    .read(&mut buf)
+                    .await
+                    .map_err(|e| CallRefusal::new(CallRetry::Later, Text::plain(e.to_string())))?
+                    > 0
+                {}
                 Ok(vec![])
             })
         }

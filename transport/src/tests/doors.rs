@@ -6,12 +6,12 @@ use super::*;
 
 /// Answers with the visitor's number, or 0 for a stranger, and then the question.
 #[derive(Default)]
-struct Porter {
+struct BootstrapService {
     is_open: AtomicBool,
     visits: AtomicU64,
 }
 
-impl DoorHandler for Porter {
+impl BootstrapHandler for BootstrapService {
     fn hears_strangers(&self) -> bool {
         self.is_open.load(Ordering::SeqCst)
     }
@@ -22,8 +22,8 @@ impl DoorHandler for Porter {
     }
 }
 
-fn porter(node: &Node) -> Arc<Porter> {
-    let porter = Arc::new(Porter::default());
+fn porter(node: &Node) -> Arc<BootstrapService> {
+    let porter = Arc::new(BootstrapService::default());
     node.endpoint.set_door(porter.clone());
     porter
 }
@@ -54,7 +54,7 @@ async fn a_long_question_never_reaches_the_door() {
     let (a, b) = pair();
     let porter = porter(&a);
     let (_socket, connection) = raw(Some(&b.key()), tls::ALPN_DOOR, a.addr()).await.unwrap();
-    assert!(door::knock(&connection, id(1), &[0; limits::KNOCK_LEN_MAX + 1]).await.is_err());
+    assert!(bootstrap_rpc::knock(&connection, id(1), &[0; limits::KNOCK_LEN_MAX + 1]).await.is_err());
     assert_eq!(porter.visits.load(Ordering::SeqCst), 0);
     assert!(b.endpoint.knock(id(1), &[0; limits::KNOCK_LEN_MAX]).await.is_ok());
 }

@@ -63,7 +63,7 @@ async fn each_kind_of_invalid_frame_gets_its_own_refusal() {
     ];
     for (bytes, status, text) in cases {
         let refusal = ask(&connection, &bytes).await.unwrap().unwrap_err();
-        assert!(refusal.status == status && refusal.text.contains(text), "{bytes:02x?}: {refusal:?}");
+        assert!(refusal.status == status && refusal.text.english().contains(text), "{bytes:02x?}: {refusal:?}");
     }
     assert_eq!(ask(&connection, &frame(16, 3, b"abc")).await.unwrap().unwrap(), b"abc");
 }
@@ -76,7 +76,7 @@ impl BulkHandler for Reads {
         Box::pin(async move {
             let mut bytes = Vec::new();
             let read = s.read_to_end(&mut bytes).await;
-            read.map_err(|e| CallRefusal::new(CallRetry::Later, format!("{:?}: {e}", e.kind())))?;
+            read.map_err(|e| CallRefusal::new(CallRetry::Later, t!("{:?}: {e}", e.kind())))?;
             Ok(bytes)
         })
     }
@@ -98,7 +98,10 @@ async fn a_bulk_stream_ends_with_its_mark_or_in_an_error() {
     ];
     for (bytes, text) in cases {
         let refusal = ask(&connection, &[&open[..], bytes].concat()).await.unwrap().unwrap_err();
-        assert!(refusal.status == CallStatus::Refused && refusal.text.starts_with(text), "{bytes:?}: {refusal:?}");
+        assert!(
+            refusal.status == CallStatus::Refused && refusal.text.english().starts_with(text),
+            "{bytes:?}: {refusal:?}"
+        );
     }
     assert_eq!(ask(&connection, &[&open[..], b"abczwbe"].concat()).await.unwrap().unwrap(), b"abc");
 }

@@ -75,7 +75,7 @@ async fn an_invite_lets_one_node_in_and_no_second() {
     assert_eq!(within(join(&invite, id(8), joiner(8), drop)).await.unwrap().payload, joined.payload);
     node.now.store(2000, Ordering::SeqCst);
     let late = within(join(&invite, id(9), joiner(9), drop)).await.unwrap_err();
-    assert!(late.to_string().contains("used by device eight at noon"), "{late}");
+    assert!(late.to_string().contains("(eight, noon)"), "{late}");
     assert_eq!(status(&invite, 8).await, CallStatus::InviteExpired);
     assert_eq!(status(&InviteCode { role: InviteRole::Witness, ..invite }, 9).await, CallStatus::InviteProof);
 }
@@ -283,7 +283,7 @@ async fn too_many_open_invites_are_refused() {
     for _ in 0..limits::INVITES_MAX {
         node.endpoint.open_invite(&invite(&node), Arc::new(Desk::default())).unwrap();
     }
-    assert_eq!(node.endpoint.open_invite(&invite(&node), Arc::new(Desk::default())), Err(DeskFull));
+    assert_eq!(node.endpoint.open_invite(&invite(&node), Arc::new(Desk::default())), Err(TooManyInvites));
     node.now.store(2000, Ordering::SeqCst);
     node.endpoint.open_invite(&invite_until(&node, 3000), Arc::new(Desk::default())).unwrap();
 }

@@ -2,14 +2,15 @@
 //!
 //! Locks expire, and a deletion in a versioned bucket hides a file behind a delete marker. So a periodic round extends
 //! the locks of live copies and brings back hidden ones. Nothing is remembered: each round asks the target. A lock
-//! lasts twice the zone's grace and is extended after a third of that time. So live data stays longer than the grace,
-//! whatever happens to the nodes.
+//! lasts twice the zone's grace period and is extended after a third of that time. So live data stays longer than the
+//! grace period, whatever happens to the nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{CopyState, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{CopyState, State};
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_targets::{Protection, ProtectionReport, Target, TargetError};
 
@@ -46,17 +47,17 @@ impl ProtectionStatus {
     }
 
     /// Messages about changes that somebody else made in the bucket.
-    pub fn alarms(&self) -> Vec<String> {
+    pub fn alarms(&self) -> Vec<Text> {
         let mut out = Vec::new();
         if self.hidden > 0 {
-            out.push(format!(
+            out.push(t!(
                 "{} of its sectors are hidden by delete markers and still there: they are read, but the marks have to be \
                  removed by whoever may (s3:DeleteObjectVersion)",
                 self.hidden
             ));
         }
         if self.brought_back > 0 {
-            out.push(format!(
+            out.push(t!(
                 "{} of its sectors were hidden by delete markers and were brought back: somebody else uses its credentials",
                 self.brought_back
             ));
@@ -65,10 +66,10 @@ impl ProtectionStatus {
     }
 
     /// Messages about all problems, the alarms included.
-    pub fn concerns(&self) -> Vec<String> {
+    pub fn concerns(&self) -> Vec<Text> {
         let mut out = self.alarms();
         if self.unlocked > 0 {
-            out.push(format!(
+            out.push(t!(
                 "{} things there could not be guarded: these credentials need s3:ListBucketVersions, s3:GetObjectRetention and s3:PutObjectRetention",
                 self.unlocked
             ));
@@ -86,7 +87,7 @@ impl ProtectionStatus {
 
 /// The protection that a target itself reports.
 pub fn known(target: &dyn Target) -> Result<ProtectionStatus, TargetError> {
-    let Protection { versions, locks, kept_days } = target.protection()?;
+    let Protection { versions, locks, kept_days } = target.versioning().protection()?;
     Ok(ProtectionStatus { versions, locks, kept_days, ..ProtectionStatus::default() })
 }
 
@@ -122,14 +123,14 @@ pub fn protect(
         kept_days: asked.kept_days,
         ..before.unwrap_or_default()
     };
-    target.lock_for(lock_s(state));
+    target.versioning().lock_for(lock_s(state));
     // Copies that are abandoned or no longer needed must not be brought back.
-    let keeps_replaced = zoneward_consensus::deletion::keeps_replaced_sectors(state, id);
-    let is_live = |c: &&zoneward_consensus::model::Copy| {
+    let keeps_replaced = zoneward_model::retention::deletion::keeps_replaced_sectors(state, id);
+    let is_live = |c: &&zoneward_model::records::Copy| {
         c.target == id && if c.unneeded.is_some() { keeps_replaced } else { c.state != CopyState::Abandoned }
     };
     let live: BTreeSet<CopyId> = state.copies.values().filter(is_live).map(|c| c.id).collect();
-    let found = target.protect(record.alias, &live, purge)?;
+    let found = target.versioning().protect(record.alias, &live, purge)?;
     report.take(&found);
     Ok(ProtectionRound { guard: report, hidden: found.hidden, pause: pause(lock_s(state), found.rounds) })
 }

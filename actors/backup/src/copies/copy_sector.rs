@@ -10,20 +10,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{Copy as BackupCopy, CopyState};
+use zoneward_sectors::format::encryption::{Leaf, PieceHash, SectorLayout, stored_id};
+use zoneward_sectors::format::sector_reader::{SEGMENTS_AHEAD, SectorReadError, SectorReader};
+use zoneward_sectors::format::sector_writer::{SectorOut, first_piece, last_piece};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pack::CopyBytes;
-use zoneward_sectors::priority::worker;
-use zoneward_sectors::sector_reader::{SEGMENTS_AHEAD, SectorReadError, SectorReader};
-use zoneward_sectors::sector_writer::{SectorOut, first_piece, last_piece};
-use zoneward_sectors::stream::{Leaf, PieceHash, SectorLayout, stored_id};
+use zoneward_sectors::system::priority::worker;
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use crate::copies::hashing;
 use crate::copies::new_copy::{MintedCopy, TargetOut, mint_copy, record_stripes, resume_copy};
@@ -50,7 +50,8 @@ impl CopyProgress {
     }
 }
 
-/// The fate of a copy whose sending fails.
+/// What happens to a copy whose sending fails. On a full target it is always deleted: its bytes would take the space
+/// that system data and a prune need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnfinishedCopyPolicy {
     /// The bytes that were sent stay, and the next holder of the work sends the rest.
@@ -61,12 +62,13 @@ pub enum UnfinishedCopyPolicy {
 
 impl UnfinishedCopyPolicy {
     fn deletes_after(self, e: &ZoneError) -> bool {
+        let cause = crate::copies::target_capacity::target_error(e);
         if self == Self::Keep {
-            return false;
+            return matches!(cause, Some(TargetError::Full { .. }));
         }
         let is_stopped = matches!(e, ZoneError::Interrupted);
         let is_away = matches!(
-            crate::copies::target_capacity::target_error(e),
+            cause,
             Some(TargetError::Unreachable { .. } | TargetError::Throttled { .. } | TargetError::Unplugged { .. })
         );
         !is_stopped && !is_away
@@ -344,14 +346,16 @@ fn seal_one(
 mod tests {
     use zoneward_targets::Op;
 
+    use zoneward_base::message::Text;
+
     use super::*;
 
     #[test]
     fn an_unfinished_copy_is_deleted_only_if_nobody_retries_it_soon() {
         let op = Op::Write;
-        let unreachable = TargetError::Unreachable { op, what: String::new(), reason: String::new() };
+        let unreachable = TargetError::Unreachable { op, what: String::new(), reason: Text::default() };
         let throttled = TargetError::Throttled { op, what: String::new(), wait_ms: None };
-        let unplugged = TargetError::Unplugged { op, what: String::new(), reason: String::new() };
+        let unplugged = TargetError::Unplugged { op, what: String::new(), reason: Text::default() };
         let too_long = TargetError::FilesEnd { op, what: String::new(), class_log2: 20 };
         for (error, is_deleted) in [
             (ZoneError::Interrupted, false),
@@ -359,10 +363,12 @@ mod tests {
             (ZoneError::Target(throttled), false),
             (ZoneError::Target(unplugged), false),
             (ZoneError::Target(too_long), true),
-            (ZoneError::Sector(String::new()), true),
+            (ZoneError::Sector(Text::default()), true),
         ] {
             assert_eq!(UnfinishedCopyPolicy::KeepIfCut.deletes_after(&error), is_deleted, "{error:?}");
             assert!(!UnfinishedCopyPolicy::Keep.deletes_after(&error), "{error:?}");
         }
+        let full = TargetError::Full { op, what: String::new(), source: std::io::ErrorKind::StorageFull.into() };
+        assert!(UnfinishedCopyPolicy::Keep.deletes_after(&full.into()));
     }
 }

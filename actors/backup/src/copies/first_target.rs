@@ -6,13 +6,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use zoneward_consensus::chosen::TargetChoice;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::target_choice::TargetChoice;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::Target;
 use zoneward_zone::Zone;
-use zoneward_zone::distance::TargetDistance;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::distance::TargetDistance;
 
 /// The best target for a first copy, among all of the zone.
 pub(crate) fn first_target(zone: &Zone) -> Result<TargetId, ZoneError> {
@@ -56,28 +57,28 @@ fn takes_first_copy(zone: &Zone, id: TargetId, target: &dyn Target, class_log2: 
     !known.paused && can.ordered_write && can.max_class_log2 >= class_log2
 }
 
-/// The greatest wins: a target that is still there, then the nearest, then the one with most room, in steps of 16 GiB.
+/// The greatest wins: a target that is still there, then the nearest, then the one with most space, in steps of 16 GiB.
 fn rank(zone: &Zone, id: TargetId, target: &dyn Target) -> (bool, Reverse<TargetDistance>, u64, Reverse<TargetId>) {
     let free = target.capabilities().free_bytes;
     let is_disk = zone.state().targets.get(&id).is_some_and(|known| known.is_disk());
-    // A disk that does not tell its room has gone since it was opened.
+    // A disk that does not tell its space has gone since it was opened.
     let is_there = free.is_some() || !is_disk;
     let distance = TargetDistance::to(target, zone.state(), zone.node());
     (is_there, Reverse(distance), free.unwrap_or(u64::MAX) >> 34, Reverse(id))
 }
 
 /// Says why no target takes a first copy.
-fn why_none(zone: &Zone) -> String {
+fn why_none(zone: &Zone) -> Text {
     let unreachable = zone.unreachable().iter();
-    let failures: Vec<String> =
-        unreachable.map(|u| format!("{}: {}", u.name, zoneward_zone::log::chain(&u.error))).collect();
+    let failures: Vec<Text> =
+        unreachable.map(|u| t!("{}: {}", u.name, zoneward_zone::util::log::chain(&u.error))).collect();
     if !failures.is_empty() {
-        failures.join("; ")
+        Text::join(failures.iter(), "; ")
     } else if zone.state().targets.is_empty() {
-        "the zone has no target yet".into()
+        t!("the zone has no target yet")
     } else if zone.state().targets.values().all(|t| t.paused) {
-        "all are paused".into()
+        t!("all are paused")
     } else {
-        "none can be written to now".into()
+        t!("none can be written to now")
     }
 }

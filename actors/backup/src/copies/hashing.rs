@@ -1,9 +1,9 @@
 //! Hashing each byte three times costs much of a backup's processor time. This file says which of those hashes a zone
 //! may skip when it stores a sector (decision 0071).
 
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
+use zoneward_sectors::format::sector_writer::SkippedHashing;
 use zoneward_sectors::ids::SectorId;
-use zoneward_sectors::sector_writer::SkippedHashing;
 
 /// The hashes that a copy of this sector can do without.
 pub(crate) fn spare(state: &State, sector: SectorId) -> SkippedHashing {

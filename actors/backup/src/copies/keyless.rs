@@ -9,17 +9,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use zoneward_consensus::model::{Copy as BackupCopy, State};
+use zoneward_model::records::{Copy as BackupCopy, State};
+use zoneward_sectors::format::encryption::{PieceHash, SectorLayout, stored_id};
+use zoneward_sectors::format::sector_reader::{PrefetchGuard, SEGMENTS_AHEAD, SectorIn, SectorReadError};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, LayerId, SectorId};
 use zoneward_sectors::limits::SEGMENTS_MAX;
-use zoneward_sectors::sector_reader::{PrefetchGuard, SEGMENTS_AHEAD, SectorIn, SectorReadError};
-use zoneward_sectors::stream::{PieceHash, SectorLayout, stored_id};
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::home::Home;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
-/// The hashes of a copy's pieces, if this home's cache has them intact.
+/// The hashes of a copy's pieces, if this state directory's cache has them intact.
 pub(crate) fn kept(home: &Home, id: Digest) -> Option<Vec<PieceHash>> {
     let bytes = fsx::read_limited(&home.pieces(id), 32 * (SEGMENTS_MAX + 2)).ok()?;
     let (pieces, rest) = bytes.as_chunks::<32>();
@@ -35,7 +35,7 @@ pub(crate) fn keep(home: &Home, pieces: &[PieceHash]) {
     if let Some(dir) = path.parent() {
         let made = fsx::create_dir_all(dir, 0o700);
         let kept = made.and_then(|()| fsx::write_plainly(&path, pieces.as_flattened(), 0o600));
-        zoneward_zone::log::dropped("keep the hashes of a copy", kept);
+        zoneward_zone::util::log::dropped("keep the hashes of a copy", kept);
     }
 }
 
@@ -155,7 +155,7 @@ pub fn forget_pieces(home: &Home, state: &State) {
         if let Some(id) = id
             && !known.contains(&id)
         {
-            zoneward_zone::log::dropped("remove the hashes of a copy", fsx::remove_file(&entry.path()));
+            zoneward_zone::util::log::dropped("remove the hashes of a copy", fsx::remove_file(&entry.path()));
         }
     }
 }

@@ -3,15 +3,15 @@
 //! A copy that the list lacks is marked as lost, so that it is rebuilt. A lost one that is listed again counts again.
 //! The state must be older than the list. Otherwise a copy that was stored in between would look lost.
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy, CopyState, State};
-use zoneward_consensus::rotation::compare_list;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::rotation::compare_list;
+use zoneward_model::records::{Copy, CopyState, State};
 use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_targets::{SectorListing, Target, TargetError};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
 
-/// Lists a target. If a file has another length than the state says, the target is asked again: parity may mend its
+/// Lists a target. If a file has another length than the state says, the target is asked again: parity may repair its
 /// end.
 pub fn of(state: &State, target: &dyn Target, alias: ZoneAlias) -> Result<SectorListing, TargetError> {
     let mut listing = target.list(alias)?;
@@ -20,10 +20,10 @@ pub fn of(state: &State, target: &dyn Target, alias: ZoneAlias) -> Result<Sector
         if known.stored_len == *listed_len || known.stored_len == 0 {
             continue;
         }
-        if let Ok(Some(mended_len)) = target.len(alias, *copy)
-            && mended_len == known.stored_len
+        if let Ok(Some(repaired_len)) = target.len(alias, *copy)
+            && repaired_len == known.stored_len
         {
-            *listed_len = mended_len;
+            *listed_len = repaired_len;
         }
     }
     Ok(listing)
@@ -40,7 +40,11 @@ pub fn compare(
     let listed = compare_list(state, target, &listing.sectors.into_iter().collect());
     let lost = listed.missing.iter().filter(|c| !is_hidden(c)).map(|c| (c.id, CopyState::Lost));
     // A list shows an archived copy whether it is thawed or not.
-    let back = listed.back.iter().filter(|c| !zoneward_zone::archived::is_marked(c)).map(|c| (c.id, CopyState::Stored));
+    let back = listed
+        .back
+        .iter()
+        .filter(|c| !zoneward_zone::storage::archived::is_marked(c))
+        .map(|c| (c.id, CopyState::Stored));
     for (copy, state) in lost.chain(back) {
         // A refusal means that another copy took its place meanwhile.
         authority.offer(Command::MarkCopy { copy, state })?;
@@ -50,7 +54,7 @@ pub fn compare(
 
 /// True for an unlisted copy that a bucket with versions still has behind a delete marker.
 pub(crate) fn is_hidden(target: &dyn Target, copy: &Copy) -> bool {
-    if let Ok(protection) = target.protection()
+    if let Ok(protection) = target.versioning().protection()
         && protection.versions == Some(false)
     {
         return false;

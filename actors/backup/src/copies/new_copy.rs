@@ -9,16 +9,16 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::RwLock;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::stripes::StripeSet;
+use zoneward_model::commands::Command;
+use zoneward_model::health::stripes::StripeSet;
 use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::format::encryption::{RecordKeys, SectorLayout};
+use zoneward_sectors::format::header::{Header, HeaderCore};
+use zoneward_sectors::format::sector_writer::SectorOut;
+use zoneward_sectors::format::stripes::Stripes;
 use zoneward_sectors::fsx;
-use zoneward_sectors::header::{Header, HeaderCore};
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
-use zoneward_sectors::sector_writer::SectorOut;
-use zoneward_sectors::stream::{RecordKeys, SectorLayout};
-use zoneward_sectors::stripes::Stripes;
-use zoneward_targets::{IncomingSector, NewCopy, Target, TargetError};
+use zoneward_targets::{BeginOptions, IncomingSector, Target, TargetError};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
@@ -63,7 +63,7 @@ impl TargetOut {
     pub fn abandon(&self) {
         if let Some(incoming) = self.take() {
             // If the removal fails, the next run finds the file and removes it.
-            zoneward_zone::log::dropped("delete an unfinished copy", incoming.abandon());
+            zoneward_zone::util::log::dropped("delete an unfinished copy", incoming.abandon());
         }
     }
 }
@@ -76,7 +76,7 @@ impl SectorOut for TargetOut {
         // The lock must be shared: a target that takes bytes in order blocks a write until the earlier ones have come.
         match &*self.incoming.read() {
             Some(incoming) => incoming.write_at(offset, bytes).map_err(std::io::Error::other),
-            None => Err(std::io::Error::other("the sector is closed already")),
+            None => Err(std::io::Error::other(t!("the sector is closed already"))),
         }
     }
 }
@@ -91,10 +91,7 @@ pub(crate) struct MintedCopy {
 
 /// Reopens a copy that any node has minted, with the header and key from the zone's state. Also returns how many of its
 /// bytes the target has already.
-pub(crate) fn resume_copy(
-    zone: &Zone,
-    known: &zoneward_consensus::model::Copy,
-) -> Result<(MintedCopy, u64), ZoneError> {
+pub(crate) fn resume_copy(zone: &Zone, known: &zoneward_model::records::Copy) -> Result<(MintedCopy, u64), ZoneError> {
     let bad = |what| ZoneError::State { what };
     let used = STANDARD.decode(&known.header).map_err(|_| bad("the header of a copy"))?;
     let header = Header::from_used(&used).map_err(|_| bad("the header of a copy"))?;
@@ -105,13 +102,11 @@ pub(crate) fn resume_copy(
     let dek = zone.keys().open_dek(known.id, &sealed).map_err(|_| bad("the key of a copy"))?;
     header.check_commitment(&dek).map_err(|_| bad("the key of a copy"))?;
     let keys = RecordKeys::derive(&dek, &header);
-    let target = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
-    target.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    let incoming = if is_urgent(zone, known.sector, known.target) {
-        target.open_urgent(known.alias, known.id, zone.epoch())?
-    } else {
-        target.open_with_epoch(known.alias, known.id, zone.epoch())?
-    };
+    let target = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
+    target.versioning().lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    let urgent = is_urgent(zone, known.sector, known.target);
+    let how = BeginOptions { epoch: zone.epoch(), urgent, ..BeginOptions::default() };
+    let incoming = target.begin(known.alias, known.id, how)?;
     // A target that cannot resume gets the same bytes again.
     let held = if target.capabilities().resume { incoming.offset() } else { 0 };
     // The answers need all bytes. For a resumed copy, the next full read computes them.
@@ -169,9 +164,9 @@ pub(crate) fn mint_copy(
     })?;
     fsx::point("open-copy:after");
     let keys = RecordKeys::derive(&dek, &header);
-    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
+    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
     let stripes = stripes(opened.as_ref(), &keys, copy);
-    opened.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    opened.versioning().lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     let (is_first_copy, is_system) = match zone.state().sectors.get(&sector) {
         Some(known) => (!known.is_sealed(), known.system),
         None => (false, false),
@@ -181,17 +176,17 @@ pub(crate) fn mint_copy(
     }
     // Only the packer turns to another target.
     let probe = is_first_copy && !is_system;
-    let new = NewCopy { epoch: zone.epoch(), urgent: is_urgent(zone, sector, target), probe };
-    let incoming = opened.open_new(alias, copy, new)?;
+    let how = BeginOptions { epoch: zone.epoch(), urgent: is_urgent(zone, sector, target), is_new: true, probe };
+    let incoming = opened.begin(alias, copy, how)?;
     if is_first_copy {
-        // A first copy is given up with its sector when the packer stops.
+        // A first copy is abandoned with its sector when the packer stops.
         incoming.never_resumed();
     }
     let out = TargetOut::new(incoming, stripes);
     Ok(MintedCopy { copy, header, keys, out })
 }
 
-/// Tells a target the length of the system data, so that a prune finds room for it when the target is full.
+/// Tells a target the length of the system data, so that a prune finds space for it when the target is full.
 pub(crate) fn keep_reserve(
     zone: &Zone,
     target: &dyn zoneward_targets::Target,
@@ -202,7 +197,7 @@ pub(crate) fn keep_reserve(
     if let Some(len) = longest
         && len > 0
     {
-        zoneward_zone::log::dropped("keep room for the system data", target.reserve_for(alias, len));
+        zoneward_zone::util::log::dropped("keep room for the system data", target.upkeep().reserve_for(alias, len));
     }
 }
 
@@ -215,7 +210,7 @@ fn is_urgent(zone: &Zone, sector: SectorId, target: TargetId) -> bool {
         return true;
     }
     let is_synthetic = state.checkpoints.get(&sector.checkpoint).is_some_and(|c| c.rewrite.is_some());
-    is_synthetic && (!sector.is_sealed() || zoneward_consensus::redundancy::is_awaited(state, sector.id, target))
+    is_synthetic && (!sector.is_sealed() || zoneward_model::retention::redundancy::is_awaited(state, sector.id, target))
 }
 
 #[cfg(test)]

@@ -10,16 +10,18 @@ use std::sync::atomic::Ordering;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::{Copy as BackupCopy, CopyState};
+use zoneward_sectors::format::header::Header;
+use zoneward_sectors::format::sector_writer::SectorOut;
 use zoneward_sectors::fsx;
-use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::restore::NoReadableCopy;
-use zoneward_sectors::sector_writer::SectorOut;
+use zoneward_targets::BeginOptions;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use crate::copies::copy_sector::{CopyProgress, UnfinishedCopyPolicy};
 use crate::copies::keyless::{CopyReadProgress, SealedCopy};
@@ -42,7 +44,7 @@ pub(crate) fn relay_sector(
         match relay_from(zone, &from, target, progress, unfinished) {
             Err(ZoneError::Read(e)) => {
                 let name = zone.state().targets.get(&from.target).map_or("", |t| &t.name);
-                why.push(format!("copy {} on target {name}: {}", from.id, chain(&e)));
+                why.push(t!("copy {} on target {name}: {}", from.id, chain(&e)));
                 damage |= e.is_damage();
                 owner_only |= e.is_owner_only();
                 let is_stored = zone.state().copies.get(&from.id).is_some_and(BackupCopy::is_stored);
@@ -54,9 +56,9 @@ pub(crate) fn relay_sector(
         }
     }
     if why.is_empty() {
-        why.push("no copy of it is stored, or none whose stored bytes are known".into());
+        why.push(t!("no copy of it is stored, or none whose stored bytes are known"));
     }
-    let why = format!("sector {sector} cannot be relayed: {}", why.join("; "));
+    let why = t!("sector {sector} cannot be relayed: {}", Text::join(why.iter(), "; "));
     Err(NoReadableCopy { why, damage, owner_only }.into())
 }
 
@@ -150,8 +152,8 @@ fn open_on(
             (copy, alias)
         }
     };
-    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
-    let incoming = opened.open_with_epoch(alias, copy, zone.epoch())?;
+    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
+    let incoming = opened.begin(alias, copy, BeginOptions { epoch: zone.epoch(), ..BeginOptions::default() })?;
     // A target that cannot resume gets the same bytes again.
     let held = if known.is_some() && opened.capabilities().resume { incoming.offset() } else { 0 };
     Ok((copy, TargetOut::new(incoming, None), held))

@@ -6,9 +6,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::deletion::DeletionRule;
-use zoneward_consensus::limits::CLAIM_MAX;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::CLAIM_MAX;
+use zoneward_model::retention::deletion::DeletionRule;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
@@ -39,7 +39,7 @@ fn delete_files(
     stop: &AtomicBool,
     deleted: &mut Vec<CopyId>,
 ) -> Result<(), ZoneError> {
-    let target = zone.target(id).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
+    let target = zone.target(id).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
     let alias = zone.keys().alias(id);
     // Only a disk gains by batches, which share a sync. Elsewhere files go one by one, so that a stop need not wait.
     let is_disk = zone.state().targets.get(&id).is_some_and(|known| known.is_disk());

@@ -2,34 +2,35 @@
 //! would keep all other work waiting.
 //!
 //! So each refusal is remembered as the longest sector that the target may still take, and the planner gets those
-//! limits as a [`TargetCapacities`]. A command keeps them for one run (`TargetLimits`), a daemon for an hour
-//! ([`Refused`]). A deletion on the target lifts its limit. System data is never held back by a refusal.
+//! limits as a [`TargetCapacities`]. They hold for an hour ([`Refused`]).
+//! A deletion on the target lifts its limit. System data is never deferred by a refusal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::{TargetCapacities, Work, plan_for, stored_len};
+use zoneward_base::message::Text;
+use zoneward_model::planning::plan::{TargetCapacities, Work, plan_for, stored_len};
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{SectorId, TargetId};
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_targets::{Op, Target, TargetError};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-/// Time until a daemon offers a refused sector again, unless something is deleted from the target before.
+/// Time until a refused sector is offered again, unless something is deleted from the target before.
 const BELIEVED: Duration = Duration::from_secs(3600);
 
 /// The target's own error, if one is among the causes of this error.
 pub fn target_error(e: &ZoneError) -> Option<&TargetError> {
-    // This variant is transparent, so `source()` skips the error that it holds.
-    if let ZoneError::Target(found) = e {
-        return Some(found);
-    }
     let mut next: Option<&(dyn Error + 'static)> = Some(e);
     while let Some(e) = next {
         if let Some(found) = e.downcast_ref::<TargetError>() {
+            return Some(found);
+        }
+        // This variant is transparent, so `source()` skips the error that it holds.
+        if let Some(ZoneError::Target(found)) = e.downcast_ref::<ZoneError>() {
             return Some(found);
         }
         // The error that an `io::Error` wraps is not among its sources.
@@ -45,7 +46,7 @@ fn longest(class_log2: u8) -> u64 {
 }
 
 /// The longest sector that a target may take after it refused one of `len` bytes. `None` if the error is neither a lack
-/// of room nor a limit on files.
+/// of space nor a limit on files.
 fn taken_after(e: &ZoneError, len: u64) -> Option<u64> {
     match target_error(e)? {
         TargetError::Full { .. } => Some(len.saturating_sub(1)),
@@ -73,111 +74,39 @@ pub(crate) fn refuse_long(state: &State, target: &dyn Target, sector: SectorId) 
     Err(TargetError::FilesEnd { op: Op::Open, what: format!("a copy of sector {sector}"), class_log2 })
 }
 
-/// The limits of targets that one run without a daemon has learned.
-pub(crate) struct TargetLimits {
-    /// Limits that the targets report: their room, and that some disks take no long files.
-    reported: TargetCapacities,
-    /// The targets that refused a sector: the longest one that they may still take, and the message for the person.
-    full: BTreeMap<TargetId, (u64, String)>,
-    /// The full targets on which something was deleted since.
-    freed: BTreeSet<TargetId>,
+/// The limits that the targets report: their space, and that some disks take no long files.
+pub(crate) fn reported(zone: &Zone) -> TargetCapacities {
+    let mut reported = TargetCapacities::default();
+    reported.absent = Some(zone.absent());
+    for (id, can) in zoneward_zone::util::parallel::each(zone.targets(), |(id, t)| (id, t.capabilities())) {
+        if let Some(free) = can.free_bytes {
+            reported.free.insert(*id, free);
+        }
+        if can.max_class_log2 < CLASS_LOG2_MAX {
+            reported.at_most(*id, longest(can.max_class_log2));
+        }
+    }
+    reported
 }
 
-impl TargetLimits {
-    pub fn of(zone: &Zone) -> Self {
-        let mut reported = TargetCapacities::default();
-        reported.absent = Some(zone.absent());
-        for (id, can) in zoneward_zone::at_once::each(zone.targets(), |(id, t)| (id, t.capabilities())) {
-            if let Some(free) = can.free_bytes {
-                reported.free.insert(*id, free);
-            }
-            if can.max_class_log2 < CLASS_LOG2_MAX {
-                reported.at_most(*id, longest(can.max_class_log2));
-            }
-        }
-        Self { reported, full: BTreeMap::new(), freed: BTreeSet::new() }
-    }
+/// Whether this work's target may take it.
+pub(crate) fn fits(state: &State, takes: &TargetCapacities, work: &Work) -> bool {
+    content(state, work).is_none_or(|(target, len)| takes.fits(target, len))
+}
 
-    pub fn takes(&self) -> TargetCapacities {
-        let mut all = self.reported.clone();
-        for (target, (most, _)) in &self.full {
-            all.at_most(*target, *most);
-        }
-        all
-    }
-
-    /// Notes that no copy of a sector could be read. No target waits for it any more.
-    pub fn unreadable(&mut self, sector: SectorId) {
-        self.reported.unreadable.insert(sector);
-    }
-
-    /// Whether this work's target may take it, as far as is known by now.
-    pub fn may_take(&self, state: &State, work: &Work) -> bool {
-        match content(state, work) {
-            Some((target, len)) => self.takes().fits(target, len),
-            None => true,
-        }
-    }
-
-    /// Remembers the limit and returns true, if the work failed because its target cannot take so long a sector.
-    pub fn note_if_full(
-        &mut self,
-        state: &State,
-        work: &Work,
-        e: &ZoneError,
-        message: impl FnOnce() -> String,
-    ) -> bool {
-        let Some((target, len)) = content(state, work) else { return false };
-        let Some(most) = taken_after(e, len) else { return false };
-        let (limit, _) = self.full.entry(target).or_insert_with(|| (most, message()));
-        *limit = most.min(*limit);
-        true
-    }
-
-    /// The full target on which this work makes room. Deleting a copy that was begun there in vain does not count.
-    pub fn frees(&self, state: &State, work: &Work) -> Option<TargetId> {
-        let Work::RemoveCopy { target, copy } = *work else { return None };
-        let is_unneeded = state.copies.get(&copy)?.unneeded.is_some();
-        if is_unneeded && self.full.contains_key(&target) { Some(target) } else { None }
-    }
-
-    pub fn note_freed(&mut self, target: TargetId) {
-        self.freed.insert(target);
-    }
-
-    /// Lifts the limit of each freed target on which this plan has nothing more to delete. Returns true if there was
-    /// one.
-    pub fn lift_freed(&mut self, plan: &[Work]) -> bool {
-        let has_removal =
-            |id: &TargetId| plan.iter().any(|work| matches!(work, Work::RemoveCopy { target, .. } if target == id));
-        let lifted: BTreeSet<TargetId> = self.freed.iter().filter(|id| !has_removal(id)).copied().collect();
-        self.freed.retain(|id| !lifted.contains(id));
-        self.full.retain(|id, _| !lifted.contains(id));
-        !lifted.is_empty()
-    }
-
-    /// Messages about targets that lack copies because they are full or take no long files.
-    pub fn warnings(self, state: &State) -> Vec<String> {
-        let mut unlimited = TargetCapacities::default();
-        unlimited.absent.clone_from(&self.reported.absent);
-        let mut short = BTreeSet::new();
-        for work in plan_for(state, &unlimited) {
-            if let Some((target, len)) = content(state, &work)
-                && !self.reported.fits(target, len)
-            {
-                short.insert(target);
-            }
-        }
-        let name = |id: &TargetId| state.targets.get(id).map_or_else(|| id.to_string(), |known| known.name.clone());
-        let text = |t: &TargetId| {
-            format!(
-                "target {} takes no files as long as some older sectors are, and lacks copies of them. zoneward backup --full \
-                 stores all in shorter ones; then forget the backups before it",
-                name(t)
-            )
-        };
-        self.full.values().map(|(_, message)| message.clone()).chain(short.iter().map(text)).collect()
-    }
+/// Messages about targets that lack copies because they take no long files.
+pub(crate) fn too_long_warnings(state: &State, reported: &TargetCapacities) -> Vec<Text> {
+    let mut unlimited = TargetCapacities::default();
+    unlimited.absent.clone_from(&reported.absent);
+    let too_long = plan_for(state, &unlimited).into_iter().filter(|work| !fits(state, reported, work));
+    let text = |name: &str| {
+        t!(
+            "target {name} takes no files as long as some older sectors are, and lacks copies of them. zoneward backup --full \
+             stores all in shorter ones; then forget the backups before it"
+        )
+    };
+    let targets: BTreeSet<TargetId> = too_long.filter_map(|work| work.target()).collect();
+    state.target_names(&targets).into_iter().map(text).collect()
 }
 
 /// Recent refusals of this node's sectors, by target.
@@ -194,12 +123,18 @@ impl Refused {
         true
     }
 
-    pub fn takes(&self, state: &State) -> TargetCapacities {
-        self.0.lock().takes(|target| held(state, target), Instant::now())
+    /// The targets whose refusal held at the last [`Self::narrow`].
+    pub(crate) fn targets(&self) -> Vec<TargetId> {
+        self.0.lock().0.keys().copied().collect()
+    }
+
+    /// Lowers the limits of the targets that refused a sector.
+    pub fn narrow(&self, state: &State, limits: TargetCapacities) -> TargetCapacities {
+        self.0.lock().takes(|target| held(state, target), Instant::now(), limits)
     }
 }
 
-/// Copies that take room on a target.
+/// Copies that take space on a target.
 fn held(state: &State, target: TargetId) -> usize {
     let freed = state.copies.unsettled().filter(|c| c.target == target && !c.is_stored() && c.unneeded.is_some());
     state.count_stored_on(target) + freed.count()
@@ -227,7 +162,7 @@ impl Refusals {
     }
 
     /// The targets' current limits. A deletion since the last check lifts a target's limit until it refuses again.
-    fn takes(&mut self, held: impl Fn(TargetId) -> usize, now: Instant) -> TargetCapacities {
+    fn takes(&mut self, held: impl Fn(TargetId) -> usize, now: Instant, mut all: TargetCapacities) -> TargetCapacities {
         self.0.retain(|target, refusal| {
             let held_before = refusal.held;
             refusal.held = held(*target);
@@ -235,7 +170,6 @@ impl Refusals {
             let is_recent = now.saturating_duration_since(refusal.at) < BELIEVED;
             is_recent && !has_deleted
         });
-        let mut all = TargetCapacities::default();
         for (target, refusal) in &self.0 {
             all.at_most(*target, refusal.most);
         }
@@ -250,7 +184,9 @@ mod tests {
     #[test]
     fn a_full_target_is_tried_again_when_something_went_from_it_or_after_a_while() {
         let (mut refusals, target, start) = (Refusals::default(), TargetId([1; 16]), Instant::now());
-        let fits = |refusals: &mut Refusals, held, at| refusals.takes(|_| held, at).fits(target, 500);
+        let fits = |refusals: &mut Refusals, held, at| {
+            refusals.takes(|_| held, at, TargetCapacities::default()).fits(target, 500)
+        };
         refusals.note(target, 999, 7, start);
         assert!(fits(&mut refusals, 7, start));
         refusals.note(target, 99, 7, start);

@@ -9,18 +9,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use zoneward_consensus::continuous::TimeSpan;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sources::ReadingDevice;
-use zoneward_sources::database::log_archive::layout::LogLayout;
-use zoneward_sources::database::log_archive::log_buffer::LogBuffer;
-use zoneward_sources::database::log_archive::mark::{LogMark, LogPosition};
-use zoneward_sources::database::log_archive::receiver::{FULL, IfFull, LogReceiver, ReceiverAccess};
-use zoneward_sources::shared::tool::WaitLimits;
+use zoneward_sources::kinds::database::log_archive::layout::LogLayout;
+use zoneward_sources::kinds::database::log_archive::log_buffer::LogBuffer;
+use zoneward_sources::kinds::database::log_archive::mark::{LogMark, LogPosition};
+use zoneward_sources::kinds::database::log_archive::receiver::{FULL, IfFull, LogReceiver, ReceiverAccess};
+use zoneward_sources::kinds::shared::tool::WaitLimits;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
-use zoneward_zone::following::FollowStatus;
+use zoneward_zone::follow_status::FollowStatus;
 
 use super::{BackupNeed, MomentRecorder, SourceFollower};
 
@@ -33,7 +34,7 @@ struct Database {
     /// The base that moments build on, and its files.
     stored: Option<(CheckpointId, LogLayout)>,
     /// Why nothing can be recorded on that base.
-    broken: Option<String>,
+    broken: Option<Text>,
     /// The end of the log in the run's moments.
     recorded: Option<LogPosition>,
     /// The last mark, if it brought no news. It is stored with the next news, and proves that those came after it.
@@ -70,19 +71,19 @@ impl SourceFollower for Database {
                 Ok(None) => self.broken = Some(FULL.into()),
                 Err(WorkloadError::Stopped) => return Err(ZoneError::Interrupted),
                 Err(e) => {
-                    told.trouble = Some(e.to_string());
+                    told.trouble = Some(Text::of(&e));
                     self.log_receiver = None;
                 }
             }
         }
         if let Some(why) = &self.broken {
-            told.trouble = Some(format!("it waits for a new base: {why}"));
+            told.trouble = Some(t!("it waits for a new base: {why}"));
             self.log_receiver = None;
         }
         if told.trouble.is_some() {
             recorder.write_mark(zone)?;
         }
-        // Every other trouble closes the log receiver.
+        // Every other problem closes the log receiver.
         let is_journal_full = told.trouble.is_some() && self.log_receiver.is_some();
         if is_journal_full || recorder.needs_backup(zone) || self.broken.is_some() {
             Ok(BackupNeed::Backup)
@@ -124,11 +125,11 @@ impl Database {
         recorder: &mut MomentRecorder,
         buffer: &LogBuffer,
         mark: LogMark,
-    ) -> Result<Option<String>, ZoneError> {
+    ) -> Result<Option<Text>, ZoneError> {
         let of_source = |e: WorkloadError| e.of(&source.path);
         let joint = self.stored.as_ref().and_then(|(_, stored)| buffer.joint(stored));
         let Some((joint, history)) = joint.zip(recorder.base.log) else {
-            self.broken = Some(buffer.why_apart().into());
+            self.broken = Some(buffer.why_apart());
             return Ok(None);
         };
         let start = self.recorded.clone().unwrap_or(joint.end);

@@ -8,32 +8,33 @@
 
 mod late;
 mod patched;
+mod ransomware_check;
 mod renamed;
-mod suspicion;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use zoneward_consensus::continuous::TimeSpan;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::diff::EntryChange;
-use zoneward_sectors::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, LayerId};
-use zoneward_sectors::walk::{InUse, database_of};
-use zoneward_sources::look::{EventHints, ScanScope, look};
+use zoneward_sectors::scan::diff::EntryChange;
+use zoneward_sectors::scan::walk::{InUse, database_of};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
+use zoneward_sources::partial_survey::{EventHints, ScanScope, look};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::following::FollowStatus;
-use zoneward_zone::log::dropped;
+use zoneward_zone::follow_status::FollowStatus;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::dropped;
 
 use self::late::LateFiles;
 use self::patched::PatchedFiles;
-use self::suspicion::RuinSuspicion;
+use self::ransomware_check::RansomwareSuspicion;
 use super::recorder::PackedChanges;
 use super::{BackupNeed, MomentRecorder, SourceFollower};
 use crate::journal::changes::of_catalog;
@@ -66,7 +67,7 @@ struct Folder {
     has_news: bool,
     late: LateFiles,
     patched: PatchedFiles,
-    suspicion: RuinSuspicion,
+    suspicion: RansomwareSuspicion,
     /// When the last look began.
     looked_ms: u64,
     scanned: Instant,
@@ -89,7 +90,7 @@ pub(super) fn follower(
         has_news: false,
         late: LateFiles::default(),
         patched: PatchedFiles::default(),
-        suspicion: RuinSuspicion::default(),
+        suspicion: RansomwareSuspicion::default(),
         looked_ms: 0,
         scanned: Instant::now(),
         scan: None,
@@ -119,13 +120,13 @@ impl SourceFollower for Folder {
             if !has_caught_up {
                 recorder.write_mark(zone)?;
                 self.swamped = Some((recorder.base.id, Instant::now()));
-                told.trouble = Some(SWAMPED.to_owned());
+                told.trouble = Some(Text::from(SWAMPED));
                 return Ok(BackupNeed::Backup);
             }
             self.swamped = None;
             told.trouble = None;
         }
-        if self.suspicion.is_ruin || recorder.needs_backup(zone) {
+        if self.suspicion.is_corruption || recorder.needs_backup(zone) {
             return Ok(BackupNeed::Backup);
         }
         Ok(if self.has_news || self.late.needs_backup() { BackupNeed::Fold } else { BackupNeed::None })
@@ -158,8 +159,8 @@ fn is_database_in_use(change: &EntryChange) -> bool {
     seen.in_use.is_some_and(|how| how != InUse::Log)
 }
 
-/// Whether a base that was read from a snapshot explains a change. A btrfs snapshot moves the time of the folder that it is
-/// made in, and only a snapshot's databases are stored with their logs.
+/// Whether a base that was read from a snapshot explains a change. A btrfs snapshot moves the time of the folder that
+/// it is made in, and only a snapshot's databases are stored with their logs.
 fn is_trace_of_snapshot(change: &EntryChange, read_ms: u64) -> bool {
     match change {
         EntryChange::Put(top) if top.path.is_empty() && top.meta.kind == EntryKind::Dir => {
@@ -270,7 +271,7 @@ impl Folder {
         let mut scope = ScanScope::default();
         self.has_news = false;
         self.patched = PatchedFiles::default();
-        self.suspicion = RuinSuspicion::default();
+        self.suspicion = RansomwareSuspicion::default();
         let Some(old_base) = self.base.take() else { return Ok(ScanScope::all()) };
         let old = zone.state().bases(source.id).into_iter().find(|(_, _, base)| base.id == old_base);
         let Some((_, before, _)) = old else { return Ok(ScanScope::all()) };

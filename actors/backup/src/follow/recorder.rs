@@ -9,27 +9,27 @@ use std::io::Cursor;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::continuous::{MomentBase, TimeSpan};
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::continuous::{MomentBase, TimeSpan};
 use zoneward_sectors::catalog::{CatalogLine, PartReader, SectorTable};
+use zoneward_sectors::dedup::index::ChunkIndex;
+use zoneward_sectors::format::sector_writer::{FinishedSector, SectorFacts};
 use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::journal::{CLASS_LOG2, CapturedSector, Moment, RecordSector};
 use zoneward_sectors::pack::{
     HashUse, OpenedSector, PackError, PackProgress, PackReport, PackSettings, PackTask, Packer, PlacedPart,
     SectorSupply,
 };
-use zoneward_sectors::sector_writer::{FinishedSector, SectorFacts};
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::path_display::show_path;
 use zoneward_sources::ready::SourceChanges;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::following::MomentMark;
+use zoneward_zone::follow_status::MomentMark;
 use zoneward_zone::home::files;
-use zoneward_zone::path_warnings::shorten;
+use zoneward_zone::util::clock::now_ms;
 
-use crate::journal::room;
+use crate::journal::space;
 use crate::journal::spool::{JournalSpool, JournalWriter};
 use crate::packing::chunk_index::learn;
 
@@ -110,16 +110,16 @@ impl MomentRecorder {
         self.table = Some(zone.table().clone());
     }
 
-    /// Whether the run's journals may have gone for lack of room. Nothing can follow their moments.
+    /// Whether the run's journals may have gone for lack of space. Nothing can follow their moments.
     fn is_given_up(&self, zone: &Zone, era: u64) -> bool {
-        era != self.era && room::pruned_ms(zone.state(), self.base.id).is_some()
+        era != self.era && space::pruned_ms(zone.state(), self.base.id).is_some()
     }
 
-    /// Whether the owner has made room for moments that still wait for it. A backup has to use that room first.
+    /// Whether the owner has made space for moments that still wait for it. A backup has to use that space first.
     pub fn needs_backup(&self, zone: &Zone) -> bool {
         let Some(since_ms) = self.spool.unsent_since_ms(zone.state(), self.source) else { return false };
         let is_stuck = now_ms().saturating_sub(since_ms) >= UNSENT_MS;
-        is_stuck && room::awaits_backup(zone.state(), self.source)
+        is_stuck && space::awaits_backup(zone.state(), self.source)
     }
 
     /// Whether the next moment is the first of a run. It must then hold all differences to the base.
@@ -188,7 +188,7 @@ impl MomentRecorder {
             parts: Vec::new(),
             last: None,
         };
-        let forms = crate::ruin::form_use(zone.state());
+        let forms = crate::ransomware::form_use(zone.state());
         let mut records = Records { zone, source: self.source, base: self.base.id, open: None, packed };
         let blocks = Some(files::BLOCKS.path(zone.home.dir()));
         // The fastest level, and one thread: people are working on this machine.
@@ -232,7 +232,8 @@ impl MomentRecorder {
             Some((last, _)) if !self.is_new_run => (last.run, last.rank, last.number + 1, Some(last.id)),
             _ => (id, self.spool.next_rank(), 0, None),
         };
-        let named = late.iter().take(LATE_NAMED_MAX).map(|path| shorten(show_path(path), LATE_NAME_LEN_MAX));
+        let named =
+            late.iter().take(LATE_NAMED_MAX).map(|path| Text::plain(show_path(path)).shortened(LATE_NAME_LEN_MAX));
         let moment = Moment {
             id,
             run,
@@ -244,7 +245,7 @@ impl MomentRecorder {
             at_ms: span.until_ms,
             parts,
             late_count: late.len() as u64,
-            late: named.collect(),
+            late: named.map(|name| name.to_string()).collect(),
         };
         writer.append(zone, self.source, sector, Some(moment.clone()))?;
         self.last = Some((moment, span.until_ms));
@@ -253,7 +254,7 @@ impl MomentRecorder {
     }
 }
 
-/// Takes the packer's sectors. The last one is held back, to share a record with its moment.
+/// Takes the packer's sectors. The last one is deferred, to share a record with its moment.
 struct Records<'a> {
     zone: &'a Zone,
     source: SourceId,
@@ -263,13 +264,13 @@ struct Records<'a> {
 }
 
 fn unwritten(e: impl Into<ZoneError>) -> PackError {
-    PackError::Provider("the journal cannot be written".into(), Some(Box::new(e.into())))
+    PackError::Provider(t!("the journal cannot be written"), Some(Box::new(e.into())))
 }
 
 impl SectorSupply for Records<'_> {
     fn open(&mut self, _: u64, at_least: u64) -> Result<OpenedSector, PackError> {
         if at_least > 1 << CLASS_LOG2 {
-            return Err(PackError::Provider("no class is large enough".into(), None));
+            return Err(PackError::Provider(t!("no class is large enough"), None));
         }
         if let Some(full) = self.packed.last.take() {
             self.packed.writer.append(self.zone, self.source, Some(full), None).map_err(unwritten)?;

@@ -8,15 +8,16 @@
 use std::io::ErrorKind;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy, CopyState, RawSector, State};
-use zoneward_consensus::plan::stored_len;
-use zoneward_consensus::system_data::NextDifference;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::stored_len;
+use zoneward_model::records::system_data::NextDifference;
+use zoneward_model::records::{Copy, CopyState, RawSector, State};
+use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::ids::{Digest, SectorId, TargetId};
 use zoneward_sectors::pack::IndexJson;
-use zoneward_sectors::sector_reader::SectorReadError;
+use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::{Zone, failure_log};
+use zoneward_zone::util::failure_log;
 
 use super::headchain::HeadCopy;
 
@@ -77,7 +78,7 @@ pub(super) fn probe(zone: &mut Zone, base: SectorId, target: TargetId) -> Result
     let verdict = match &e {
         // A disk that was taken out has lost nothing.
         SectorReadError::Io(io) if io.kind() == ErrorKind::NotFound => {
-            let is_there = zone.target(target).is_some_and(|opened| opened.mend().is_ok());
+            let is_there = zone.target(target).is_some_and(|opened| opened.upkeep().repair().is_ok());
             if is_there { Some(CopyState::Lost) } else { None }
         }
         SectorReadError::Key => None,
@@ -101,7 +102,7 @@ fn read_sample(zone: &Zone, copy: &Copy) -> Result<(), SectorReadError> {
     let is_disk = zone.state().targets.get(&copy.target).is_some_and(|t| t.is_disk());
     if is_disk
         && let Some(disk) = zone.target(copy.target)
-        && disk.through().is_none()
+        && disk.connection().through().is_none()
     {
         let reader = opener.copy(copy)?.1.comparing(opener.fingerprint_key())?;
         let segment = crate::copies::any_of(reader.layout().segments());

@@ -10,19 +10,21 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy, HeadPointer, State};
-use zoneward_consensus::plan::Work;
-use zoneward_consensus::shown::ShownBackups;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::health::restorable::RestorableBackups;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{Copy, HeadPointer, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_targets::{ObjectName, Target, TargetError};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::{chain, dropped};
-use zoneward_zone::{PublishedHead, Zone, at_once};
+use zoneward_zone::util::log::{chain, dropped};
+use zoneward_zone::util::parallel;
+use zoneward_zone::{PublishedHead, Zone};
 
 use crate::copies::listing;
-use crate::heads::alone;
+use crate::heads::forced_start;
 use crate::heads::headchain::{SignedHead, signed_head};
 use crate::heads::lineage::{HeadRecord, is_own};
 
@@ -42,14 +44,14 @@ pub struct HeadCheck {
     /// The state was wrong about the target, and has been corrected. Work that was planned before may no longer be due.
     pub is_corrected: bool,
     /// The message for the user, if the target was rolled back or has lost its head.
-    pub warning: Option<String>,
+    pub warning: Option<Text>,
 }
 
 /// Compares a target's head with the record, and corrects the state if they differ. Fails with
 /// [`ZoneError::OlderHome`] if the head belongs to another history, and also if it cannot be read.
 pub fn verify_head(zone: &mut Zone, id: TargetId) -> Result<HeadCheck, ZoneError> {
     // The private state of an offline backup has no heads, and deletes only copies that it has begun itself.
-    if zone.is_aside() {
+    if zone.is_offline() {
         return Ok(HeadCheck::default());
     }
     let Some(target) = zone.target(id).cloned() else { return Ok(HeadCheck::default()) };
@@ -84,7 +86,7 @@ pub(super) fn verify_before_write(
         && has_unknown_sectors(zone, id, target)?
     {
         let error = chain(e);
-        return Err(ZoneError::Sector(format!(
+        return Err(ZoneError::Sector(t!(
             "the head is not replaced, because the target has sectors that this home does not know, and they may be \
              newer backups. If this lasts, and the home is no old copy, delete pointer.json on the target. The cause: \
              {error}"
@@ -99,7 +101,7 @@ fn may_hide_rollback(state: &State, id: TargetId) -> bool {
     let Some(record) = state.targets.get(&id) else { return false };
     let Some(pointer) = record.pointer else { return true };
     let has_missed_a_head = state.head.as_ref().is_some_and(|newest| newest.n.saturating_sub(pointer.n) > 1);
-    has_missed_a_head || record.shown().is_some_and(ShownBackups::is_catching_up)
+    has_missed_a_head || record.shown().is_some_and(RestorableBackups::is_catching_up)
 }
 
 fn is_absent_or_oversized(e: &TargetError) -> bool {
@@ -169,7 +171,7 @@ fn correct_record(zone: &mut Zone, id: TargetId, target: &dyn Target, read: &Rea
         // A refusal means that another node has written a new head meanwhile, or has removed the target.
         if zone.chore(|authority| authority.offer(report))? {
             let name = target_name(zone, id);
-            warning = Some(format!("target {name} showed {what}: the target was rolled back, or lost data"));
+            warning = Some(t!("target {name} showed {what}: the target was rolled back, or lost data"));
             expected = None;
         }
     }
@@ -180,16 +182,14 @@ fn correct_record(zone: &mut Zone, id: TargetId, target: &dyn Target, read: &Rea
 }
 
 /// Describes a head that is missing, invalid, or older than the recorded one.
-fn describe_rollback(recorded: HeadPointer, read: &ReadHead, head: Option<&SignedHead>) -> Option<String> {
+fn describe_rollback(recorded: HeadPointer, read: &ReadHead, head: Option<&SignedHead>) -> Option<Text> {
     let n = recorded.n;
     match (head, read) {
         (Some(head), _) if head.payload.n >= n => None,
-        (Some(head), _) => Some(format!("head {}, older than the head {n} that was written there", head.payload.n)),
-        (None, Ok(_)) => Some(format!("something that is no head of the zone, in place of head {n}")),
-        (None, Err(e)) if e.is_not_found() => Some(format!("no head, in place of head {n}")),
-        (None, Err(TargetError::TooLarge { .. })) => {
-            Some(format!("something too large for a head, in place of head {n}"))
-        }
+        (Some(head), _) => Some(t!("head {}, older than the head {n} that was written there", head.payload.n)),
+        (None, Ok(_)) => Some(t!("something that is no head of the zone, in place of head {n}")),
+        (None, Err(e)) if e.is_not_found() => Some(t!("no head, in place of head {n}")),
+        (None, Err(TargetError::TooLarge { .. })) => Some(t!("something too large for a head, in place of head {n}")),
         // An unreadable file may well be the right head.
         (None, Err(_)) => None,
     }
@@ -271,7 +271,7 @@ fn demand_answer(read: ReadHead) -> Result<ReadHead, TargetError> {
 /// The head that a target shows, if it is readable and a node of this zone signed it.
 pub fn shown(zone: &Zone, read: &ReadHead) -> Option<SignedHead> {
     let head = signed_head(read.as_ref().ok()?, zone.owner().sign_public())?;
-    // Ignore a head whose node this home knows under another key. An unknown node may have joined since.
+    // Ignore a head whose node this state directory knows under another key. An unknown node may have joined since.
     if let Some(known) = zone.state().nodes.get(&head.certificate.node)
         && known.public_key != STANDARD.encode(head.certificate.public_key)
     {
@@ -282,7 +282,7 @@ pub fn shown(zone: &Zone, read: &ReadHead) -> Option<SignedHead> {
 
 /// Whether a head on a target belongs to another history than this state's.
 pub fn is_unknown(zone: &Zone, id: TargetId, head: &SignedHead) -> bool {
-    !is_own(zone.state(), &alone::read(&zone.home), id, head)
+    !is_own(zone.state(), &forced_start::read(&zone.home), id, head)
 }
 
 fn unknown_head(zone: &Zone, id: TargetId, read: &ReadHead) -> Option<PublishedHead> {
@@ -315,7 +315,7 @@ pub fn demand_own_head(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
     }
 }
 
-/// Fails if a target shows that the zone went on without this home.
+/// Fails if a target shows that the zone went on without this state directory.
 pub fn demand_newest(zone: &mut Zone) -> Result<(), ZoneError> {
     let heads = TargetHeads::read(zone);
     zone.chore(|authority| authority.confirmed_view())?;
@@ -327,7 +327,7 @@ pub struct TargetHeads(pub Vec<(TargetId, ReadHead)>);
 
 impl TargetHeads {
     pub fn read(zone: &Zone) -> Self {
-        Self(at_once::each(zone.targets(), |(id, target)| (*id, read_head(target.as_ref(), zone.keys().alias(*id)))))
+        Self(parallel::each(zone.targets(), |(id, target)| (*id, read_head(target.as_ref(), zone.keys().alias(*id)))))
     }
 
     /// Like [`Self::read`], without the targets that have not answered in time. Their calls end by themselves.
@@ -358,7 +358,7 @@ impl TargetHeads {
 
     /// Corrects the state before a backup, so that it builds on no copy that a target has lost. A target that has
     /// missed a backup is listed even if its head is the recorded one. Returns the warnings for the user.
-    pub fn correct_records(&self, zone: &mut Zone) -> Result<Vec<String>, ZoneError> {
+    pub fn correct_records(&self, zone: &mut Zone) -> Result<Vec<Text>, ZoneError> {
         let mut warnings = Vec::new();
         for (id, read) in &self.0 {
             match correct_before_backup(zone, *id, read) {
@@ -371,8 +371,8 @@ impl TargetHeads {
         Ok(warnings)
     }
 
-    /// Refuses to go on if a target shows that the zone went on without this home. With `go_on` the owner confirms that
-    /// this home is the right one, and the unknown heads are given up.
+    /// Refuses to go on if a target shows that the zone went on without this state directory. With `go_on` the owner
+    /// confirms that this state directory is the right one, and the unknown heads are abandoned.
     pub fn refuse_older_home(&self, zone: &mut Zone, go_on: bool) -> Result<(), ZoneError> {
         for (id, read) in &self.0 {
             if let Some(head) = unknown_head(zone, *id, read) {
@@ -386,7 +386,7 @@ impl TargetHeads {
     }
 }
 
-fn correct_before_backup(zone: &mut Zone, id: TargetId, read: &ReadHead) -> Result<Option<String>, ZoneError> {
+fn correct_before_backup(zone: &mut Zone, id: TargetId, read: &ReadHead) -> Result<Option<Text>, ZoneError> {
     let Some(target) = zone.target(id).cloned() else { return Ok(None) };
     let is_answer = match read {
         Ok(_) => true,
@@ -394,7 +394,7 @@ fn correct_before_backup(zone: &mut Zone, id: TargetId, read: &ReadHead) -> Resu
         Err(e) => is_absent_or_oversized(e),
     };
     if is_answer
-        && !zone.is_aside()
+        && !zone.is_offline()
         && let Some(differing) = differing_head(zone, id, target.as_ref(), read)?
     {
         return Ok(correct_record(zone, id, target.as_ref(), &differing)?.warning);

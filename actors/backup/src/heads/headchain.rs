@@ -1,9 +1,9 @@
 //! A recovery has only the owner's key, and the heads that the targets show may be old, forged, or signed by a stolen
 //! device. This file verifies a head, and says which of two heads wins (`docs/dev/format.md` §8).
 //!
-//! The owner signs for the first voter of a generation: that is *the owner's word*. When the voters change, a majority
-//! of both the old and the new ones signs a head, the *handover*. Each head is signed by a majority of its voters. So a
-//! chain of signatures leads from the owner to the head.
+//! The owner signs for the first voter of a generation: that is *the owner's approval*. When the voters change, a
+//! majority of both the old and the new ones signs a head, the *handover*. Each head is signed by a majority of its
+//! voters. So a chain of signatures leads from the owner to the head.
 //!
 //! A head with a broken chain is invalid. One without a chain needs one certified signature, and never overrules a head
 //! that has a chain.
@@ -14,11 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::heads::{Assent, Electorate, FirstVoterVoucher, Handover, HeadSignature, is_majority};
-use zoneward_consensus::limits::{HANDOVERS_MAX, NODES_MAX};
-use zoneward_consensus::mandate::{Mandate, OF_A_NODE_MAX};
-use zoneward_consensus::model::HeadPointer;
-use zoneward_consensus::quorum;
+use zoneward_consensus::force_quorum;
+use zoneward_model::limits::{HANDOVERS_MAX, NODES_MAX};
+use zoneward_model::membership::mandate::{Mandate, OF_A_NODE_MAX};
+use zoneward_model::records::HeadPointer;
+use zoneward_model::records::heads::{
+    Electorate, FirstVoterVoucher, Handover, HeadSignature, SignatureMode, is_majority,
+};
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{sha256, verify_ed25519};
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, SourceId, TargetId, ZoneAlias, ZoneId};
@@ -40,7 +42,7 @@ pub struct PointerFile {
     pub mandates: Vec<Mandate>,
     /// Only on a target with a backlog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub behind: Option<SignedBehind>,
+    pub behind: Option<SignedTargetLag>,
 }
 
 /// The sources for which one target is behind its head.
@@ -55,12 +57,12 @@ pub struct TargetLag {
 /// The exact text of a [`TargetLag`], signed by the node that published the head there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SignedBehind {
+pub struct SignedTargetLag {
     pub text: String,
     pub by: HeadSignature,
 }
 
-impl SignedBehind {
+impl SignedTargetLag {
     /// The signed bytes. They hold for one head only.
     pub fn message(payload: &str, text: &str) -> Vec<u8> {
         [b"zoneward/1 behind".as_slice(), &sha256(&[payload.as_bytes()]).0, text.as_bytes()].concat()
@@ -141,7 +143,7 @@ pub struct SignedHead {
     /// Its exact text.
     pub text: String,
     pub payload: HeadPayload,
-    /// How voters handed over until it was made, if the owner's word reaches it.
+    /// How voters handed over until it was made, if the owner's approval reaches it.
     pub standing: Option<VerifiedChain>,
     /// `None` unless it is validly signed, so that missing sectors count as damage.
     pub behind: Option<TargetLag>,
@@ -149,7 +151,7 @@ pub struct SignedHead {
     file_hash: Digest,
 }
 
-/// A verified chain: the generation and the handovers by which the owner's word reaches a head.
+/// A verified chain: the generation and the handovers by which the owner's approval reaches a head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedChain {
     pub generation: u32,
@@ -157,7 +159,7 @@ pub struct VerifiedChain {
     handovers: Vec<(u64, String)>,
 }
 
-/// The voters that the owner's word leads to.
+/// The voters that the owner's approval leads to.
 pub struct TrustedVoters {
     pub nodes: BTreeSet<NodeId>,
     pub standing: VerifiedChain,
@@ -177,7 +179,7 @@ pub enum HeadComparison {
     Overrules,
     /// Neither follows from the other.
     Forked,
-    /// The owner's word reaches this one, and not the other one, which is newer by its number.
+    /// The owner's approval reaches this one, and not the other one, which is newer by its number.
     Unvouched,
 }
 
@@ -220,7 +222,7 @@ impl VerifiedChain {
         (self.generation, self.handovers.len())
     }
 
-    /// True if the owner's word came to `later` by way of this standing, or began a later generation.
+    /// True if the owner's approval came to `later` by way of this standing, or began a later generation.
     pub fn leads_to(&self, later: &Self) -> bool {
         let is_continued = self.generation == later.generation && later.handovers.starts_with(&self.handovers);
         is_continued || self.generation < later.generation
@@ -276,7 +278,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
             }
         }
     };
-    let signed = signed_by(Assent::Full, &pointer.payload, &pointer.signatures, owner_sign_public);
+    let signed = signed_by(SignatureMode::Full, &pointer.payload, &pointer.signatures, owner_sign_public);
     let certificate = signed.first()?.clone();
     let payload: HeadPayload = serde_json::from_str(&pointer.payload).ok()?;
     let signers: BTreeSet<NodeId> = signed.iter().map(|c| c.node).collect();
@@ -285,7 +287,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
         Some(chain) => Some(standing(chain, &payload, &signers, owner_sign_public)?),
         None => None,
     };
-    let seconds = signed_by(Assent::Second, &pointer.payload, &pointer.signatures, owner_sign_public);
+    let seconds = signed_by(SignatureMode::Second, &pointer.payload, &pointer.signatures, owner_sign_public);
     let seconds = seconds.iter().map(|c| c.node).collect();
     let mandates = pointer.mandates.into_iter().take(NODES_MAX * OF_A_NODE_MAX).collect();
     let behind = pointer.behind.and_then(|signed| signed.verified(&pointer.payload, owner_sign_public));
@@ -296,7 +298,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
 
 /// The certified nodes whose signature of a head is valid.
 fn signed_by(
-    how: Assent,
+    how: SignatureMode,
     payload: &str,
     signatures: &[HeadSignature],
     owner_sign_public: &[u8; 32],
@@ -316,7 +318,7 @@ fn signer_of(message: &[u8], signed: &HeadSignature, owner_sign_public: &[u8; 32
     Some(certificate)
 }
 
-/// Follows the voters from the owner's word to a head.
+/// Follows the voters from the owner's approval to a head.
 fn standing(
     chain: &SignatureChain,
     head: &HeadPayload,
@@ -332,9 +334,9 @@ fn standing(
     Some(standing)
 }
 
-/// Follows the voters from the owner's word through all handovers.
+/// Follows the voters from the owner's approval through all handovers.
 pub fn follow(chain: &SignatureChain, owner_sign_public: &[u8; 32]) -> Option<TrustedVoters> {
-    let word = quorum::message(chain.zone, chain.generation, chain.node);
+    let word = force_quorum::message(chain.zone, chain.generation, chain.node);
     let signature = STANDARD.decode(&chain.signature).ok()?;
     if !verify_ed25519(owner_sign_public, &word, &signature) || chain.handovers.len() > HANDOVERS_MAX {
         return None;
@@ -347,7 +349,7 @@ pub fn follow(chain: &SignatureChain, owner_sign_public: &[u8; 32]) -> Option<Tr
         if next.generation != chain.generation || next.n <= last_n {
             return None;
         }
-        let signed = signed_by(Assent::Full, &handover.payload, &handover.signatures, owner_sign_public);
+        let signed = signed_by(SignatureMode::Full, &handover.payload, &handover.signatures, owner_sign_public);
         let signers: BTreeSet<NodeId> = signed.iter().map(|c| c.node).collect();
         if !is_majority(&voters, &signers) || !is_majority(&next.voters, &signers) {
             return None;

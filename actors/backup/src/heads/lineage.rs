@@ -4,17 +4,17 @@
 //! a head counts as our own only if the state has evidence for it. Any other head may be the only way to another
 //! history's backups.
 
-use zoneward_consensus::model::{Checkpoint, Head, HeadPointer, State};
-use zoneward_consensus::shown::ShownBackups;
+use zoneward_model::health::restorable::RestorableBackups;
+use zoneward_model::records::{Checkpoint, Head, HeadPointer, State};
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
 
-use crate::heads::alone::AloneStart;
+use crate::heads::forced_start::ForceQuorumState;
 use crate::heads::headchain::{HeadPayload, SignedHead};
 use crate::heads::system::is_taken_over;
 
 /// Whether this state, or one that it descends from, wrote the head that a target shows. `starts` are the recoveries
 /// that could not ask every target.
-pub fn is_own(state: &State, starts: &[AloneStart], target: TargetId, head: &SignedHead) -> bool {
+pub fn is_own(state: &State, starts: &[ForceQuorumState], target: TargetId, head: &SignedHead) -> bool {
     let record = state.targets.get(&target);
     let recorded = record.and_then(|record| record.pointer);
     if recorded == Some(head.pointer()) {
@@ -57,7 +57,7 @@ fn is_predecessor(head: &SignedHead, newest: &Head) -> bool {
 #[derive(Clone, Debug, PartialEq)]
 pub struct HeadRecord {
     pub pointer: HeadPointer,
-    pub shown: Option<ShownBackups>,
+    pub shown: Option<RestorableBackups>,
 }
 
 impl HeadRecord {
@@ -87,7 +87,7 @@ impl HeadRecord {
 
     /// A record that allows a head to be replaced, and claims no backup for it.
     pub fn without_backups(head: &SignedHead) -> Self {
-        Self { pointer: head.pointer(), shown: Some(ShownBackups::default()) }
+        Self { pointer: head.pointer(), shown: Some(RestorableBackups::default()) }
     }
 
     /// Writes the record into a state that is not in a store yet.

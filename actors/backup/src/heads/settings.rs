@@ -8,12 +8,13 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use zoneward_consensus::edit_check;
-use zoneward_consensus::model::{CheckpointState, State};
-use zoneward_consensus::plan::newest_system;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::planning::plan::newest_system;
+use zoneward_model::records::{CheckpointState, State};
 use zoneward_sectors::crypto::{keyed_fingerprint, sha256};
 use zoneward_sectors::ids::{CheckpointId, Digest, SectorId};
-use zoneward_sources::{ReadingDevice, allowed};
+use zoneward_sources::ReadingDevice;
+use zoneward_sources::consent::allowed;
 use zoneward_zone::Zone;
 use zoneward_zone::device_records::{DeviceConsent, DeviceRecords, PrivateSettings, SettingsEnvelope};
 use zoneward_zone::errors::ZoneError;
@@ -36,7 +37,7 @@ fn of_state(state: &State) -> Value {
     let zone = state.zone.as_ref().map(|z| (&z.name, z.sector_min_log2, z.zstd_level, z.generation));
     let sources = state.sources.values().map(|source| {
         let folders = source.mirrors.folders.iter().map(|(node, folder)| (node, &folder.path, folder.auto_s));
-        (edit_check::of_source(source), Vec::from_iter(folders))
+        (edit_conflicts::of_source(source), Vec::from_iter(folders))
     });
     let store = state.bucket_store().map(|store| {
         let disks = store.engines.iter().map(|(node, engine)| (node, &engine.disks));
@@ -45,12 +46,12 @@ fn of_state(state: &State) -> Value {
     let tagged = state.checkpoints.values().filter(|c| c.is_complete() && !c.tags.is_empty());
     let settings = json!([
         zone,
-        Vec::from_iter(state.nodes.values().map(edit_check::of_node)),
-        Vec::from_iter(state.targets.values().map(edit_check::of_target)),
+        Vec::from_iter(state.nodes.values().map(edit_conflicts::of_node)),
+        Vec::from_iter(state.targets.values().map(edit_conflicts::of_target)),
         Vec::from_iter(sources),
-        Vec::from_iter(state.users.values().map(edit_check::of_user)),
-        Vec::from_iter(policy.schedules.iter().map(|(name, it)| edit_check::of_schedule(name, Some(it)))),
-        edit_check::of_retention(policy),
+        Vec::from_iter(state.users.values().map(edit_conflicts::of_user)),
+        Vec::from_iter(policy.schedules.iter().map(|(name, it)| edit_conflicts::of_schedule(name, Some(it)))),
+        edit_conflicts::of_retention(policy),
         (policy.conditions, &policy.limits, policy.audits, &policy.names),
         store,
         Vec::from_iter(tagged.map(|c| (c.id, &c.tags))),
@@ -61,7 +62,7 @@ fn of_state(state: &State) -> Value {
 
 /// The digest of the settings in system data with these members.
 pub(super) fn digest(state: &State, records: &DeviceRecords, notices: Option<&[u8]>) -> Digest {
-    // The file of notices also records each message, which is no setting.
+    // The file of notifications also records each message, which is no setting.
     let notices: Value = notices.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
     let channels = json!([notices["channels"], notices["chats"]]);
     sha256(&[of_state(state).to_string().as_bytes(), channels.to_string().as_bytes(), &records.to_json()])
@@ -99,8 +100,8 @@ pub fn unsaved(zone: &Zone) -> Option<UnsavedSettings> {
     if is_saved { None } else { Some(UnsavedSettings(newest.id, now)) }
 }
 
-/// Whether a recovery would lack a setting. It begins at the head, and a daemon notes changes in its home only after a
-/// while. A file that cannot be read is no change.
+/// Whether a recovery would lack a setting. It begins at the head, and a daemon notes changes in its state directory
+/// only after a while. A file that cannot be read is no change.
 pub fn are_on_no_target(zone: &Zone) -> bool {
     let Some(head) = &zone.state().head else { return false };
     if !are_in(zone, head.sector) {
@@ -129,7 +130,7 @@ pub fn save(zone: &mut Zone) -> Result<Option<UnsavedSettings>, ZoneError> {
     Ok(Some(unsaved))
 }
 
-/// The settings that only this device's home has: the console's logins, and those of its mirrors.
+/// The settings that only this device's state directory has: the console's logins, and those of its mirrors.
 fn private(zone: &Zone) -> Result<PrivateSettings, ZoneError> {
     let file = HomeFile::<serde_json::Map<String, Value>>::of(&files::CONSOLE, zone.home.dir());
     let mut console = file.load().map_err(|e| io_at("read", file.path())(e.into()))?.unwrap_or_default();

@@ -10,34 +10,37 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::heads::{
-    Assent, Electorate, Handover, HeadSignature, assenting, is_majority, signers, speakers,
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::health::restorable::RestorableBackups;
+use zoneward_model::limits::HANDOVERS_MAX;
+use zoneward_model::planning::plan::{TargetCapacities, Work, plan_for};
+use zoneward_model::records::heads::{
+    Electorate, Handover, HeadSignature, SignatureMode, assenting, is_majority, signers, speakers,
 };
-use zoneward_consensus::limits::HANDOVERS_MAX;
-use zoneward_consensus::model::{Head, State};
-use zoneward_consensus::plan::{TargetCapacities, Work, plan_for};
-use zoneward_consensus::shown::ShownBackups;
+use zoneward_model::records::{Head, State};
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::frames::FrameWriter;
+use zoneward_sectors::format::encryption::stored_id;
+use zoneward_sectors::format::frames::FrameWriter;
+use zoneward_sectors::format::sector_writer::{FinishedSector, SectorFacts, SectorWriter};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, Digest, NodeId, SectorId, TargetId};
 use zoneward_sectors::pack::{IndexJson, IndexSystem};
-use zoneward_sectors::sector_writer::{FinishedSector, SectorFacts, SectorWriter};
-use zoneward_sectors::stream::stored_id;
 use zoneward_targets::ObjectName;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::Zone;
 use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
-use zoneward_zone::log::dropped;
-use zoneward_zone::{Zone, at_once, sealed_key};
+use zoneward_zone::keys::sealed_key;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::dropped;
+use zoneward_zone::util::parallel;
 
 use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
 use crate::heads::base::{self, IndexBase, SystemIndex};
 use crate::heads::freshness::{read_head, verify_before_write};
-use crate::heads::headchain::{HeadCopy, HeadPayload, PointerFile, SignatureChain, SignedBehind, TargetLag};
+use crate::heads::headchain::{HeadCopy, HeadPayload, PointerFile, SignatureChain, SignedTargetLag, TargetLag};
 use crate::heads::settings;
 use crate::heads::system_tar::{StateMember, SystemTarWriter};
 
@@ -52,18 +55,18 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
 }
 
 pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target: TargetId) -> Result<(), ZoneError> {
-    zoneward_zone::secrets::demand_newest(zone)?;
+    zoneward_zone::keys::secrets::demand_newest(zone)?;
     dropped("note this device's settings", settings::note_own(zone));
     let state = zone.shared_state();
     let member = StateMember { state: &state, difference: base::next_difference(zone, &state, target)? };
     let state_len = member.count_bytes().map_err(zoneward_zone::home::io_at("export", &zone.home.state()))?;
-    if state_len > zoneward_consensus::limits::EXPORT_LEN_MAX {
-        return Err(ZoneError::Sector(
-            "the zone's state is longer than 1 GiB, so no recovery could read it: forget old backups".into(),
-        ));
+    if state_len > zoneward_model::limits::EXPORT_LEN_MAX {
+        return Err(ZoneError::Sector(t!(
+            "the zone's state is longer than 1 GiB, so no recovery could read it: forget old backups"
+        )));
     }
     let secret = zone.keys().secrets().to_json();
-    // A file that cannot be read is a trouble of its own, and stops no backup.
+    // A file that cannot be read is a problem of its own, and stops no backup.
     let notices = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
     let records = DeviceRecords::read(zone.home.dir());
     let settings_digest = settings::digest(&state, &records, notices.as_deref().map(Vec::as_slice));
@@ -95,7 +98,7 @@ pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target:
         created_ms: now_ms(),
     };
     let write = || -> Result<FinishedSector, ZoneError> {
-        let mut frames = FrameWriter::new(3).map_err(zoneward_sectors::sector_writer::SectorWriteError::Io)?;
+        let mut frames = FrameWriter::new(3).map_err(zoneward_sectors::format::sector_writer::SectorWriteError::Io)?;
         let mut writer = SectorWriter::begin(facts, &minted.header, minted.keys, minted.out.clone(), None)?;
         let mut tar = SystemTarWriter::new(&mut writer, &mut frames);
         let system = Some(IndexSystem {
@@ -161,7 +164,7 @@ pub(super) fn class_for(state: &State, tar_len: u64) -> u8 {
 
 /// The ids by which a head names the newest sealed system sector.
 fn newest_system_ids(state: &State) -> Option<(SectorId, Digest, CheckpointId)> {
-    let newest = zoneward_consensus::plan::newest_system(state)?;
+    let newest = zoneward_model::planning::plan::newest_system(state)?;
     Some((newest.id, newest.raw_id?, newest.checkpoint))
 }
 
@@ -194,14 +197,14 @@ pub struct Publication {
     /// False if the target turned out to need other work first. The next plan has that work.
     pub is_written: bool,
     /// The message for the user, if the target was rolled back.
-    pub warning: Option<String>,
+    pub warning: Option<Text>,
 }
 
 /// Publishes the newest head on one target, making the head first if it does not exist yet.
 pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacities) -> Result<Publication, ZoneError> {
     catch_up(zone)?;
     let (sector, raw_id, checkpoint) =
-        newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
+        newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector(t!("there is no system sector yet")))?;
     let base = zone.state().sectors.get(&sector).and_then(|system| system.base);
     if let Some(base) = base {
         base::probe(zone, base, target)?;
@@ -216,20 +219,32 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacitie
         zone.propose(next_head(zone.state(), (sector, raw_id, checkpoint), voters, given_up)?)?;
     }
     let head = zone.state().head.clone().ok_or(ZoneError::State { what: "the head is missing" })?;
-    let mut pointer = signed(zone, &head)?;
+    let pointer = signed(zone, &head)?;
+    put_head(zone, target, (&head, pointer), takes)
+}
+
+/// Replaces the head on a target, unless that one is newer. Collecting signatures can outlast the lease, and another
+/// node may have published meanwhile.
+pub(crate) fn put_head(
+    zone: &mut Zone,
+    target: TargetId,
+    (head, mut pointer): (&Head, PointerFile),
+    takes: &TargetCapacities,
+) -> Result<Publication, ZoneError> {
     let alias = zone.keys().alias(target);
-    let opened = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
+    let opened = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
     let (present, faults) =
-        at_once::both(|| read_head(opened.as_ref(), alias), || sealed_key::faults(zone, target, opened.as_ref()));
+        parallel::both(|| read_head(opened.as_ref(), alias), || sealed_key::faults(zone, target, opened.as_ref()));
     let check = verify_before_write(zone, target, opened.as_ref(), present)?;
-    opened.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+    opened.versioning().lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     sealed_key::put_back(zone, target, opened.as_ref(), faults)?;
-    if check.is_corrected && !plan_for(zone.state(), takes).contains(&Work::Publish { target }) {
+    let has_newer = zone.state().targets.get(&target).and_then(|record| record.pointer).is_some_and(|it| it.n > head.n);
+    if has_newer || check.is_corrected && !plan_for(zone.state(), takes).contains(&Work::Publish { target }) {
         return Ok(Publication { is_written: false, warning: check.warning });
     }
-    let record = zone.state().shown_with(&head, target, takes);
+    let record = zone.state().shown_with(head, target, takes);
     if let Some(record) = &record {
-        pointer.behind = signed_behind(zone, &head, target, record)?;
+        pointer.behind = signed_behind(zone, head, target, record)?;
     }
     let bytes = serde_json::to_vec(&pointer).map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
     crate::copies::new_copy::keep_reserve(zone, opened.as_ref(), alias);
@@ -245,8 +260,8 @@ fn signed_behind(
     zone: &Zone,
     head: &Head,
     target: TargetId,
-    shown: &ShownBackups,
-) -> Result<Option<SignedBehind>, ZoneError> {
+    shown: &RestorableBackups,
+) -> Result<Option<SignedTargetLag>, ZoneError> {
     let mut sources = shown.behind.clone();
     if shown.is_full {
         // Such a source will not become whole, so a recovery should bring those of its files that are there.
@@ -259,16 +274,16 @@ fn signed_behind(
     let text = text.map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
     let by = HeadSignature {
         certificate: STANDARD.encode(zone.identity().certificate().to_bytes()),
-        signature: STANDARD.encode(zone.signer().sign(&SignedBehind::message(&head.payload, &text))),
+        signature: STANDARD.encode(zone.signer().sign(&SignedTargetLag::message(&head.payload, &text))),
     };
-    Ok(Some(SignedBehind { text, by }))
+    Ok(Some(SignedTargetLag { text, by }))
 }
 
 /// Publishes a head after the owner began a generation, where no daemon does. Only targets that hold the newest system
 /// data can show it. Returns the names of the targets that did not get it.
 pub fn publish_all(zone: &mut Zone) -> Vec<String> {
     if let Err(e) = catch_up(zone) {
-        zoneward_zone::failure_log::failed("write the system data", &e);
+        zoneward_zone::util::failure_log::failed("write the system data", &e);
         return zone.state().targets.values().map(|t| t.name.clone()).collect();
     }
     let Some((sector, ..)) = newest_system_ids(zone.state()) else { return Vec::new() };
@@ -346,9 +361,9 @@ fn handovers_of(state: &State) -> &[Handover] {
 
 /// Collects the signatures of a head. It needs a majority of its voters. If the voters have changed, a majority of the
 /// former ones signs too, and so hands over.
-fn signed(zone: &mut Zone, head: &Head) -> Result<PointerFile, ZoneError> {
+pub(crate) fn signed(zone: &mut Zone, head: &Head) -> Result<PointerFile, ZoneError> {
     let electorate = Electorate::of(&head.payload).ok_or(ZoneError::State { what: "the head" })?;
-    let own = |how: Assent| (zone.node(), STANDARD.encode(zone.signer().sign(&how.message(&head.payload))));
+    let own = |how: SignatureMode| (zone.node(), STANDARD.encode(zone.signer().sign(&how.message(&head.payload))));
     let mut signatures = Vec::from_iter(zone.assent(&electorate.voters).map(own));
     // The owner may have begun another generation since this head was made. That signature does not cover this head.
     let is_current = zone.state().zone.as_ref().is_some_and(|z| z.generation == electorate.generation);
@@ -357,7 +372,7 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<PointerFile, ZoneError> {
     let others: Vec<NodeId> = asked.into_iter().filter(|id| *id != zone.node()).collect();
     signatures.extend(zone.cosigned(&others, head));
     let signed_by = signers(zone.state(), &head.payload, &signatures);
-    let seconded_by = assenting(zone.state(), Assent::Second, &head.payload, &signatures);
+    let seconded_by = assenting(zone.state(), SignatureMode::Second, &head.payload, &signatures);
     let seconds: Vec<_> = signatures.iter().filter(|(node, _)| seconded_by.contains(node)).cloned().collect();
     signatures.retain(|(node, _)| signed_by.contains(node));
     if !is_majority(&electorate.voters, &signed_by) {
@@ -365,10 +380,10 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<PointerFile, ZoneError> {
     }
     // If too few of the former voters are left, the head has only its signatures until they are back, or until the
     // owner vouches anew. So has a head whose handover does not fit into the pointer. Backups go on in both cases.
-    let has_room = handovers_of(zone.state()).len() < HANDOVERS_MAX;
+    let has_space = handovers_of(zone.state()).len() < HANDOVERS_MAX;
     let handed_over = match &former_voters {
         Some(former) if *former == electorate.voters => true,
-        Some(former) if is_majority(former, &signed_by) && has_room => {
+        Some(former) if is_majority(former, &signed_by) && has_space => {
             zone.propose(Command::HandOver { n: head.n, signatures: signatures.clone() })?;
             true
         }

@@ -7,13 +7,13 @@
 use std::io::{self, Write};
 
 use zeroize::Zeroizing;
-use zoneward_consensus::export::{export_difference, export_state};
-use zoneward_consensus::model::State;
-use zoneward_consensus::system_data::{NextDifference, SystemForm};
-use zoneward_sectors::frames::FrameWriter;
+use zoneward_model::records::State;
+use zoneward_model::records::export::{export_difference, export_state};
+use zoneward_model::records::system_data::{NextDifference, SystemForm};
+use zoneward_sectors::format::frames::FrameWriter;
+use zoneward_sectors::format::pax;
+use zoneward_sectors::format::sector_writer::{SectorWriteError, SectorWriter};
 use zoneward_sectors::limits::SEGMENT_LEN;
-use zoneward_sectors::pax;
-use zoneward_sectors::sector_writer::{SectorWriteError, SectorWriter};
 
 /// A state, or its difference from a base.
 pub(super) struct StateMember<'a> {

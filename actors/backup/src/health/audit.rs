@@ -13,24 +13,26 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_consensus::audits::{AuditDepth, AuditResult, AuditedCopy, budget, due_on, may_be_away};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::TROUBLE_LEN_MAX;
-use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
-use zoneward_consensus::plan::Work;
-use zoneward_consensus::stripes::StripeSet;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::health::audits::{AuditDepth, AuditResult, AuditedCopy, budget, due_on, may_be_away};
+use zoneward_model::health::stripes::StripeSet;
+use zoneward_model::limits::ISSUE_LEN_MAX;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{Copy as BackupCopy, CopyState, State};
+use zoneward_sectors::format::encryption::SectorLayout;
+use zoneward_sectors::format::sector_reader::SectorReadError;
+use zoneward_sectors::format::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_key};
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
-use zoneward_sectors::priority::on_worker;
-use zoneward_sectors::sector_reader::SectorReadError;
-use zoneward_sectors::stream::SectorLayout;
-use zoneward_sectors::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_key};
+use zoneward_sectors::system::priority::on_worker;
 use zoneward_targets::protocol::Challenge;
 use zoneward_targets::{ParityWork, Target};
-use zoneward_zone::copy_reader::SectorOpener;
+use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
-use zoneward_zone::{Zone, archived};
+use zoneward_zone::storage::archived;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::log::chain;
 
 use self::meter::AuditMeter;
 use crate::copies::SAMPLES;
@@ -38,7 +40,7 @@ use crate::copies::any_of;
 use crate::copies::copy_sector::CopyProgress;
 use crate::heads::freshness::verify_head;
 use crate::health::verify_copy::{ExaminedCopy, SegmentBuffers, are_whole_together};
-use crate::health::{identify, mending};
+use crate::health::{identify, parity_repair};
 
 /// Segments that are read where the target has proved the whole copy: it must also hand out what it has.
 const SAMPLES_PROVED: u64 = 2;
@@ -69,7 +71,7 @@ impl AuditBatch {
 pub(crate) fn audit(
     zone: &mut Zone,
     batch: &AuditBatch,
-    say: &mut dyn FnMut(String),
+    say: &mut dyn FnMut(Text),
     progress: &CopyProgress,
     doubt: &dyn Fn(TargetId),
 ) -> Result<(), ZoneError> {
@@ -82,7 +84,7 @@ pub(crate) fn audit(
     for &(id, depth) in &batch.copies {
         let Some(copy) = zone.state().copies.get(&id).filter(|copy| copy.is_stored()).cloned() else { continue };
         let target = zone.state().targets.get(&copy.target).map_or("", |t| &t.name);
-        say(format!("sector {:.8} on {target}", copy.sector.to_string()));
+        say(t!("sector {:.8} on {target}", copy.sector.to_string()));
         let looked = if identify::is_due(zone, &copy) {
             identify::identify(zone, &opener, &copy, progress)
         } else {
@@ -127,7 +129,7 @@ pub(crate) fn audit(
         }
     }
     if !stopped {
-        mending::tend(zone, ParityWork::Rewrite, |id| audited_targets.contains(&id));
+        parity_repair::tend(zone, ParityWork::Rewrite, |id| audited_targets.contains(&id));
     }
     if !results.is_empty() {
         zone.propose(Command::Audited { results })?;
@@ -139,13 +141,13 @@ pub(crate) fn audit(
         // The target may have lost its head and key files too. Once that is on record, they are written again. After a
         // failure, the next copy that is missing there causes another try.
         if let Err(e) = verify_head(zone, target) {
-            zoneward_zone::failure_log::failed("put back what lies beside the sectors", &e);
+            zoneward_zone::util::failure_log::failed("put back what lies beside the sectors", &e);
         }
     }
     if stopped { Err(ZoneError::Interrupted) } else { Ok(()) }
 }
 
-/// Softens the verdict on a damaged copy if all others of its sector were given up before. While the copies are whole
+/// Softens the verdict on a damaged copy if all others of its sector were abandoned before. While the copies are whole
 /// together, this one must go on counting, so that whole ones are rebuilt from them. It is reported as silent, so it is
 /// audited again, and given up if it is still there after a day. Any other verdict is returned as it is. `None`: the
 /// audit was stopped.
@@ -202,7 +204,7 @@ fn send_challenge(target: &dyn Target, copy: &BackupCopy, opener: &SectorOpener)
     while parts.len() as u64 * PART_WINDOWS < windows {
         let first = parts.len() as u64 * PART_WINDOWS;
         let challenge = Challenge::new(&key, &spans, first, PART_WINDOWS.min(windows - first));
-        parts.push(target.prove(copy.alias, copy.id, &challenge).ok()??);
+        parts.push(target.upkeep().prove(copy.alias, copy.id, &challenge).ok()??);
     }
     Some(answer_of(&key, copy.id, windows, &parts) == right_answer)
 }
@@ -237,7 +239,7 @@ impl Auditor<'_> {
             if may_be_away(target) {
                 return Ok(None);
             }
-            let why = "its target cannot be reached from any device".to_owned();
+            let why = t!("its target cannot be reached from any device");
             return Ok(Some(AuditResult::Silent { why }));
         };
         let mut answer_is_right = None;
@@ -259,7 +261,7 @@ impl Auditor<'_> {
             }
             Ok(ReadOutcome::Part) => Some(AuditResult::Whole { all: false }),
             Ok(ReadOutcome::All) => Some(AuditResult::Whole { all: true }),
-            // A missing key is this zone's own trouble, and says nothing about the copy.
+            // A missing key is this zone's own problem, and says nothing about the copy.
             Err(e @ SectorReadError::Key) => return Err(e.into()),
             Err(e) => judge_failure(zone, copy, &e),
         })
@@ -348,7 +350,7 @@ pub(super) fn judge_failure(zone: &Zone, copy: &BackupCopy, e: &SectorReadError)
         SectorReadError::Io(io) if io.kind() == io::ErrorKind::NotFound => {
             // A disk that is not mounted behind a server has no sector and no marker either: that is no loss.
             let Some(store) = zone.target(copy.target) else { return Some(AuditResult::Gone { why: why.into() }) };
-            match store.mend() {
+            match store.upkeep().repair() {
                 Ok(_) => Some(AuditResult::Gone { why: why.into() }),
                 Err(_) if may_be_away(target) => None,
                 Err(e) => Some(AuditResult::Silent { why: in_short(&chain(&e)) }),
@@ -379,7 +381,6 @@ fn draw(sample_count: u64, units: u64) -> Vec<u64> {
 }
 
 /// One line of bounded length.
-fn in_short(text: &str) -> String {
-    let plain = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-    zoneward_zone::path_warnings::shorten(plain, TROUBLE_LEN_MAX - '…'.len_utf8())
+fn in_short(text: &Text) -> Text {
+    text.map_plain(&|plain| plain.replace(char::is_control, " ")).shortened(ISSUE_LEN_MAX - '…'.len_utf8())
 }

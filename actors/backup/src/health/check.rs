@@ -1,31 +1,32 @@
 //! `zoneward check` answers the question "could all my backups be restored?". It compares what the state lists with
-//! what is really there: the home's key file, each target's head and listing (`targets`), every copy (`reading`), every
-//! catalog (`catalogs`), and the journals. For damage it names the affected files, and whether other copies still hold
-//! them (`lost`).
+//! what is really there: the state directory's key file, each target's head and listing (`targets`), every copy
+//! (`reading`), every catalog (`catalogs`), and the journals. For damage it names the affected files, and whether other
+//! copies still hold them (`lost`).
 //!
 //! A check proposes no command: its caller acts on the report. On targets it writes missing parity and the files that
-//! parity has mended. In a bucket with versions it also extends locks and brings back hidden files, but purges nothing.
-//! A thing that could not be reached is a finding, but no damage.
+//! parity has repaired. In a bucket with versions it also extends locks and brings back hidden files, but purges
+//! nothing. A thing that could not be reached is a finding, but no damage.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use zoneward_sectors::current::CurrentPath;
+use zoneward_base::message::Text;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
-use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_sectors::system::current_item::CurrentPath;
 use zoneward_targets::{ParityWork, TargetError};
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::log::chain;
 
 use self::lost::{DamageReach, LostParts};
 use self::reading::TargetTimeouts;
-use crate::health::mending;
+use crate::health::parity_repair;
 use crate::journal::timeline::Timeline;
 
 mod catalogs;
@@ -51,7 +52,7 @@ pub struct CheckFinding {
     pub target: Option<TargetId>,
     pub sector: Option<SectorId>,
     pub copy: Option<CopyId>,
-    pub what: String,
+    pub what: Text,
     /// True for wrong bytes; false for warnings, and for things that could not be reached.
     pub damage: bool,
     /// The target says that it does not have the copy.
@@ -74,12 +75,12 @@ pub struct CheckReport {
     pub keyless: u64,
     pub entries: u64,
     pub findings: Vec<CheckFinding>,
-    /// Those of them that parity has mended.
+    /// Those of them that parity has repaired.
     pub mended: u64,
     /// A list of files is damaged, so `files` does not name all that is affected.
     pub lacks_catalog: bool,
     /// The command that tells the zone of damaged journals.
-    pub of_journals: Option<zoneward_consensus::command::Command>,
+    pub of_journals: Option<zoneward_model::commands::Command>,
     /// Files with damaged content, each with the numbers of its checkpoints.
     pub files: Vec<DamagedFile>,
     /// The number of such files. `files` has only the first ones.
@@ -97,7 +98,8 @@ pub struct CheckReport {
     /// Damaged copies that must go on counting for their sectors: together with the other copies, a whole one can be
     /// rebuilt.
     pub standing: BTreeSet<CopyId>,
-    /// Homes of zones and recovery kits that checkpoints hold, with the numbers of those: whoever reads these has the keys.
+    /// Homes of zones and recovery kits that checkpoints hold, with the numbers of those: whoever reads these has the
+    /// keys.
     pub secrets: BTreeMap<Vec<u8>, BTreeSet<u64>>,
 }
 
@@ -169,10 +171,10 @@ pub fn check(
     };
     for away in zone.unreachable() {
         let damage = matches!(away.error, TargetError::BadMarker { .. } | TargetError::OtherTarget { .. });
-        let what = format!("the target cannot be used: {}", chain(&away.error));
+        let what = t!("the target cannot be used: {}", chain(&away.error));
         checker.find(Some(away.target), None, None, what, damage);
     }
-    let mended_before = mending::tend(zone, ParityWork::Look, |_| true);
+    let repaired_before = parity_repair::tend(zone, ParityWork::Look, |_| true);
     checker.home();
     checker.objects();
     if depth == CheckDepth::Everything {
@@ -183,7 +185,7 @@ pub fn check(
         checker.copies()?;
         checker.catalogs()
     })?;
-    checker.mended(&mended_before);
+    checker.mended(&repaired_before);
     checker.journals();
     Ok(checker.report)
 }
@@ -195,13 +197,13 @@ impl Checker<'_> {
         target: Option<TargetId>,
         sector: Option<SectorId>,
         copy: Option<CopyId>,
-        what: String,
+        what: Text,
         damage: bool,
     ) {
         self.report.findings.push(CheckFinding { target, sector, copy, what, damage, missing: false, warning: false });
     }
 
-    fn warn(&mut self, target: TargetId, what: String) {
+    fn warn(&mut self, target: TargetId, what: Text) {
         self.report.findings.push(CheckFinding {
             target: Some(target),
             sector: None,
@@ -229,18 +231,18 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks the owner's key file and the recovery kit in this home.
+    /// Checks the owner's key file and the recovery kit in this state directory.
     fn home(&mut self) {
         let path = self.zone.home.owner_key();
-        let kept = fsx::read_limited(&path, files::OWNER_KEY.len_max).map_err(|e| e.to_string());
-        if let Err(why) = kept.and_then(|b| OwnerKeyFile::from_bytes(&b).map(|_| ()).map_err(|e| e.to_string())) {
-            let what = format!("{}: {why}; a target has it too, as owner-key.json", path.display());
+        let kept = fsx::read_limited(&path, files::OWNER_KEY.len_max).map_err(|e| Text::of(&e));
+        if let Err(why) = kept.and_then(|b| OwnerKeyFile::from_bytes(&b).map(|_| ()).map_err(|e| Text::of(&e))) {
+            let what = t!("{}: {why}; a target has it too, as owner-key.json", path.display());
             self.find(None, None, None, what, true);
         }
         for path in [path, self.zone.home.recovery_kit()] {
             let mode = std::fs::metadata(&path).map(|m| m.permissions().mode()).unwrap_or(0);
             if mode & 0o077 != 0 {
-                let what = format!("{} can be read by others: chmod 600 it", path.display());
+                let what = t!("{} can be read by others: chmod 600 it", path.display());
                 self.find(None, None, None, what, true);
             }
         }

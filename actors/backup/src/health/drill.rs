@@ -7,20 +7,20 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::WHY_LEN_MAX;
-use zoneward_consensus::model::{Checkpoint, Source, State};
-use zoneward_sources::revival::DrillRequest;
-use zoneward_sources::shared::tool::WaitLimits;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::WHY_LEN_MAX;
+use zoneward_model::records::{Checkpoint, Source, State};
+use zoneward_sources::kinds::shared::tool::WaitLimits;
+use zoneward_sources::workload_restore::DrillRequest;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
-use zoneward_zone::log::chain;
-use zoneward_zone::path_warnings::shorten;
+use zoneward_zone::util::log::chain;
 
-pub use zoneward_sources::revival::DrillChooser;
+pub use zoneward_sources::workload_restore::DrillChooser;
 
 /// The number of tables or disks in the copy, or why the backup is no good.
-pub type DrillResult = Result<usize, String>;
+pub type DrillResult = Result<usize, Text>;
 
 /// The newest checkpoint that holds a source.
 pub fn newest_of<'s>(state: &'s State, source: &Source) -> Option<&'s Checkpoint> {
@@ -46,6 +46,6 @@ pub fn drill(
 
 /// The command that records a finding.
 pub fn record(checkpoint: &Checkpoint, source: &Source, finding: &DrillResult) -> Command {
-    let failure = finding.clone().err().map(|why| shorten(why, WHY_LEN_MAX - 4));
+    let failure = finding.clone().err().map(|why| why.shortened(WHY_LEN_MAX - 4));
     Command::Drilled { source: source.id, seq: checkpoint.seq, failure }
 }

@@ -7,17 +7,18 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use zoneward_consensus::audits::{AuditResult, holds_up_keys};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::health::audits::{AuditResult, holds_up_keys};
+use zoneward_model::records::{Copy as BackupCopy, CopyState};
+use zoneward_sectors::format::encryption::{PieceHash, stored_id};
+use zoneward_sectors::format::sector_reader::{SEGMENTS_AHEAD, SectorReadError};
+use zoneward_sectors::format::sector_writer::first_piece;
 use zoneward_sectors::ids::TargetId;
-use zoneward_sectors::sector_reader::{SEGMENTS_AHEAD, SectorReadError};
-use zoneward_sectors::sector_writer::first_piece;
-use zoneward_sectors::stream::{PieceHash, stored_id};
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::log::chain;
 
 use super::audit::{judge_failure, spare_if_last};
 use crate::copies::copy_sector::CopyProgress;
@@ -32,9 +33,9 @@ pub(super) fn is_due(zone: &Zone, copy: &BackupCopy) -> bool {
 #[derive(Debug, Default)]
 pub struct Unidentified {
     /// Targets that could not be read, with the reason. Each is asked once.
-    pub away: BTreeMap<TargetId, String>,
+    pub away: BTreeMap<TargetId, Text>,
     /// Copies that are damaged or gone: their targets, and what is wrong.
-    pub bad: Vec<(TargetId, String)>,
+    pub bad: Vec<(TargetId, Text)>,
 }
 
 /// Identifies all copies that await their ids. Bad ones are marked, so that they are made anew.
@@ -65,8 +66,8 @@ fn note_failure(
     progress: &CopyProgress,
     left: &mut Unidentified,
 ) -> Result<(), ZoneError> {
-    if zoneward_zone::archived::is_cause(e) {
-        zoneward_zone::archived::mark(zone, copy.id)?;
+    if zoneward_zone::storage::archived::is_cause(e) {
+        zoneward_zone::storage::archived::mark(zone, copy.id)?;
         left.bad.push((copy.target, chain(e)));
         return Ok(());
     }
@@ -113,7 +114,7 @@ fn read_and_record(
 ) -> Result<Result<(), SectorReadError>, ZoneError> {
     let pieces = match pieces_of(opener, copy, progress) {
         Ok(pieces) => pieces.ok_or(ZoneError::Interrupted)?,
-        // A missing key is this zone's own trouble, and says nothing about the copy.
+        // A missing key is this zone's own problem, and says nothing about the copy.
         Err(e @ SectorReadError::Key) => return Err(e.into()),
         Err(e) => return Ok(Err(e)),
     };

@@ -1,4 +1,4 @@
-//! A person whose backups lie on somebody else's target wants to know that they are still there. [`prove`] audits all
+//! A person whose backups are on somebody else's target wants to know that they are still there. [`prove`] audits all
 //! copies of one target now, without waiting for their turn or for the budget. [`TargetProof::of`] sums up the audits
 //! that the state has recorded. The worst verdict on any copy is that of the target.
 
@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use zoneward_consensus::audits::AuditDepth;
-use zoneward_consensus::limits::CLAIM_AUDITS_MAX;
-use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_base::message::Text;
+use zoneward_model::health::audits::AuditDepth;
+use zoneward_model::limits::CLAIM_AUDITS_MAX;
+use zoneward_model::records::{Copy, CopyState, State};
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -40,7 +41,7 @@ pub struct TargetProof {
     pub proved_ms: Option<u64>,
     /// The number of copies that were not, and one reason.
     pub failed: u64,
-    pub why: Option<String>,
+    pub why: Option<Text>,
 }
 
 impl TargetProof {
@@ -79,7 +80,7 @@ impl TargetProof {
         }
         if verdict > self.verdict {
             self.verdict = verdict;
-            self.why = copy.trouble.clone().map(String::from);
+            self.why = copy.trouble.clone().map(Text::from);
         }
     }
 }
@@ -89,7 +90,7 @@ pub fn prove(
     zone: &mut Zone,
     target: TargetId,
     progress: &CopyProgress,
-    say: &mut dyn FnMut(String),
+    say: &mut dyn FnMut(Text),
 ) -> Result<TargetProof, ZoneError> {
     let stored = zone.state().copies.values().filter(|c| c.target == target && c.is_stored());
     let all: Vec<(CopyId, Option<u64>)> = stored.map(|c| (c.id, c.audited_ms)).collect();
@@ -113,7 +114,7 @@ pub fn prove(
             break;
         }
     }
-    // Earlier damage is not audited again, and a daemon may have mended today's already.
+    // Earlier damage is not audited again, and a daemon may have repaired today's already.
     let recorded = TargetProof::of(zone.state(), target);
     Ok(if recorded.verdict > proof.verdict { recorded } else { proof })
 }
@@ -122,7 +123,7 @@ fn audit_with_retries(
     zone: &mut Zone,
     batch: &AuditBatch,
     progress: &CopyProgress,
-    say: &mut dyn FnMut(String),
+    say: &mut dyn FnMut(Text),
 ) -> Result<(), ZoneError> {
     let mut tries = 1;
     loop {

@@ -1,5 +1,5 @@
 //! A disk often shows signs of failure before it loses data. This module reads the SMART data of this machine's disks
-//! through `smartctl`, once a day, and names the folders that lie on a failing one.
+//! through `smartctl`, once a day, and names the folders that are on a failing one.
 //!
 //! A disk that sleeps is not woken. It keeps its last answer, and is asked again after an hour.
 
@@ -12,11 +12,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sources::shared::tool::{Tool, WaitLimits, which};
+use zoneward_sources::kinds::shared::tool::{Tool, WaitLimits, which};
 use zoneward_targets::Url;
-use zoneward_zone::places::{HardwareDisk, disks_with};
+use zoneward_zone::locations::{HardwareDisk, disks_with};
 
 const ASK_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// For a disk that slept, or gave no answer.
@@ -35,8 +36,8 @@ pub struct FailingDisk {
     pub disk: String,
     /// The model and serial number, as on its label.
     pub label: String,
-    pub why: String,
-    /// The folders of sources, mirrors, targets and the home that lie on it.
+    pub why: Text,
+    /// The folders of sources, mirrors, targets and the state directory that are on it.
     pub holds: Vec<String>,
     /// The least size of a disk that replaces it.
     pub least_bytes: u64,
@@ -100,7 +101,7 @@ fn ask(program: &Path, disk: &HardwareDisk) -> Option<Value> {
     let tool = Tool::start("smartctl", &mut command, &WaitLimits::unstoppable(ANSWER_S)).ok()?;
     let mut said = Vec::new();
     // Its exit code is not 0 for a failing disk, so only the answer counts.
-    zoneward_zone::log::dropped(
+    zoneward_zone::util::log::dropped(
         "ask a disk for its health",
         tool.close_input().take(ANSWER_LEN_MAX).read_to_end(&mut said),
     );
@@ -122,7 +123,7 @@ fn describe(disk: &HardwareDisk, answer: &Value, folders: &[PathBuf]) -> Option<
 }
 
 /// The worst sign of failure in an answer. Attributes go by name, because makers of SSDs reuse their numbers.
-fn sign(answer: &Value) -> Option<String> {
+fn sign(answer: &Value) -> Option<Text> {
     let number = |value: &Value| value.as_u64().unwrap_or(0);
     let attribute = |name: &str| {
         let mut table = answer["ata_smart_attributes"]["table"].as_array().into_iter().flatten();
@@ -135,13 +136,13 @@ fn sign(answer: &Value) -> Option<String> {
         attribute("Current_Pending_Sector").max(attribute("Offline_Uncorrectable")).max(number(&nvme["media_errors"]));
     let replaced = attribute("Reallocated_Sector_Ct").max(number(&answer["scsi_grown_defect_list"]));
     if answer["smart_status"]["passed"] == false {
-        Some("it fails its own health check".into())
+        Some(t!("it fails its own health check"))
     } else if unread > 0 {
-        Some(format!("it could not read {unread} of its blocks"))
+        Some(t!("it could not read {unread} of its blocks"))
     } else if replaced >= REPLACED_MIN {
-        Some(format!("it has replaced {replaced} bad blocks"))
+        Some(t!("it has replaced {replaced} bad blocks"))
     } else if number(&nvme["percentage_used"]) >= 100 {
-        Some("it has taken all the writes that it was made for".into())
+        Some(t!("it has taken all the writes that it was made for"))
     } else {
         None
     }
@@ -165,7 +166,7 @@ mod tests {
             (nvme(7, 3), "not read 7"),
             (nvme(0, 100), "all the writes"),
         ] {
-            assert!(sign(&answer).is_some_and(|why| why.contains(wanted)), "{answer}");
+            assert!(sign(&answer).is_some_and(|why| why.english().contains(wanted)), "{answer}");
         }
         let harmless =
             [ata("Reallocated_Sector_Ct", "0 (2000 0)"), ata("Raw_Read_Error_Rate", "199781349"), nvme(0, 99)];

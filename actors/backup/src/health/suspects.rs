@@ -7,15 +7,17 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_consensus::audits::AuditResult;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
+use zoneward_model::commands::Command;
+use zoneward_model::health::audits::AuditResult;
+use zoneward_model::records::{Copy as BackupCopy, CopyState};
+use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::ids::{CopyId, TargetId};
-use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_targets::SectorListing;
-use zoneward_zone::copy_reader::{SectorOpener, Suspects};
+use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::{Zone, archived, failure_log};
+use zoneward_zone::storage::archived;
+use zoneward_zone::storage::copy_reader::{SectorOpener, Suspects};
+use zoneward_zone::util::failure_log;
 
 use super::audit::{judge_failure, spare_if_last};
 use super::verify_copy::{ExaminedCopy, SegmentBuffers};

@@ -10,17 +10,19 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::Copy as BackupCopy;
+use zoneward_model::records::Copy as BackupCopy;
+use zoneward_sectors::format::encryption::SectorLayout;
+use zoneward_sectors::format::sector_reader::{
+    PrefetchGuard, SEGMENTS_AHEAD, SectorReadError, SectorReader, SectorRecords,
+};
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pack::IndexJson;
 use zoneward_sectors::parity::{crc, crc_of_both};
-use zoneward_sectors::sector_reader::{PrefetchGuard, SEGMENTS_AHEAD, SectorReadError, SectorReader, SectorRecords};
-use zoneward_sectors::stream::SectorLayout;
 use zoneward_targets::ParityWork;
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
-use zoneward_zone::log::dropped;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::log::dropped;
 
 use crate::copies::keyless::{CopyReadProgress, SealedCopy, keep};
 
@@ -95,7 +97,7 @@ impl<'a> ExaminedCopy<'a> {
     pub fn begin_full_read(&self, zone: &Zone, copy: &BackupCopy) {
         let Some(target) = zone.target(copy.target) else { return };
         // If the question fails, the reads or `protect` tell why.
-        self.lacks_parity.store(target.lacks_parity(copy.alias, copy.id).unwrap_or(true), Ordering::Relaxed);
+        self.lacks_parity.store(target.upkeep().lacks_parity(copy.alias, copy.id).unwrap_or(true), Ordering::Relaxed);
     }
 
     /// Has the target make the copy's parity, if that is missing and every byte was found right. A failure harms no
@@ -114,7 +116,7 @@ impl<'a> ExaminedCopy<'a> {
         if let Some(crc) = self.crc_of_all(copy.stored_len) {
             dropped(
                 "make the parity of a sector",
-                target.parity(copy.alias, ParityWork::Protect { copy: copy.id, crc }),
+                target.upkeep().parity(copy.alias, ParityWork::Protect { copy: copy.id, crc }),
             );
         }
     }
@@ -219,7 +221,7 @@ impl<'a> ExaminedCopy<'a> {
         Ok(Some(self.len(unit)))
     }
 
-    /// The segments that lie in a unit.
+    /// The segments that are in a unit.
     pub fn segments(&self, unit: u64) -> Range<u64> {
         match &self.access {
             Access::Open(_) | Access::Torn(_) => unit..unit + 1,
@@ -232,8 +234,8 @@ impl<'a> ExaminedCopy<'a> {
     }
 }
 
-/// Whether a sector's copies are whole together: all of it is read, each segment from whichever has it right. `None`: it
-/// was stopped.
+/// Whether a sector's copies are whole together: all of it is read, each segment from whichever has it right. `None`:
+/// it was stopped.
 pub(crate) fn are_whole_together(zone: &Zone, sector: SectorId, stop: &AtomicBool) -> Option<bool> {
     let opener = zone.opener();
     let Ok(opened) = opener.sector(zone.table().number(sector)) else { return Some(false) };

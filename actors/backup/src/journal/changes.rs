@@ -13,20 +13,21 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use zoneward_base::message::Text;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, PartReader, SectorTable};
-use zoneward_sectors::entry::{Entry, Extent, path_cmp};
-use zoneward_sectors::extents::ExtentsBuilder;
+use zoneward_sectors::format::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::journal::{Moment, RecordSector};
 use zoneward_sectors::limits::CATALOG_PART_WRITTEN_MAX;
 use zoneward_sectors::pack::ContentMove;
 use zoneward_sectors::restore::{NoReadableCopy, OpenSectors};
-use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
+use zoneward_sectors::tree::entry::{Entry, Extent, path_cmp};
+use zoneward_sectors::tree::extents::ExtentsBuilder;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
-use super::folded::{FoldItem, item_of};
+use super::compacted::{FoldItem, item_of};
 use super::timeline::{MomentRun, Timeline};
 
 /// The size of the cache of open records. Each has up to 16 MiB.
@@ -36,7 +37,7 @@ pub fn of_catalog(e: impl Into<CatalogError>) -> ZoneError {
     ZoneError::Catalogs(e.into().into())
 }
 
-fn damage(why: String) -> NoReadableCopy {
+fn damage(why: Text) -> NoReadableCopy {
     NoReadableCopy { why, damage: true, owner_only: false }
 }
 
@@ -65,7 +66,8 @@ pub struct TimelineSectors {
 }
 
 impl TimelineSectors {
-    /// Each record takes a number of the handle's table for good, so a daemon [gives it a new one](Zone::renumber) first.
+    /// Each record takes a number of the handle's table for good, so a daemon [gives it a new one](Zone::renumber)
+    /// first.
     pub fn new(zone: &Zone, timeline: Timeline) -> Self {
         let table = zone.table().clone();
         let mut records = HashMap::new();
@@ -98,7 +100,7 @@ impl TimelineSectors {
         let mut lines = Vec::new();
         for (part, (sector, offset, len)) in (0..).zip(&moment.parts) {
             let number = self.table.number(*sector);
-            // The record must lie in the moment's journal, or another device could put one of its own in its place.
+            // The record must be in the moment's journal, or another device could put one of its own in its place.
             let is_in_own_journal = self.records.get(&number).is_some_and(|(holder, _)| holder == journal);
             if !is_in_own_journal {
                 return Err(unknown());
@@ -230,7 +232,7 @@ impl TimelineSectors {
                 note_places(&mut places, &entry)?;
             }
         }
-        // The content of a renamed file may lie under any path.
+        // The content of a renamed file may be under any path.
         if places.values().any(Option::is_none) {
             for entry in zone.catalogs(&opener).entries(&run.layers)? {
                 note_places(&mut places, &entry.map_err(of_catalog)?)?;
@@ -259,7 +261,7 @@ impl TimelineSectors {
 }
 
 fn unknown() -> NoReadableCopy {
-    damage("the catalog names an unknown sector".into())
+    damage(t!("the catalog names an unknown sector"))
 }
 
 fn entries(lines: &mut [CatalogLine]) -> impl Iterator<Item = &mut Entry> {

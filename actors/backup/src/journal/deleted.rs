@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{CopyId, SourceId, TargetId};
 use zoneward_zone::Zone;
 
@@ -55,7 +55,7 @@ fn unread_places(journal: &StoredJournal) -> Vec<TargetId> {
 /// The lengths of a target's journals. `None` if it does not answer, so the failure of the read stands.
 fn list(zone: &Zone, place: TargetId) -> Option<BTreeMap<CopyId, u64>> {
     let alias = zone.state().targets.get(&place)?.alias;
-    let listed = zone.target(place)?.list_journals(alias).ok()?;
+    let listed = zone.target(place)?.journals().lengths(alias).ok()?;
     Some(listed.into_iter().collect())
 }
 

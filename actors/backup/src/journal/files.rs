@@ -1,6 +1,6 @@
-//! A journal has copies in the home and on several targets, and the state may know none of them. Any copy may lag, be
-//! torn by a crash, or be damaged. This module lists all places, takes the notes of each journal from the copy that
-//! goes furthest, and reads each record from a copy that has it right (`docs/dev/journal.md`).
+//! A journal has copies in the state directory and on several targets, and the state may know none of them. Any copy
+//! may lag, be torn by a crash, or be damaged. This module lists all places, takes the notes of each journal from the
+//! copy that goes furthest, and reads each record from a copy that has it right (`docs/dev/journal.md`).
 //!
 //! A torn end is normal, and no damage. A read that may work later must not count as damage either: it leaves a
 //! *doubt*, and the targets of that journal do not count as fully listed.
@@ -13,21 +13,23 @@ use std::sync::{Arc, OnceLock};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_sectors::crypto::Secret32;
-use zoneward_sectors::header::Header;
+use zoneward_sectors::format::header::Header;
+use zoneward_sectors::format::sector_reader::{SectorIn, SectorReadError, read_header};
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId, ZoneAlias};
 use zoneward_sectors::journal::{JournalKey, Moment, RecordError, RecordNote, RecordPlace, body_hash};
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::limits::HEADER_LEN;
-use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::NoReadableCopy;
-use zoneward_sectors::sector_reader::{SectorIn, SectorReadError, read_header};
-use zoneward_sectors::{fsx, room, scratch};
+use zoneward_sectors::system::{free_space, scratch};
 use zoneward_targets::{JournalSupport, Target};
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::{StagedFile, to_io};
 use zoneward_zone::home::files;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::copy_reader::{StagedFile, to_io};
+use zoneward_zone::util::log::chain;
 
 use super::{HOME, dek_of, deleted};
 use crate::copies::unwrapped;
@@ -48,11 +50,11 @@ pub(super) fn ids_in(home: &Path) -> io::Result<Vec<CopyId>> {
     Ok(names.iter().filter_map(|name| name.file_name()?.to_str()?.strip_suffix(".zwj")?.parse().ok()).collect())
 }
 
-/// A temporary file for encrypted bytes: in the home, or else where the system keeps such files.
+/// A temporary file for encrypted bytes: in the state directory, or else where the system keeps such files.
 pub fn temporary(home: &Path) -> io::Result<std::fs::File> {
     let create = |dir: &Path| -> io::Result<std::fs::File> {
         let file = scratch::file(dir)?;
-        room::DiskSpace::at(dir).check_essential(0, 0)?;
+        free_space::DiskSpace::at(dir).check_essential(0, 0)?;
         Ok(file)
     };
     create(&files::INDEX.path(home)).or_else(|first| create(&std::env::temp_dir()).map_err(|_| first))
@@ -83,7 +85,7 @@ impl RemoteCopy {
             return Ok(known);
         }
         let mut header = vec![0; self.len.min(HEADER_LEN as u64) as usize];
-        self.target.read_journal(self.name.0, self.name.1, 0, &mut header).map_err(to_io)?;
+        self.target.journals().read(self.name.0, self.name.1, 0, &mut header).map_err(to_io)?;
         Ok(self.header.get_or_init(|| header))
     }
 }
@@ -119,8 +121,8 @@ impl SectorIn for RemoteCopy {
                 None => {
                     let at = *len;
                     let mut block = vec![0; BLOCK_LEN.min(self.len - start) as usize];
-                    self.target.read_journal(alias, id, start, &mut block).map_err(to_io)?;
-                    room::write_at(file, &block, at)?;
+                    self.target.journals().read(alias, id, start, &mut block).map_err(to_io)?;
+                    free_space::write_at(file, &block, at)?;
                     offsets.insert((alias, id, start), at);
                     *len += block.len() as u64;
                     at
@@ -203,7 +205,7 @@ impl JournalKeys {
 pub(super) struct JournalCopy {
     /// A target, or [`HOME`].
     pub place: TargetId,
-    /// The target's name, or the home's path.
+    /// The target's name, or the state directory's path.
     name: String,
     pub len: u64,
     input: Box<dyn SectorIn>,
@@ -340,7 +342,7 @@ impl StoredJournal {
                 Err(e) => failures.push(e),
             }
         }
-        let why = failures.iter().map(|e| e.why.as_str()).collect::<Vec<_>>().join("; ");
+        let why = Text::join(failures.iter().map(|e| &e.why), "; ");
         Err(NoReadableCopy { why, damage: failures.iter().any(|e| e.damage), owner_only: false })
     }
 
@@ -403,8 +405,8 @@ impl SectorIn for CountedPrefix<'_> {
 }
 
 impl JournalCopy {
-    fn problem(&self, id: CopyId, why: &str, damage: bool) -> NoReadableCopy {
-        NoReadableCopy { why: format!("journal {id} on {}: {why}", self.name), damage, owner_only: false }
+    fn problem(&self, id: CopyId, why: &Text, damage: bool) -> NoReadableCopy {
+        NoReadableCopy { why: t!("journal {id} on {}: {why}", self.name), damage, owner_only: false }
     }
 
     fn failure(&self, id: CopyId, e: RecordError) -> NoReadableCopy {
@@ -459,7 +461,7 @@ pub(super) fn list_copies(
     let home = zone.home.dir();
     let fetched = Arc::<Mutex<BlockCache>>::default();
     let targets = zone.state().targets.values().filter_map(|t| Some((t, zone.target(t.id)?)));
-    let on_targets = zoneward_zone::at_once::each(targets, |(known, target)| {
+    let on_targets = zoneward_zone::util::parallel::each(targets, |(known, target)| {
         let copy = |(id, len)| {
             let target = target.clone();
             let home = home.to_owned();
@@ -468,11 +470,14 @@ pub(super) fn list_copies(
                 Box::new(RemoteCopy { target, name: (known.alias, id), len, home, header: OnceLock::new(), fetched });
             (id, JournalCopy { place: known.id, name: known.name.clone(), len, input })
         };
-        let listed =
-            if target.journals() == JournalSupport::None { Ok(Vec::new()) } else { target.list_journals(known.alias) };
+        let listed = if target.journals().support() == JournalSupport::None {
+            Ok(Vec::new())
+        } else {
+            target.journals().lengths(known.alias)
+        };
         (known.id, known.name.clone(), listed.map(|all| all.into_iter().map(copy).collect::<Vec<_>>()).map_err(to_io))
     });
-    // The home is listed last, so that no target seems to be ahead of it.
+    // The state directory is listed last, so that no target seems to be ahead of it.
     let mut copies = CopiesByJournal::new();
     let mut doubts = Vec::new();
     let mut fully_listed = BTreeSet::new();
@@ -480,14 +485,14 @@ pub(super) fn list_copies(
         let mut found = match listed {
             Ok(found) => found,
             Err(e) => {
-                let why = format!("the journals on {name} cannot be listed: {}", chain(&e));
+                let why = t!("the journals on {name} cannot be listed: {}", chain(&e));
                 doubts.push(NoReadableCopy { why, damage: false, owner_only: false });
                 continue;
             }
         };
         found.retain(|(id, _)| !search.passed.contains(id));
         if found.len() > JOURNALS_MAX {
-            let why = format!("{name} has {} journals, and only {JOURNALS_MAX} are read", found.len());
+            let why = t!("{name} has {} journals, and only {JOURNALS_MAX} are read", found.len());
             doubts.push(NoReadableCopy { why, damage: false, owner_only: false });
             // Those that another place has too are surely the zone's, so they come first.
             found.sort_by_key(|(id, _)| !copies.contains_key(id));

@@ -2,11 +2,11 @@
 //! functions tell it what such an entry stands for. `folded` has the layout.
 
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
-use zoneward_sectors::entry::Entry;
 use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::journal::Moment;
+use zoneward_sectors::tree::entry::Entry;
 
-use super::folded::{FoldItem, item_of};
+use super::compacted::{FoldItem, item_of};
 use super::timeline::Timeline;
 
 /// The last name of the entry that stands for a source's root.

@@ -1,14 +1,14 @@
 //! A moment is safe from the loss of its device only once a target has it. This module appends the new records of the
-//! home's journals to their copies on one target, encrypted anew under the keys of that target.
+//! state directory's journals to their copies on one target, encrypted anew under the keys of that target.
 //!
-//! A copy must stay a prefix of the home's journal. So after a restart or a failure, the sender asks for the copy's
-//! length and compares its last record. A copy that differs is never continued: the sources begin new runs in a new
-//! journal.
+//! A copy must stay a prefix of the state directory's journal. So after a restart or a failure, the sender asks for the
+//! copy's length and compares its last record. A copy that differs is never continued: the sources begin new runs in a
+//! new journal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::journal::{CLASS_LOG2, JournalKey, RecordPlace};
 use zoneward_sectors::limits::HEADER_LEN;
@@ -61,8 +61,8 @@ impl JournalSender {
     pub fn send(&mut self, zone: &Zone, target: &dyn Target) -> Result<(), ZoneError> {
         let kept = self.spool.journals();
         self.sent.retain(|id, _| kept.iter().any(|journal| journal.id == *id));
-        super::room::leave_to_backup(zone, &self.spool, target)?;
-        target.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
+        super::space::leave_to_backup(zone, &self.spool, target)?;
+        target.versioning().lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
         for journal in self.behind(zone.state()) {
             let known_len = self.sent.remove(&journal.id);
             let len = match send(zone, target, &journal, known_len)? {
@@ -78,7 +78,8 @@ impl JournalSender {
         Ok(())
     }
 
-    /// The copy differs from the home's: this machine was put back in time, or one of the two files is damaged.
+    /// The copy differs from the state directory's: this machine was put back in time, or one of the two files is
+    /// damaged.
     fn give_up_copy(&self, journal: &SpooledJournal) {
         tracing::warn!(target = %self.target, journal = %journal.id, "a journal cannot be continued on a target");
         journal.sent.lock().insert(self.target, 0);
@@ -88,8 +89,8 @@ impl JournalSender {
     }
 }
 
-/// Brings one copy up to date, and returns its new length. `None` if it differs from the home's, or that cannot be
-/// read.
+/// Brings one copy up to date, and returns its new length. `None` if it differs from the state directory's, or that
+/// cannot be read.
 fn send(
     zone: &Zone,
     target: &dyn Target,
@@ -105,7 +106,7 @@ fn send(
     let mut len = match known_len {
         Some(len) => len,
         None => {
-            let listed = target.list_journals(alias)?.into_iter().find(|(listed_id, _)| *listed_id == id);
+            let listed = target.journals().lengths(alias)?.into_iter().find(|(listed_id, _)| *listed_id == id);
             listed.map_or(0, |(_, len)| len)
         }
     };
@@ -115,7 +116,7 @@ fn send(
     if len <= HEADER_LEN as u64 {
         // No header can be made twice, so a torn one cannot be completed.
         if len > 0 {
-            target.remove_journal(alias, id)?;
+            target.journals().delete(alias, id)?;
         }
         len = 0;
         let header = mint_header(zone, (target.id(), id), CLASS_LOG2, &dek_of(&journal.root, alias));
@@ -124,7 +125,7 @@ fn send(
         // Each record depends on all before it, so the last one tells whether the histories agree.
         let Some(last) = places.first() else { return Ok(None) };
         let mut theirs = vec![0; (len - last.start) as usize];
-        target.read_journal(alias, id, last.start, &mut theirs)?;
+        target.journals().read(alias, id, last.start, &mut theirs)?;
         let Some(ours) = sealed(*last) else { return Ok(None) };
         if !ours.starts_with(&theirs) {
             return Ok(None);
@@ -139,7 +140,7 @@ fn send(
         let is_last_record = place.end == end;
         while unsent.len() >= JOURNAL_APPEND_MAX || (is_last_record && !unsent.is_empty()) {
             let piece = unsent.len().min(JOURNAL_APPEND_MAX);
-            target.append_journal(alias, id, len, &unsent[..piece])?;
+            target.journals().append(alias, id, len, &unsent[..piece])?;
             unsent.drain(..piece);
             len += piece as u64;
             journal.sent.lock().insert(target.id(), len);

@@ -1,9 +1,9 @@
-//! Moments must be recorded even while no target answers. So a daemon first writes them to journals in its home, the
+//! Moments must be recorded even while no target answers. So a daemon first writes them to journals in its state directory, the
 //! *spool*, and the senders copy those to the targets. Sources that chose the same targets share the journal that is
 //! being written. The spool also tracks how much of each journal each target has confirmed.
 //!
-//! A record is synced before a sender can see it, so no target has a record that the home can lose. All records of a
-//! moment lie in one journal. A journal never grows again after a failed write or a restart.
+//! A record is synced before a sender can see it, so no target has a record that the state directory can lose. All
+//! records of a moment lie in one journal. A journal never grows again after a failed write or a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,23 +13,23 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::chosen::TargetChoice;
-use zoneward_consensus::journals::{JournalRecord, JournalRecords, RunRecord};
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
+use zoneward_model::sources::journals::{JournalRecord, JournalRecords, RunRecord};
+use zoneward_model::sources::target_choice::TargetChoice;
 use zoneward_sectors::crypto::{Secret32, sha256};
+use zoneward_sectors::format::header::Header;
 use zoneward_sectors::fsx;
-use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::{
     CLASS_LOG2, JournalKey, Moment, RECORDS_MAX, RecordNote, RecordPlace, RecordSector, body_hash,
 };
 use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::copy_reader::StagedFile;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files, io_at};
-use zoneward_zone::log::dropped;
+use zoneward_zone::storage::copy_reader::StagedFile;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::dropped;
 
 use super::files::{JournalKeys, ids_in, path_in};
 use super::{HOME, dek_of, is_folded, is_in_stored_log};
@@ -37,11 +37,11 @@ use crate::copies::new_copy::mint_header;
 
 /// With this many bytes of journals, a fold is due at once.
 pub const FOLD_LEN: u64 = 1 << 30;
-/// Bytes of journals in a home. Beyond that, nothing is recorded until a fold has made room.
+/// Bytes of journals in a state directory. Beyond that, nothing is recorded until a fold has made space.
 const SPOOL_LEN_MAX: u64 = 4 << 30;
 /// At most this many journals wait for the copies of their folds.
 const CROWDED: usize = 24;
-/// Journals leave this many bytes of the home's disk free, for the zone's state.
+/// Journals leave this many bytes of the state directory's disk free, for the zone's state.
 const FREE_MIN: u64 = 128 << 20;
 
 /// A target still counts as having a journal while it lags by less than this. S3 gets one object a minute.
@@ -76,7 +76,7 @@ fn add_to_runs(runs: &mut BTreeMap<LayerId, RunPart>, note: &RecordNote) {
     }
 }
 
-/// A record that is on the home's disk.
+/// A record that is on the state directory's disk.
 #[derive(Clone, Copy)]
 pub(super) struct WrittenRecord {
     pub place: RecordPlace,
@@ -84,7 +84,7 @@ pub(super) struct WrittenRecord {
     pub at_ms: u64,
 }
 
-/// A journal in the home.
+/// A journal in the state directory.
 pub(super) struct SpooledJournal {
     pub id: CopyId,
     pub root: Secret32,
@@ -146,7 +146,7 @@ impl SpooledJournal {
     }
 }
 
-/// The right to append to a journal. A moment holds it until its last record, so no moment lies in two journals.
+/// The right to append to a journal. A moment holds it until its last record, so no moment is in two journals.
 pub struct JournalWriter {
     journal: Arc<SpooledJournal>,
     pub header: Header,
@@ -174,7 +174,7 @@ impl JournalWriter {
         sources.any(|source| source.targets != *choice)
     }
 
-    /// Appends a record durably. So no target ever has a record that the home can lose.
+    /// Appends a record durably. So no target ever has a record that the state directory can lose.
     pub fn append(
         &self,
         zone: &Zone,
@@ -189,7 +189,7 @@ impl JournalWriter {
         let journal = &self.journal;
         let mut after = self.after.lock();
         let write = || -> io::Result<()> {
-            let previous = after.take().ok_or_else(|| io::Error::other("an earlier write has failed"))?;
+            let previous = after.take().ok_or_else(|| io::Error::other(t!("an earlier write has failed")))?;
             let note = RecordNote { after: previous, source, body: body_hash(&body), sector, moment };
             let signed = note.signed(journal.id, zone.signer())?;
             let number = journal.records.lock().len() as u32;
@@ -207,7 +207,7 @@ impl JournalWriter {
     }
 }
 
-/// For each journal of a home: the bytes that each target has confirmed.
+/// For each journal of a state directory: the bytes that each target has confirmed.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct SentLengths(pub BTreeMap<CopyId, BTreeMap<TargetId, u64>>);
 
@@ -221,7 +221,7 @@ impl SentLengths {
     }
 }
 
-/// All journals in the home.
+/// All journals in the state directory.
 pub struct JournalSpool {
     home: PathBuf,
     /// Held while [`SentLengths`] is written.
@@ -231,7 +231,7 @@ pub struct JournalSpool {
     writers: Mutex<BTreeMap<TargetChoice, Arc<JournalWriter>>>,
     /// A generation number. It rises when all runs have to begin again.
     era: AtomicU64,
-    /// The highest rank of a run in the home.
+    /// The highest rank of a run in the state directory.
     rank: Mutex<u64>,
 }
 
@@ -356,8 +356,8 @@ impl JournalSpool {
         self.era.load(Ordering::SeqCst)
     }
 
-    /// The rank of a new run. It is at least the time, so it also exceeds runs that only targets have because the home
-    /// was put back.
+    /// The rank of a new run. It is at least the time, so it also exceeds runs that only targets have because the state
+    /// directory was put back.
     pub fn next_rank(&self) -> u64 {
         let mut rank = self.rank.lock();
         *rank = rank.saturating_add(1).max(now_ms());

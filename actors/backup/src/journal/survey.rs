@@ -8,16 +8,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::journals::{JournalRecord, JournalRecords, RunRecord, findings};
-use zoneward_consensus::model::State;
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
+use zoneward_model::sources::journals::{JournalRecord, JournalRecords, RunRecord, findings};
 use zoneward_sectors::ids::{CopyId, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::now_ms;
 
 use super::files::{JournalSearch, StoredJournal};
 use super::spool::LAG_MS;
@@ -46,7 +46,7 @@ pub fn listing(zone: &Zone, targets: &[TargetId]) -> BTreeSet<(TargetId, CopyId,
     for id in targets {
         if let Some(target) = zone.target(*id)
             && let Some(known) = zone.state().targets.get(id)
-            && let Ok(listed) = target.list_journals(known.alias)
+            && let Ok(listed) = target.journals().lengths(known.alias)
         {
             all.extend(listed.into_iter().map(|(journal, len)| (*id, journal, len)));
         }
@@ -68,7 +68,7 @@ fn record(zone: &mut Zone, search: JournalSearch<'_>, reads_all: bool) -> Result
     // Truncated copies must be found first, or the new record would take the shorter length for the truth.
     failures.extend(timeline.find_missing(zone, &search.passed));
     for failure in failures.iter().filter(|failure| failure.damage) {
-        tracing::warn!(error = failure.why, "a journal is damaged");
+        tracing::warn!(error = %failure.why, "a journal is damaged");
     }
     let passed = zone.state().journals().filter(|(id, _)| search.passed.contains(id));
     let mut records = timeline.records();
@@ -101,17 +101,17 @@ impl Timeline {
                 journal.damaged.insert(target);
             }
             let why = if is_there {
-                format!("journal {id} has lost its end on {name}")
+                t!("journal {id} has lost its end on {name}")
             } else {
-                format!("journal {id} is gone from {name}")
+                t!("journal {id} is gone from {name}")
             };
             missing.push(NoReadableCopy { why, damage: true, owner_only: false });
         }
         missing
     }
 
-    /// The listed targets that lack a waiting change which they had taken. The home's note tells that at once. For another
-    /// device's journal, the zone's record and a longer copy do.
+    /// The listed targets that lack a waiting change which they had taken. The state directory's note tells that at
+    /// once. For another device's journal, the zone's record and a longer copy do.
     fn cut_copies(&self, now: &State) -> Vec<(CopyId, TargetId)> {
         let folded = now.folded();
         let waiting = self.waiting_moments();
@@ -215,8 +215,8 @@ pub fn has_lost_changes(state: &State, source: SourceId) -> bool {
     lost.flat_map(|(_, journal)| &journal.runs).any(|run| run.source == source && is_needed(state, run))
 }
 
-/// Whether a recorded run has changes that no fold has taken since. One on an older base counts while its device has not
-/// read the source again.
+/// Whether a recorded run has changes that no fold has taken since. One on an older base counts while its device has
+/// not read the source again.
 pub(super) fn is_needed(now: &State, run: &RunRecord) -> bool {
     if !run.waits || !now.sources.contains_key(&run.source) {
         return false;

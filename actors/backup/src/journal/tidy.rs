@@ -8,21 +8,21 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use zoneward_consensus::continuous::MomentBase;
-use zoneward_consensus::deletion::may_delete_journal;
-use zoneward_consensus::model::{CheckpointState, RawSector, State};
+use zoneward_model::records::{CheckpointState, RawSector, State};
+use zoneward_model::retention::deletion::may_delete_journal;
+use zoneward_model::sources::continuous::MomentBase;
 use zoneward_sectors::ids::{CopyId, LayerId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::io_at;
+use zoneward_zone::util::clock::now_ms;
 
 use super::files::StoredJournal;
 use super::spool::JournalSpool;
 use super::timeline::Timeline;
-use super::{HOME, is_folded, is_in_stored_log, room};
+use super::{HOME, is_folded, is_in_stored_log, space};
 use crate::heads::freshness::shows_recorded_head;
 
 /// This many closed journals are worth a fold, even if they only say that nothing has changed.
@@ -91,7 +91,7 @@ impl Needs {
             folded,
             foldable,
             bases: state.sources.keys().map(|id| (*id, bases_of(*id))).collect(),
-            has_owners_prune: room::has_owners_prune(state),
+            has_owners_prune: space::has_owners_prune(state),
             stay_ms: u64::from(state.moments_stay_s()) * 1000,
         }
     }
@@ -108,7 +108,7 @@ impl Needs {
             let Some(newest) = bases.last() else { return Need::Fold };
             return if had_expired_at(now_ms) && had_expired_at(newest.read_ms) { Need::Spent } else { Need::Fold };
         }
-        if self.has_owners_prune && room::has_lost_base(bases, moment) {
+        if self.has_owners_prune && space::has_lost_base(bases, moment) {
             return Need::Spent;
         }
         // It joins no run, but it may follow records on a target that is away.
@@ -124,7 +124,7 @@ pub fn is_spent(zone: &Zone, id: CopyId, target: TargetId) -> bool {
     let Some(journal) = timeline.journals.iter().find(|journal| journal.id == id) else { return false };
     let Some(len) = journal.len_on(target) else { return false };
     let has_no_record = len <= HEADER_LEN as u64;
-    if has_no_record || room::may_go(zone.state(), journal) {
+    if has_no_record || space::may_go(zone.state(), journal) {
         return true;
     }
     if journal.is_cut_off() {
@@ -141,9 +141,9 @@ pub struct JournalsLeft {
     pub journals: BTreeSet<CopyId>,
 }
 
-/// Deletes the spent journals of this device's `spool`, those of devices that have left the zone, and the damaged copies
-/// of any. The state must be [settled](is_settled). One with damage in each copy goes only `after_backup`, so that a
-/// restore after a fire still names it.
+/// Deletes the spent journals of this device's `spool`, those of devices that have left the zone, and the damaged
+/// copies of any. The state must be [settled](is_settled). One with damage in each copy goes only `after_backup`, so
+/// that a restore after a disaster still names it.
 pub fn tidy(zone: &Zone, spool: Option<&JournalSpool>, after_backup: bool) -> JournalsLeft {
     // A journal may be opened while the timeline is read, so this is asked before and after.
     let may_grow = || spool.map(JournalSpool::may_grow).unwrap_or_default();
@@ -197,7 +197,7 @@ pub fn tidy(zone: &Zone, spool: Option<&JournalSpool>, after_backup: bool) -> Jo
         }
     }
     // The next fold tries again.
-    zoneward_zone::log::dropped("remove a journal", first_failure);
+    zoneward_zone::util::log::dropped("remove a journal", first_failure);
     waiting.retain(|_, has_changes| *has_changes || closed_count >= QUIET_MAX);
     JournalsLeft { sources: waiting.into_keys().collect(), journals: staying }
 }
@@ -225,7 +225,7 @@ fn remove_copy(
         && may_delete_journal(zone.state(), known, &runs_of(journal))
         && shows_recorded_head(zone, place, &**target)
     {
-        target.remove_journal(known.alias, journal.id)?;
+        target.journals().delete(known.alias, journal.id)?;
     } else if place == HOME
         && let Some(spool) = spool
     {
@@ -240,7 +240,7 @@ fn runs_of(journal: &StoredJournal) -> BTreeSet<(SourceId, LayerId)> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::continuous::TimeSpan;
+    use zoneward_model::sources::continuous::TimeSpan;
     use zoneward_sectors::ids::{CheckpointId, NodeId};
 
     use super::*;

@@ -1,4 +1,4 @@
-//! The moments of a source are scattered: older ones lie in folds, newer ones in journals, and a running daemon knows
+//! The moments of a source are scattered: older ones are in folds, newer ones in journals, and a running daemon knows
 //! how long the last one has stayed current. This module joins them into runs, and so tells which times can be restored
 //! (`docs/dev/journal.md`, "Reading a time").
 //!
@@ -10,14 +10,14 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use zoneward_consensus::continuous::{FoldedRun, MomentBase, TimeSpan};
-use zoneward_consensus::model::{Checkpoint, State, Task};
-use zoneward_consensus::rotation::WholeBackupFinder;
+use zoneward_model::planning::rotation::WholeBackupFinder;
+use zoneward_model::records::{Checkpoint, State, Task};
+use zoneward_model::sources::continuous::{FoldedRun, MomentBase, TimeSpan};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_zone::Zone;
-use zoneward_zone::following::FollowStatus;
+use zoneward_zone::follow_status::FollowStatus;
 
 use super::deleted;
 use super::files::{JournalSearch, StoredJournal, gather};
@@ -100,8 +100,8 @@ pub struct Timeline {
     holes: Vec<NoReadableCopy>,
     /// How long the daemon knew the last moments to have stayed current, by their ids.
     marks: Vec<(LayerId, TimeSpan)>,
-    /// For a reader: the targets that it can read. A journal then stands in for a fold that they lack. A writer must not
-    /// do that, or it would fold those moments twice.
+    /// For a reader: the targets that it can read. A journal then stands in for a fold that they lack. A writer must
+    /// not do that, or it would fold those moments twice.
     at_hand: Option<BTreeSet<TargetId>>,
     /// The targets of which all journals were seen.
     pub(super) listed: BTreeSet<TargetId>,
@@ -116,7 +116,8 @@ impl std::fmt::Debug for Timeline {
 }
 
 impl Timeline {
-    /// Lists the journals of all targets at hand, and reads those that the home lacks. A zone without moments asks nobody.
+    /// Lists the journals of all targets at hand, and reads those that the state directory lacks. A zone without
+    /// moments asks nobody.
     pub fn read(zone: &Zone) -> Self {
         // The marks come first, so that their moments are in the journals.
         if zone.state().has_moments() {
@@ -391,7 +392,7 @@ fn runs_of(
         }
     }
     if let Some(id) = after_hole {
-        let why = format!("journal {id} continues records that are not within reach");
+        let why = t!("journal {id} continues records that are not within reach");
         doubts.push(NoReadableCopy { why, damage: false, owner_only: false });
     }
     joiner.runs.into_values().collect()

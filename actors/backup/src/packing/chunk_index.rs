@@ -2,16 +2,16 @@
 //! full backup or another device has placed, and after a recovery all. This file fills it from catalogs.
 //!
 //! A device learns only its own sources: the catalogs of another one may take gigabytes. Of those it reads only the
-//! layers that name a sector which the index does not cover (decision 0412). A missing chunk only costs room. A chunk
+//! layers that name a sector which the index does not cover (decision 0412). A missing chunk only costs space. A chunk
 //! in a sector without a copy would cost data, so the index is opened without those.
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::model::CheckpointKind;
-use zoneward_sectors::entry::Extent;
+use zoneward_model::records::CheckpointKind;
+use zoneward_sectors::dedup::index::{ChunkIndex, ChunkLocation};
 use zoneward_sectors::ids::{LayerId, SectorId, SourceId};
-use zoneward_sectors::index::{ChunkIndex, ChunkLocation};
 use zoneward_sectors::limits::CHUNK_MIN;
+use zoneward_sectors::tree::entry::Extent;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::io_at;
@@ -78,7 +78,7 @@ fn catch_up(
     Ok(())
 }
 
-/// Inserts every chunk of these layers that lies in a `wanted` sector. Returns false if they cannot be read to their
+/// Inserts every chunk of these layers that is in a `wanted` sector. Returns false if they cannot be read to their
 /// end: a source that still has the rest may then store it again.
 pub(crate) fn learn(
     zone: &Zone,

@@ -8,15 +8,15 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::LazyLock;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
 use zoneward_sectors::catalog::MergedLines;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sectors::pack::{ContentMove, PackError, PackProgress, PackTask, Packer, SectorSupply};
-use zoneward_sources::shared::workload;
+use zoneward_sources::kinds::shared::workload;
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use super::plan_source::PlannedSource;
 

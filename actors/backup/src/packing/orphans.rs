@@ -6,27 +6,28 @@
 
 use std::sync::Arc;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::continuous::{FoldedRun, RunEnd, TimeSpan};
-use zoneward_consensus::journals::JournalChange;
-use zoneward_consensus::model::{CheckpointKind, Source, TaskStats};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::{CheckpointKind, Source, TaskStats};
+use zoneward_model::sources::continuous::{FoldedRun, RunEnd, TimeSpan};
+use zoneward_model::sources::journals::JournalChange;
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::diff::{CatalogDifference, DiffCounts};
-use zoneward_sectors::entry::{Entry, EntryKind, path_cmp};
+use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::journal::Moment;
 use zoneward_sectors::pack::{PackError, PackProgress, PackSettings, PackTask, Packer};
+use zoneward_sectors::scan::diff::{CatalogDifference, DiffCounts};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sources::files_of;
-use zoneward_sources::shared::workload;
+use zoneward_sources::kinds::shared::workload;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::accounts_of;
 use zoneward_zone::errors::ZoneError;
 
-use super::dropped;
+use super::dropped_files;
 use super::sector_provider::{SectorGroup, SectorProvider};
 use crate::journal::changes::{TimelineSectors, of_catalog};
-use crate::journal::fold::{ENTRIES_MAX, FoldedTask, pack_lines};
+use crate::journal::compaction::{ENTRIES_MAX, FoldedTask, pack_lines};
 use crate::journal::timeline::Timeline;
 
 /// The newest moment of a source, where its last backup lacks it.
@@ -49,12 +50,12 @@ pub(crate) fn fold(
 ) -> Result<(), ZoneError> {
     zone.renumber(None);
     let changes = TimelineSectors::new(zone, Timeline::with_marks(zone, &[]));
-    let mut room = ENTRIES_MAX;
+    let mut space = ENTRIES_MAX;
     let mut finished = Vec::new();
     let mut has_news = false;
     for id in sources {
         let source = zone.state().source_ever(*id).cloned().ok_or(ZoneError::State { what: "a source" })?;
-        let fold = FoldedTask::open(zone, checkpoint, &changes, &source, &mut room)?;
+        let fold = FoldedTask::open(zone, checkpoint, &changes, &source, &mut space)?;
         let last = last_moment(zone, &changes, &source)?;
         has_news |= last.is_some() || !fold.is_empty();
         if let Some(last) = &last {
@@ -170,7 +171,7 @@ fn take(
     zone: &mut Zone,
     checkpoint: CheckpointId,
     last: &LastMoment,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Text>,
 ) -> Result<TaskStats, ZoneError> {
     let LastMoment { task: PackTask { source, layer, .. }, moment, until_ms, log, .. } = last;
     let end = RunEnd { base: moment.base, rank: moment.rank, next: moment.number.saturating_add(1) };
@@ -189,13 +190,13 @@ fn take(
     });
     let then = catalogs.entries(&state.base_chain(*source, CheckpointKind::Incremental))?;
     let CatalogDifference { new, changed, gone } = CatalogDifference::between(then, now).map_err(of_catalog)?;
-    let late = moment.late.iter().map(|path| format!("{path}: its last change was not recorded"));
+    let late = moment.late.iter().map(|path| t!("{path}: its last change was not recorded"));
     warnings.splice(..0, late);
     let counts = DiffCounts { files: stats.files, gone, ..DiffCounts::default() };
-    warnings.extend(dropped::notes(files_of(state, *source), &counts));
-    match super::finding::of_ruin(zone, checkpoint, *source) {
+    warnings.extend(dropped_files::notes(files_of(state, *source), &counts));
+    match super::ransomware_check::of_corruption(zone, checkpoint, *source) {
         Ok(finding) => stats.finding = finding.map(Box::new),
-        Err(e) => warnings.push(super::finding::not_judged(&e)),
+        Err(e) => warnings.push(super::ransomware_check::not_judged(&e)),
     }
     Ok(TaskStats { new_files: new, changed_files: changed, removed: gone, ..stats })
 }

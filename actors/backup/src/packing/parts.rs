@@ -1,5 +1,5 @@
 //! The first backup of a large folder may take weeks, and nothing of it can be restored until it ends. So it is ended
-//! early, as a [part](zoneward_consensus::parts), and the next backup goes on with the rest.
+//! early, as a [part](zoneward_model::sources::partial_backups), and the next backup goes on with the rest.
 //!
 //! A filter stands between the scan and the packer. Once the part is long or old enough, it holds back new files. All
 //! other changes must pass, so that a part is never worse than the backup before it.
@@ -10,20 +10,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::{CheckpointKind, Source, State, TaskStats};
-use zoneward_consensus::parts::{LEN_MIN, RemainingFiles};
-use zoneward_consensus::reading::SnapshotKind;
-use zoneward_consensus::retention_rules::{FILES_MIN, most_changed};
+use zoneward_model::records::{CheckpointKind, Source, State, TaskStats};
+use zoneward_model::retention::retention_policy::{FILES_MIN, most_changed};
+use zoneward_model::sources::consistency::SnapshotKind;
+use zoneward_model::sources::partial_backups::{LEN_MIN, RemainingFiles};
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
-use zoneward_sectors::diff::{EntryChange, GoneFiles};
-use zoneward_sectors::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::walk::ScannedEntry;
+use zoneward_sectors::scan::diff::{EntryChange, GoneFiles};
+use zoneward_sectors::scan::walk::ScannedEntry;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sources::ready::SourceChanges;
 use zoneward_sources::survey::CompareMode;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::now_ms;
 
 use super::plan_source::PlannedSource;
 
@@ -48,7 +48,7 @@ struct Budget {
     /// Bytes that the survey has found and that have not come yet.
     left: u64,
     /// Set once the part is full.
-    room_for_short: Option<u64>,
+    space_for_short: Option<u64>,
 }
 
 impl Budget {
@@ -58,12 +58,12 @@ impl Budget {
         let is_old = self.taken >= self.len_min && now >= self.deadline;
         // A small rest is not worth another scan.
         let is_rest_large = self.left > self.taken / 4;
-        if self.room_for_short.is_none() && (is_long || is_old) && is_rest_large {
-            self.room_for_short = Some(self.taken / 4);
+        if self.space_for_short.is_none() && (is_long || is_old) && is_rest_large {
+            self.space_for_short = Some(self.taken / 4);
         }
-        match &mut self.room_for_short {
+        match &mut self.space_for_short {
             None => self.taken += len,
-            Some(room) if len < SHORT_LEN && len <= *room => *room -= len,
+            Some(space) if len < SHORT_LEN && len <= *space => *space -= len,
             Some(_) => return false,
         }
         true
@@ -77,9 +77,9 @@ fn grown(first_len: u64, parts_before: u32) -> u64 {
 
 /// A quick disk takes in hours what a distant target takes in weeks. That one needs parts too.
 fn first_len(state: &State, source: &Source) -> Result<u64, ZoneError> {
-    if let Some(text) = zoneward_zone::test_switch::read(TEST_LEN) {
+    if let Some(text) = zoneward_zone::util::test_switch::read(TEST_LEN) {
         let len = text.to_str().and_then(|text| text.parse().ok()).filter(|len| *len > 0);
-        return len.ok_or_else(|| ZoneError::Sector(format!("{TEST_LEN} is not a number: unset it")));
+        return len.ok_or_else(|| ZoneError::Sector(t!("{TEST_LEN} is not a number: unset it")));
     }
     let is_distant = state.usable_of(&source.targets).any(|target| !target.url.starts_with("file:"));
     Ok(if is_distant { FIRST_LEN } else { u64::MAX })
@@ -92,7 +92,7 @@ fn is_allowed(zone: &Zone, kind: CheckpointKind, planned: &PlannedSource) -> boo
     // A command may stop a service or write a dump. It runs once for a backup.
     let has_command = reading.before.is_some() || reading.after.is_some() || reading.snapshot == SnapshotKind::Command;
     let is_plain_folder = state.is_folder(&planned.source) && planned.source.taken_ms.is_none() && !has_command;
-    if zone.is_aside() || !is_plain_folder {
+    if zone.is_offline() || !is_plain_folder {
         return false;
     }
     let Some(last) = state.newest().and_then(|c| c.content_of(planned.source.id)) else { return true };
@@ -110,7 +110,7 @@ fn is_allowed(zone: &Zone, kind: CheckpointKind, planned: &PlannedSource) -> boo
         removed: counts.gone,
         ..TaskStats::default()
     };
-    // A sudden change is judged in one piece.
+    // A mass change is judged in one piece.
     let has_whole_backup = || state.readings_back(planned.source.id).any(|(_, task)| !task.stats.is_part());
     if most_changed(&figures).is_some() && has_whole_backup() {
         return false;
@@ -124,7 +124,7 @@ struct Filter {
     gone: GoneFiles,
     /// The last part, if the scan is compared with another catalog, as after a cut in the writing of a whole one.
     stored: Option<Peekable<MergedEntries>>,
-    /// Files with several names that were held back.
+    /// Files with several names that were deferred.
     holders: HashSet<Vec<u8>>,
     rest: Arc<Mutex<RemainingFiles>>,
 }
@@ -148,15 +148,15 @@ impl Filter {
     /// Whether a file may be left to a later part.
     fn may_wait(&mut self, seen: &ScannedEntry) -> Result<bool, CatalogError> {
         // Ransomware renames files, and is only recognised if the old name goes when the new one comes.
-        let may_be_ruin = self.gone.count >= FILES_MIN && self.gone.any_lay_beside(&seen.path);
-        let replaces_one = may_be_ruin || self.gone.may_have_moved_to(&seen.meta);
+        let may_be_corruption = self.gone.count >= FILES_MIN && self.gone.any_lay_beside(&seen.path);
+        let replaces_one = may_be_corruption || self.gone.may_have_moved_to(&seen.meta);
         if seen.in_use.is_some() || replaces_one {
             return Ok(false);
         }
         self.is_new(seen)
     }
 
-    /// The change that the packer gets. `None` if it is held back.
+    /// The change that the packer gets. `None` if it is deferred.
     fn pass(&mut self, change: EntryChange) -> Result<Option<EntryChange>, CatalogError> {
         match change {
             EntryChange::Put(seen) if seen.meta.kind == EntryKind::File => {
@@ -205,13 +205,13 @@ pub(super) fn limit(
         deadline: Instant::now() + Duration::from_millis(left_ms),
         taken: sealed.iter().filter_map(|id| state.sectors.get(id)).map(|sector| sector.raw_len).sum(),
         left: planned.survey.scanned.counts.changed_data,
-        room_for_short: None,
+        space_for_short: None,
     };
     let mut stored = None;
     if let Some(last) = state.newest().and_then(|newest| newest.content_of(planned.source.id))
         && !planned.base.starts_with(&last.layers)
     {
-        if !super::finding::is_readable(zone, &last.layers) {
+        if !super::ransomware_check::is_readable(zone, &last.layers) {
             return Ok(changes);
         }
         stored = Some(zone.catalogs(&zone.opener()).entries(&last.layers)?.peekable());
@@ -229,7 +229,7 @@ mod tests {
     const FILM: u64 = 1 << 30;
 
     fn budget(deadline: Instant) -> Budget {
-        Budget { len_max: 3 * FILM, len_min: LEN_MIN, deadline, taken: 0, left: 100 * FILM, room_for_short: None }
+        Budget { len_max: 3 * FILM, len_min: LEN_MIN, deadline, taken: 0, left: 100 * FILM, space_for_short: None }
     }
 
     #[test]

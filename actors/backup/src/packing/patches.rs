@@ -1,19 +1,21 @@
-//! A large file that changes in a few blocks, such as a disk image, should cost only those blocks. So the home caches
-//! the block hashes of such files, and a backup stores the changed blocks as *patches* (decision 0140).
+//! A large file that changes in a few blocks, such as a disk image, should cost only those blocks. So the state
+//! directory caches the block hashes of such files, and a backup stores the changed blocks as *patches* (decision
+//! 0140).
 //!
 //! This file is the garbage collection of that cache.
-//! Hashes that are deleted too early cost room in the next backup, but no data.
+//! Hashes that are deleted too early cost space in the next backup, but no data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use zoneward_consensus::rotation::WholeBackupFinder;
+use zoneward_model::planning::rotation::WholeBackupFinder;
+use zoneward_sectors::dedup::blocks;
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
-use zoneward_sectors::{blocks, fsx};
 use zoneward_zone::Zone;
 use zoneward_zone::home::{Home, files};
 
-/// The sources that have block hashes in this home. A cache that cannot be read has none.
+/// The sources that have block hashes in this state directory. A cache that cannot be read has none.
 pub fn tracked(home: &Home) -> BTreeSet<SourceId> {
     let all = files::BLOCKS.path(home.dir());
     let has_hashes = |name: &std::path::PathBuf| match fsx::list(&all.join(name)) {

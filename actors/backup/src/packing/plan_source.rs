@@ -10,29 +10,29 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::{CheckpointKind, Source};
-use zoneward_consensus::parts::RemainingFiles;
+use zoneward_model::records::{CheckpointKind, Source};
+use zoneward_model::sources::partial_backups::RemainingFiles;
 use zoneward_sectors::catalog::MergedEntries;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
-use zoneward_sectors::pack::FormUse;
-use zoneward_sources::folder::tree::FolderTree;
-use zoneward_sources::folder::watch::round::WatchRound;
+use zoneward_sectors::pack::ProfileMode;
+use zoneward_sources::kinds::folder::tree::FolderTree;
+use zoneward_sources::kinds::folder::watch::round::WatchRound;
 use zoneward_sources::ready::ReadySource;
 use zoneward_sources::survey::{CompareMode, Survey, SurveyBase};
 use zoneward_sources::{Pass, PassPurpose, ReadingDevice, files_of, source_path};
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::dropped;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::dropped;
 
 use super::PackEvent;
 use super::compaction::{self, LayerMerge};
 use crate::copies::first_target::lacks_target;
 use crate::packing::reachable_base::{BaseReach, ReachableBase};
 use crate::packing::sector_provider::SectorGroup;
-use crate::ruin;
+use crate::ransomware;
 
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
@@ -170,9 +170,9 @@ fn choose_base(
     if is_mixed {
         unfit.extend(on_other_targets);
     }
-    if zone.is_aside() {
+    if zone.is_offline() {
         // An older base may have sectors that the zone deletes meanwhile.
-        unfit.extend(&zoneward_consensus::side::unheld(state) & &state.needed_by(&base).0);
+        unfit.extend(&zoneward_model::planning::offline_backup::unheld(state) & &state.needed_by(&base).0);
     }
     let gone = Arc::new(unfit.iter().map(|sector| zone.table().number(*sector)).collect());
     if compare != CompareMode::All && !unfit.is_empty() {
@@ -253,7 +253,7 @@ pub(crate) fn plan_source(
     };
     let mut ready = zoneward_sources::prepare(pass, &admitted)?;
     for note in notes {
-        ready.note(note);
+        ready.note(&(*note).into());
     }
     if let Some(note) = &reach.note {
         ready.note(note);
@@ -262,7 +262,7 @@ pub(crate) fn plan_source(
         recall_newest(zone, source.id, &base, &mut ready);
     }
     check_arrival(pass, &source, &base, &mut ready, request.threads)?;
-    let completes_forms = ruin::has_files(&source) && ruin::form_use(zone.state()) == FormUse::Complete;
+    let completes_forms = ransomware::has_files(&source) && ransomware::form_use(zone.state()) == ProfileMode::Complete;
     let stored = SurveyBase { entries, gone: Arc::clone(&gone), compare, completes_forms };
     let needs_compaction = compaction::is_due(zone.state(), &base);
     let survey = match round.as_mut().zip(FolderTree::of_ready(&mut ready)) {
@@ -329,7 +329,7 @@ fn check_arrival(
         Ok(survey) => zoneward_sources::check_scan(pass, source, &survey),
         // These files may be the last ones that are left, so they are stored.
         Err(ZoneError::Catalogs(_)) => {
-            ready.note(NOT_COMPARED);
+            ready.note(&NOT_COMPARED.into());
             Ok(())
         }
         Err(e) => Err(e),

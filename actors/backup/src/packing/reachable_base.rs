@@ -2,20 +2,21 @@
 //! turns with another one, the targets at hand could not restore the new backup.
 //!
 //! Such a source is compared with its last backup that is within reach instead, and gets a whole catalog. So each disk
-//! stores each change once. If there is no room for that, the usual base stays, and the backup gets a warning.
+//! stores each change once. If there is no space for that, the usual base stays, and the backup gets a warning.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zoneward_consensus::model::{State, TargetRecord};
-use zoneward_consensus::rotation::{WholeBackupFinder, out_of_reach, spare_room};
+use zoneward_base::message::Text;
+use zoneward_model::planning::rotation::{WholeBackupFinder, out_of_reach, spare_space};
+use zoneward_model::records::{State, TargetRecord};
 use zoneward_sectors::ids::{LayerId, NodeId, SectorId, SourceId};
 use zoneward_zone::Zone;
-use zoneward_zone::paths::typed;
+use zoneward_zone::util::paths::typed;
 
 use crate::copies::first_target::first_target;
 
-/// The sectors that are out of reach, and the room for storing their content again.
+/// The sectors that are out of reach, and the space for storing their content again.
 #[derive(Debug, Default)]
 pub(crate) struct ReachableBase {
     far: Arc<BTreeSet<SectorId>>,
@@ -32,7 +33,7 @@ pub(super) struct BaseReach {
     pub moves: bool,
     /// The base to take instead, if the source has one within reach.
     pub older: Option<Vec<LayerId>>,
-    pub note: Option<String>,
+    pub note: Option<Text>,
 }
 
 impl ReachableBase {
@@ -51,11 +52,11 @@ impl ReachableBase {
         // Without a target, the packer says why.
         let Ok(first) = first_target(zone) else { return Self::default() };
         let Some(first) = state.targets.get(&first) else { return Self::default() };
-        let room = zone.target(first.id).and_then(|t| t.capabilities().free_bytes).map(spare_room);
+        let room = zone.target(first.id).and_then(|t| t.capabilities().free_bytes).map(spare_space);
         Self { far: Arc::new(out_of_reach(state, &absent, first)), room }
     }
 
-    /// Decides for a source whose usual base is this one, and takes the room that it needs.
+    /// Decides for a source whose usual base is this one, and takes the space that it needs.
     pub(super) fn decide(&mut self, state: &State, source: SourceId, base: &[LayerId]) -> BaseReach {
         let stays = BaseReach { far: self.far.clone(), ..BaseReach::default() };
         if self.far.is_empty() {
@@ -87,21 +88,16 @@ impl ReachableBase {
     }
 }
 
-fn no_room(absent: &TargetRecord) -> String {
-    format!(
-        "a restore of it needs target {}, which is away: there is no room here to store its data again",
-        absent.name
-    )
+fn no_room(absent: &TargetRecord) -> Text {
+    t!("a restore of it needs target {}, which is away: there is no room here to store its data again", absent.name)
 }
 
-fn stored_again(absent: &TargetRecord) -> String {
-    let said = format!("data that only target {} has is stored again, because that target is away", absent.name);
+fn stored_again(absent: &TargetRecord) -> Text {
+    let said = t!("data that only target {} has is stored again, because that target is away", absent.name);
     if !absent.is_disk() {
         return said;
     }
-    let advice = format!(
-        "If disks are used in turns, say so for each: zoneward target set {} --swap-every 7d",
-        typed(&absent.name)
-    );
-    format!("{said}. {advice}")
+    let advice =
+        t!("If disks are used in turns, say so for each: zoneward target set {} --swap-every 7d", typed(&absent.name));
+    t!("{said}. {advice}")
 }

@@ -3,13 +3,13 @@
 //!
 //! So a source may split its changes into rounds. Each round has a layer of its own, and no path is in two of them.
 
-use zoneward_consensus::command::Command;
+use zoneward_model::commands::Command;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_sectors::pack::{PackError, PackProgress, PackReport, Packer, SectorSupply};
 use zoneward_sources::ready::SourceChanges;
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use super::estimate;
 use super::plan_source::PlannedSource;

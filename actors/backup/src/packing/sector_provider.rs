@@ -10,23 +10,24 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use zoneward_consensus::chosen::TargetChoice;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::LayerPart;
-use zoneward_consensus::sizes::plan_sectors;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::size_classes::plan_sectors;
+use zoneward_model::records::LayerPart;
+use zoneward_model::sources::target_choice::TargetChoice;
+use zoneward_sectors::dedup::index::ChunkIndex;
+use zoneward_sectors::format::encryption::stored_id;
+use zoneward_sectors::format::sector_writer::{FinishedSector, SectorFacts};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, TargetId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_sectors::pack::{OpenedSector, PackError, PlacedPart, SectorSupply};
-use zoneward_sectors::sector_writer::{FinishedSector, SectorFacts};
-use zoneward_sectors::stream::stored_id;
 use zoneward_zone::Zone;
 use zoneward_zone::cache::{self, CacheLimit, TrimEffort};
 use zoneward_zone::catalogs::local_form;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
+use zoneward_zone::util::clock::now_ms;
 
 use crate::copies::first_target::{first_target_but, unchosen};
 use crate::copies::hashing;
@@ -49,9 +50,9 @@ pub struct SectorGroup {
 
 impl SectorGroup {
     /// The sectors that this group must not deduplicate against: those with fewer copies, other targets or other
-    /// readers, and those that the zone may delete before it hears of a side backup.
+    /// readers, and those that the zone may delete before it hears of an offline backup.
     pub fn apart(&self, zone: &Zone) -> HashSet<u32> {
-        let unheld = zoneward_consensus::side::unheld(zone.state());
+        let unheld = zoneward_model::planning::offline_backup::unheld(zone.state());
         let other = zone.state().sectors_placed(|it| {
             it.copies_wanted < self.copies || it.write_only != self.write_only || it.targets != self.targets
         });
@@ -73,7 +74,7 @@ pub struct SectorProvider<'a> {
     open: HashMap<SectorId, (CopyId, Arc<TargetOut>)>,
     /// Cached catalog parts whose sector is not sealed yet.
     unsealed_parts: HashSet<PathBuf>,
-    /// Set once the cache was emptied to make room for a part.
+    /// Set once the cache was emptied to make space for a part.
     has_evicted: bool,
     /// The largest class after an interruption.
     small_class: Option<u8>,
@@ -89,7 +90,7 @@ pub struct SectorProvider<'a> {
     pub stored_bytes: u64,
 }
 
-fn failed(what: &str, e: impl Into<ZoneError>) -> PackError {
+fn failed(what: &Text, e: impl Into<ZoneError>) -> PackError {
     PackError::Provider(what.to_owned(), Some(Box::new(e.into())))
 }
 
@@ -108,7 +109,7 @@ fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
     all.extend(classes.filter(|(_, class_log2)| *class_log2 < CLASS_LOG2_MAX));
     if all != known {
         // Where it cannot be noted, such a target is named when it lacks copies.
-        zoneward_zone::log::dropped("note targets that take no long sectors", file.store(&all));
+        zoneward_zone::util::log::dropped("note targets that take no long sectors", file.store(&all));
     }
     all
 }
@@ -176,12 +177,12 @@ impl<'a> SectorProvider<'a> {
     /// Throws away what is not sealed.
     pub fn abandon(&mut self) {
         for path in self.unsealed_parts.drain() {
-            zoneward_zone::log::dropped("remove a cached catalog", fsx::remove_file(&path));
+            zoneward_zone::util::log::dropped("remove a cached catalog", fsx::remove_file(&path));
         }
         for (sector, (_, out)) in self.open.drain() {
             out.abandon();
             // If even this cannot be recorded, the next run finds the open sector and gives it up.
-            zoneward_zone::log::dropped("give up a sector", self.zone.propose(Command::AbandonSector { sector }));
+            zoneward_zone::util::log::dropped("give up a sector", self.zone.propose(Command::AbandonSector { sector }));
         }
     }
 
@@ -233,7 +234,7 @@ impl<'a> SectorProvider<'a> {
 
     fn seal_sector(&mut self, sector: SectorId, done: FinishedSector, parts: Vec<PlacedPart>) -> Result<(), ZoneError> {
         let Some((copy, out)) = self.open.remove(&sector) else {
-            return Err(ZoneError::Sector(format!("sector {sector} is not open")));
+            return Err(ZoneError::Sector(t!("sector {sector} is not open")));
         };
         let mut placed = Vec::with_capacity(parts.len());
         let mut entries = 0;
@@ -296,12 +297,12 @@ impl SectorSupply for SectorProvider<'_> {
         }
         let class = self.next_class(estimate, at_least);
         if class > 36 {
-            return Err(PackError::Provider("no class is large enough".into(), None));
+            return Err(PackError::Provider(t!("no class is large enough"), None));
         }
         if let Some(target) = self.zone.target(self.target) {
-            target.prepare_for(estimate);
+            target.connection().prepare_for(estimate);
         }
-        self.open_sector(class).map_err(|e| failed("a sector cannot be opened", e))
+        self.open_sector(class).map_err(|e| failed(&t!("a sector cannot be opened"), e))
     }
 
     fn next_part(&self, layer: LayerId) -> u32 {
@@ -337,12 +338,12 @@ impl SectorSupply for SectorProvider<'_> {
         match stored {
             // The sector has the part too. The next backup fetches it, or says that it cannot and stores all again.
             Err(e) if is_full(&e) => Ok(()),
-            Err(e) => Err(failed("the catalog cannot be written", zoneward_zone::home::io_at("write", &path)(e))),
+            Err(e) => Err(failed(&t!("the catalog cannot be written"), zoneward_zone::home::io_at("write", &path)(e))),
             Ok(()) => Ok(()),
         }
     }
 
     fn seal(&mut self, sector: SectorId, done: FinishedSector, parts: Vec<PlacedPart>) -> Result<(), PackError> {
-        self.seal_sector(sector, done, parts).map_err(|e| failed("a sector cannot be sealed", e))
+        self.seal_sector(sector, done, parts).map_err(|e| failed(&t!("a sector cannot be sealed"), e))
     }
 }

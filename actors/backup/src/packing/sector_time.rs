@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use zoneward_consensus::chosen::TargetChoice;
+use zoneward_model::sources::target_choice::TargetChoice;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::millis;
+use zoneward_zone::util::log::millis;
 
 use crate::copies::first_target::first_target_of;
 
@@ -36,16 +36,16 @@ fn writes_to_disk(zone: &Zone, choice: &TargetChoice) -> bool {
     let Ok(first) = first_target_of(zone, choice) else { return false };
     let Some(known) = zone.state().targets.get(&first) else { return false };
     let Some(target) = zone.target(first) else { return false };
-    let is_own_folder = known.url.starts_with("file:") && target.through().is_none();
+    let is_own_folder = known.url.starts_with("file:") && target.connection().through().is_none();
     is_own_folder && zone.state().policy.limits.is_empty()
 }
 
 impl SectorTime {
     pub fn of(zone: &Zone, choice: &TargetChoice) -> Result<Self, ZoneError> {
-        let open_max = match zoneward_zone::test_switch::read(TEST_MS).map(|text| text.to_str()?.parse().ok()) {
+        let open_max = match zoneward_zone::util::test_switch::read(TEST_MS).map(|text| text.to_str()?.parse().ok()) {
             None => OPEN_MAX,
             Some(Some(ms)) => Duration::from_millis(ms),
-            Some(None) => return Err(ZoneError::Sector(format!("{TEST_MS} is not a number: unset it"))),
+            Some(None) => return Err(ZoneError::Sector(t!("{TEST_MS} is not a number: unset it"))),
         };
         let smallest = zone.state().zone.as_ref().map_or(31, |z| z.sector_min_log2);
         let pace = if writes_to_disk(zone, choice) { DISK_PACE } else { SLOW_PACE };

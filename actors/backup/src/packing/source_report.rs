@@ -7,25 +7,26 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use zoneward_consensus::alarms::AlarmFinding;
-use zoneward_consensus::continuous::ContinuousStep;
-use zoneward_consensus::limits;
-use zoneward_consensus::model::{SourceMounts, TaskStats};
-use zoneward_consensus::parts::RemainingFiles;
+use zoneward_base::message::{Text, in_full};
+use zoneward_model::limits;
+use zoneward_model::records::{SourceMounts, TaskStats};
+use zoneward_model::retention::alarms::AlarmFinding;
+use zoneward_model::sources::continuous::ContinuousStep;
+use zoneward_model::sources::partial_backups::RemainingFiles;
 use zoneward_sectors::catalog::MergedEntries;
-use zoneward_sectors::diff::{CatalogDifference, DiffCounts, UnreadablePath};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::pack::PackReport;
-use zoneward_sectors::walk::ScanScope;
+use zoneward_sectors::scan::diff::{CatalogDifference, DiffCounts, UnreadablePath};
+use zoneward_sectors::scan::walk::ScanScope;
 use zoneward_sources::facts::SourceFacts;
-use zoneward_sources::folder::watch::round::WatchRound;
+use zoneward_sources::kinds::folder::watch::round::WatchRound;
 use zoneward_sources::ready::SourceVerdict;
 use zoneward_sources::source_path;
 use zoneward_sources::survey::{CompareMode, LeftOut};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::path_warnings::{shorten, told};
+use zoneward_zone::util::path_warnings::told;
 
 use super::compaction::LayerMerge;
 use super::plan_source::PlannedSource;
@@ -61,9 +62,9 @@ pub struct SourceReport {
     pub left_out: Vec<LeftOut>,
     pub packed: PackReport,
     /// Databases in use that were read as plain files: their path in the source, and the reason.
-    pub doubtful: BTreeMap<Vec<u8>, String>,
+    pub doubtful: BTreeMap<Vec<u8>, Text>,
     /// Notes from its commands and its snapshot.
-    pub notes: Vec<String>,
+    pub notes: Vec<Text>,
     /// The number of notes that report a failure.
     pub hooks_failed: u64,
     /// Its computer stopped answering.
@@ -108,7 +109,7 @@ impl SourceReport {
     }
 
     /// Warnings about single paths.
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Text> {
         warnings_of(self)
     }
 }
@@ -123,18 +124,18 @@ pub(crate) fn unpacked(mut planned: Vec<PlannedSource>) -> Vec<SourceReport> {
 pub(super) fn report_of(mut planned: PlannedSource, packed: PackReport, has_failed: bool) -> SourceReport {
     let SourceVerdict { mut notes, failures, own_files, doubtful, refusal, is_cut, log } =
         planned.ready.finish(has_failed, &mut planned.survey.scanned.counts);
-    notes.extend(super::dropped::notes(planned.files_before, &planned.survey.scanned.counts));
+    notes.extend(super::dropped_files::notes(planned.files_before, &planned.survey.scanned.counts));
     notes.extend(own_files);
     if let Some(e) = &packed.untracked_why {
         notes.push(told(
             &planned.source.path,
-            &format!("changes in its large files take more room, because the home cannot keep their block hashes: {e}"),
+            &t!("changes in its large files take more room, because the home cannot keep their block hashes: {e}"),
         ));
     }
     for untold in &packed.untold {
-        let more = if untold.count > 1 { format!(", like {} more", untold.count - 1) } else { String::new() };
+        let more = if untold.count > 1 { t!(", like {} more", untold.count - 1) } else { Text::default() };
         let first = if untold.first.is_empty() { &planned.source.path } else { &untold.first };
-        notes.push(told(first, &format!("stored without {}{more}: {}", untold.what, untold.why)));
+        notes.push(told(first, &t!("stored without {:t}{more}: {}", untold.what, untold.why)));
     }
     let rest = RemainingFiles { unread_bytes: packed.absent_bytes, ..*planned.rest.lock() };
     let is_part = rest.files > 0;
@@ -168,7 +169,7 @@ pub(super) fn report_of(mut planned: PlannedSource, packed: PackReport, has_fail
 }
 
 /// Compares a packed source with the checkpoint's base. A resumed scan takes what was stored before the cut for
-/// unchanged, and would hide a sudden change.
+/// unchanged, and would hide a mass change.
 pub(super) fn recount(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Result<CatalogDifference, ZoneError> {
     let (then, now) = base_and_result(zone, checkpoint, source)?;
     Ok(CatalogDifference::between(then, now).map_err(CatalogsError::from)?)
@@ -218,32 +219,32 @@ fn stats_of(report: &SourceReport) -> TaskStats {
     }
 }
 
-fn warnings_of(report: &SourceReport) -> Vec<String> {
+fn warnings_of(report: &SourceReport) -> Vec<Text> {
     let seen = report.troubles.iter().filter(|t| !t.vanished);
-    let scan = seen.map(|t| told(&t.path, &format!("cannot {}: {}", t.what, t.error)));
+    let scan = seen.map(|t| told(&t.path, &t!("cannot {:t}: {}", t.what, t.error)));
     let unread = report.packed.unread.iter().map(|(p, why)| told(p, why));
     let unsteady = report.packed.unsteady.iter().map(|p| match report.doubtful.get(p) {
-        Some(why) => told(p, &format!("this database is in use, and its copy may not open: {why}")),
+        Some(why) => told(p, &t!("this database is in use, and its copy may not open: {why}")),
         None => told(p, CHANGED),
     });
-    // The notes get their room first: they are few, and none is counted elsewhere.
-    let mut room = limits::WARNINGS_LEN_MAX;
-    let notes = fitting(report.notes.iter().take(NOTES_MAX).cloned(), &mut room);
+    // The notes get their space first: they are few, and none is counted elsewhere.
+    let mut space = limits::WARNINGS_LEN_MAX;
+    let notes = fitting(report.notes.iter().take(NOTES_MAX).cloned(), &mut space);
     // Warnings about single paths come first, because the first one is shown as an example.
     let paths = scan.chain(unread).chain(unsteady).take(limits::WARNINGS_MAX - notes.len());
-    [fitting(paths, &mut room), notes].concat()
+    [fitting(paths, &mut space), notes].concat()
 }
 
 /// Shortens warnings, and takes them until one does not fit into `room`, which counts bytes of JSON.
-fn fitting(warnings: impl Iterator<Item = String>, room: &mut usize) -> Vec<String> {
+fn fitting(warnings: impl Iterator<Item = Text>, space: &mut usize) -> Vec<Text> {
     let mut taken = Vec::new();
     for warning in warnings {
-        let warning = shorten(warning, limits::WARNING_LEN_MAX);
-        let Ok(json) = serde_json::to_string(&warning) else { break };
-        if json.len() > *room {
+        let warning = warning.shortened(limits::WARNING_LEN_MAX);
+        let Ok(json) = in_full(|| serde_json::to_string(&warning)) else { break };
+        if json.len() > *space {
             break;
         }
-        *room -= json.len();
+        *space -= json.len();
         taken.push(warning);
     }
     taken

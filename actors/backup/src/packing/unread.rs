@@ -11,20 +11,21 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::iter::Peekable;
 use std::sync::Arc;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::CheckpointKind;
-use zoneward_consensus::names;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::CheckpointKind;
+use zoneward_model::sources::names;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
-use zoneward_sectors::diff::{EntryChange, UnseenPath};
-use zoneward_sectors::entry::{Entry, EntryKind, path_cmp};
+use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{ContentMove, PackError, PackProgress, PackReport, PackSettings, PackTask, Packer};
+use zoneward_sectors::scan::diff::{EntryChange, UnseenPath};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sources::ready::SourceChanges;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::{CatalogEntries, Catalogs};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use crate::packing::SourceReport;
 use crate::packing::sector_provider::{SectorGroup, SectorProvider};
@@ -84,7 +85,7 @@ pub(crate) struct LackingSource<'a> {
     source: SourceId,
     unread: UnreadPaths,
     packed: &'a mut PackReport,
-    notes: &'a mut Vec<String>,
+    notes: &'a mut Vec<Text>,
 }
 
 impl<'a> LackingSource<'a> {
@@ -256,13 +257,13 @@ fn look(zone: &Zone, checkpoint: CheckpointId, lacking: &mut LackingSource<'_>) 
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);
     if !catalogs.are_open(&chains.newest) {
-        lacking.notes.push(NO_LIST.to_owned());
+        lacking.notes.push(Text::from(NO_LIST));
         return None;
     }
     match look_in(catalogs, chains, &lacking.unread) {
         Ok(found) => found,
         Err(e) => {
-            lacking.notes.push(format!("{NO_LIST}: {}", chain(&e)));
+            lacking.notes.push(t!("{NO_LIST:t}: {}", chain(&e)));
             None
         }
     }
@@ -395,7 +396,7 @@ pub(crate) fn keep(
                 prefix,
                 root: std::path::PathBuf::new(),
                 above: Vec::new(),
-                accounts: zoneward_sectors::accounts::SystemAccounts::to_keep(),
+                accounts: zoneward_sectors::tree::accounts::SystemAccounts::to_keep(),
                 clones: zoneward_sectors::pack::CloneUse::Never,
                 still: true,
                 databases: None,
@@ -421,7 +422,7 @@ pub(crate) fn keep(
         }
         lacking.packed.new_bytes += report.new_bytes;
         if let Some(why) = report.unmoved_why {
-            lacking.notes.push(format!("the last version of what could not be read stays in older sectors: {why}"));
+            lacking.notes.push(t!("the last version of what could not be read stays in older sectors: {why}"));
         }
     }
     Ok(made)
@@ -429,7 +430,7 @@ pub(crate) fn keep(
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::entry::{Extent, Meta, Stamp};
+    use zoneward_sectors::tree::entry::{Extent, Meta, Stamp};
 
     use super::*;
 

@@ -7,15 +7,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use zoneward_consensus::model::State;
-use zoneward_consensus::retention_rules;
+use zoneward_model::records::State;
+use zoneward_model::retention::retention_policy;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::{LayerId, NodeId, SectorId};
 use zoneward_sectors::pack::LiveContent;
-use zoneward_zone::archived;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::archived;
 
-use super::awaited::UnavailableTargets;
+use super::awaited_copies::UnavailableTargets;
 use super::runs::{LayerRun, LayerRuns};
 use super::{PrunePreview, RepackView, SectorUsage, needs_any, small, staying};
 
@@ -45,7 +45,7 @@ pub(super) fn choose_sectors(
     let live_bytes = live_bytes(view, runs, &mut alive, &listed);
     let measured = Measured { view, free_runs, fixed_sectors, all_known, listed, live_bytes };
 
-    let over = retention_rules::over(state).len();
+    let over = retention_policy::over(state).len();
     let mut outlook = PrunePreview {
         over,
         closed,
@@ -166,10 +166,10 @@ impl Measured<'_> {
     /// Sorts the sealed data sectors into the unneeded ones and those with a usage.
     fn add_sectors(&self, outlook: &mut PrunePreview) {
         let state = &self.view.state;
-        let needed = retention_rules::needed(state, staying(state));
+        let needed = retention_policy::needed(state, staying(state));
         // A backup or prune that ends later needs these, but its catalog does not say yet how much of them.
         let ending_later = state.running_all().into_iter().filter(|c| c.is_prune() || c.rewrite.is_none());
-        let unfinished = retention_rules::needed(state, ending_later).sectors;
+        let unfinished = retention_policy::needed(state, ending_later).sectors;
         for sector in state.sectors.values().filter(|sector| sector.is_sealed() && !sector.system) {
             let is_needed = needed.sectors.contains(&sector.id);
             if !is_needed && unfinished.contains(&sector.id) {
@@ -196,7 +196,7 @@ impl Measured<'_> {
         let groups = small::by_group(state, outlook.sectors.iter().filter(|usage| movable.contains(&usage.sector)));
         for mut group in groups.into_values() {
             small::spare_long_catalogs(&mut group, &long_catalogs(state, &self.free_runs, &outlook.leave));
-            let room = self.view.merge_room.saturating_sub(outlook.moved());
+            let room = self.view.merge_space.saturating_sub(outlook.moved());
             for sector in small::to_merge(group, room) {
                 if outlook.leave.insert(sector) {
                     outlook.merged += 1;
@@ -233,7 +233,7 @@ impl Measured<'_> {
 /// The sectors with a copy that its provider would go on billing. Data that left them would be paid twice.
 fn still_billed(state: &State) -> BTreeSet<SectorId> {
     let provider_of = |url: &str| zoneward_targets::StorageProvider::of(&url.parse().ok()?);
-    let now_ms = zoneward_zone::clock::now_ms();
+    let now_ms = zoneward_zone::util::clock::now_ms();
     let mut billed = BTreeSet::new();
     for (id, target) in state.targets.iter() {
         let Some(provider) = provider_of(&target.url) else { continue };

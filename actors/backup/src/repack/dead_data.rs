@@ -7,15 +7,15 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{CheckpointState, State};
-use zoneward_consensus::retention_rules::over;
+use zoneward_model::records::{CheckpointState, State};
+use zoneward_model::retention::retention_policy::over;
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
+use zoneward_zone::util::clock::now_ms;
 
-use super::awaited::UnavailableTargets;
+use super::awaited_copies::UnavailableTargets;
 use super::{MAX_WASTE, outlook, small, staying};
 
 /// A prune is due if it frees 1/20 of all bytes. With less it would run after each backup.
@@ -117,7 +117,8 @@ impl DeadData {
         Ok(Self { at_ms: now_ms(), seq, leavers, bytes, unneeded, mixed, mixed_alone, emptied, blocked_by })
     }
 
-    /// The measurement of a home without a daemon. A stale one is renewed if that is quick, or if `may_take_long`.
+    /// The measurement of a state directory without a daemon. A stale one is renewed if that is quick, or if
+    /// `may_take_long`.
     pub fn of_home(zone: &Zone, may_take_long: bool) -> Result<Option<Self>, ZoneError> {
         let state = zone.state();
         let file = HomeFile::of(&files::DEAD_DATA, zone.home.dir());

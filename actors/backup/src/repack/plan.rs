@@ -1,23 +1,24 @@
-//! A prune can take days, so it must survive a restart. Its sealed sectors and catalog parts are in the zone's state. The
-//! rest is in the home: which sectors it empties, which layer replaces which run, and where moved content lies.
+//! A prune can take days, so it must survive a restart. Its sealed sectors and catalog parts are in the zone's state.
+//! The rest is in the state directory: which sectors it empties, which layer replaces which run, and where moved
+//! content lies.
 //!
-//! These files are a cache. Without them, as on another device, a prune plans anew and writes its catalogs again. It then
-//! finds moved content in the catalogs that were sealed before.
+//! These files are a cache. Without them, as on another device, a prune plans anew and writes its catalogs again. It
+//! then finds moved content in the catalogs that were sealed before.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{Checkpoint, RawSector, State};
+use zoneward_model::records::{Checkpoint, RawSector, State};
+use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, HomeFile, files, io_at};
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
-use super::awaited::UnavailableTargets;
+use super::awaited_copies::UnavailableTargets;
 use super::runs::{LayerRun, LayerRuns};
 use crate::packing::chunk_index;
 
@@ -26,7 +27,7 @@ pub(super) struct PrunePlan {
     pub checkpoint: CheckpointId,
     /// The sectors to empty.
     pub leave: BTreeSet<SectorId>,
-    /// The targets lacked the room to empty further sectors.
+    /// The targets lacked the space to empty further sectors.
     pub is_part: bool,
     /// The backups to rewrite. One that is forgotten meanwhile stays in here, or the runs would change and begin anew.
     pub backups: BTreeSet<CheckpointId>,
@@ -72,7 +73,7 @@ impl PrunePlan {
     }
 }
 
-/// Deletes the home's files of a prune.
+/// Deletes the state directory's files of a prune.
 pub(crate) fn discard(home: &Home) {
     match std::fs::remove_dir_all(files::PRUNE.path(home.dir())) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}

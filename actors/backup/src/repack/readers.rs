@@ -2,24 +2,24 @@
 //! such a command runs on any device, the zone begins no prune by itself, and deletes no file that a prune or `forget`
 //! has freed (decision 0315).
 //!
-//! Each such command holds a shared file lock on the home's folder of catalogs. The lock ends with its process, so a
-//! crash leaves nothing to clean up.
+//! Each such command holds a shared file lock on the state directory's folder of catalogs. The lock ends with its
+//! process, so a crash leaves nothing to clean up.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::State;
 use zoneward_zone::home::Home;
 
-/// Marks the home as being read, until this value is dropped.
+/// Marks the state directory as being read, until this value is dropped.
 #[derive(Debug)]
 pub struct ReaderLock {
     _lock: File,
 }
 
 impl ReaderLock {
-    /// `None` for a home that cannot be locked. No daemon runs in such a one.
+    /// `None` for a state directory that cannot be locked. No daemon runs in such a one.
     pub fn in_home(dir: &Path) -> Option<Self> {
         let folder = File::open(Home::guest(dir).catalogs()).ok()?;
         folder.lock_shared().ok()?;
@@ -27,7 +27,7 @@ impl ReaderLock {
     }
 }
 
-/// True while a command reads in this home.
+/// True while a command reads in this state directory.
 pub fn any(home: &Home) -> bool {
     // Two threads that probe the lock at once would take each other for a reader.
     static LOOKING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -35,7 +35,7 @@ pub fn any(home: &Home) -> bool {
     let Ok(folder) = File::open(home.catalogs()) else { return false };
     let is_held = matches!(folder.try_lock(), Err(TryLockError::WouldBlock));
     // A child process that is being started shares the lock, so closing the file would not release it.
-    zoneward_zone::log::dropped("end a lock", folder.unlock());
+    zoneward_zone::util::log::dropped("end a lock", folder.unlock());
     is_held
 }
 

@@ -11,33 +11,34 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, Layer, RebasedChain, Rewrite, State, TaskStats};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::{Checkpoint, Layer, RebasedChain, Rewrite, State, TaskStats};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
-use zoneward_sectors::entry::path_cmp;
+use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{
     ContentMove, LiveContent, Overlaps, PackError, PackProgress, PackSettings, PackTask, Packer,
 };
 use zoneward_sectors::restore::NoReadableCopy;
+use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::{Catalogs, above_of, accounts_of};
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::now_ms;
 
 use super::choice::count_run;
 use super::plan::{self, PrunePlan};
+use super::prune_yield::{PriorityFlag, await_packer};
 use super::runs::{LayerRun, LayerRuns};
-use super::turns::{TurnFlag, await_packer};
 use super::{RepackView, choose, staying};
 use crate::copies::target_capacity::target_error;
 use crate::packing::orphans;
 use crate::packing::sector_provider::{SectorGroup, SectorProvider};
 use crate::packing::sector_time::SectorTime;
 
-/// A failing prune is kept this long after it began its last sealed sector. While it is open, no room is freed.
+/// A failing prune is kept this long after it began its last sealed sector. While it is open, no space is freed.
 const PATIENCE_MS: u64 = 24 * 3_600_000;
 /// The most passes for backups that ended meanwhile. Sectors that still later ones name are left to the next prune.
 const CATCH_UPS_MAX: usize = 3;
@@ -56,8 +57,8 @@ pub struct RewriteReport {
     pub layers: u64,
     /// Content that could not be moved, and why.
     pub unmoved_bytes: u64,
-    pub unmoved_why: Option<String>,
-    /// Room was short. With the room that this has freed, another prune frees more.
+    pub unmoved_why: Option<Text>,
+    /// Space was short. With the space that this has freed, another prune frees more.
     pub is_part: bool,
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn after_failure(zone: &mut Zone, checkpoint: CheckpointId, e: ZoneEr
     let is_permanent = e.is_damage() || matches!(target_error(&e), Some(TargetError::Full { .. }));
     if is_permanent || !has_sealed_lately(zone.state(), checkpoint) {
         // The first failure says more than this one would.
-        zoneward_zone::log::dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
+        zoneward_zone::util::log::dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
         plan::discard(&zone.home);
     }
     e
@@ -142,7 +143,7 @@ pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<()
     let is_packed = zone.state().checkpoints.get(&checkpoint).is_some_and(Checkpoint::has_finished_tasks);
     for sector in plan::sealed(zone.state(), checkpoint).filter(|sector| !is_packed || needed.contains(&sector.id)) {
         if !zone.state().copies.of(sector.id).any(|copy| copy.is_stored()) {
-            let why = format!("sector {} of the prune has no whole copy", sector.id);
+            let why = t!("sector {} of the prune has no whole copy", sector.id);
             return Err(ZoneError::NoCopy(NoReadableCopy { why, damage: true, owner_only: false }));
         }
         opener.sector(zone.table().number(sector.id)).map_err(ZoneError::NoCopy)?;
@@ -366,7 +367,7 @@ impl Rewriter<'_> {
         let give_way = |zone: &mut Zone| {
             // Each turn seals a sector, so the prune ends however often backups come.
             let has_made_progress = plan::sealed(zone.state(), checkpoint).count() > self.sealed_before;
-            if has_made_progress && TurnFlag::BackupWaits.is_set(zone.home.dir()) {
+            if has_made_progress && PriorityFlag::BackupWaits.is_set(zone.home.dir()) {
                 return Err(PackError::Interrupted);
             }
             await_packer(zone, &self.progress.stop)
@@ -407,7 +408,7 @@ impl Rewriter<'_> {
     }
 }
 
-/// Whether a layer lies in, or names content in, any of these sectors. One that does not list its sectors may need any.
+/// Whether a layer is in, or names content in, any of these sectors. One that does not list its sectors may need any.
 fn may_need_any(layer: &Layer, sectors: &BTreeSet<SectorId>) -> bool {
     let Some(refs) = &layer.refs else { return true };
     !refs.is_disjoint(sectors) || layer.parts.iter().any(|part| sectors.contains(&part.sector))
@@ -437,11 +438,11 @@ fn task_of(view: &RepackView, todo: &Todo) -> PackTask {
     let run = &todo.run;
     // A sector that is lost must not keep the rest from being moved.
     let above = above_of(&view.state, &view.opener, &run.layers).unwrap_or_else(|e| {
-        tracing::warn!(error = %zoneward_zone::log::chain(&e), "the modes of the folders above a source are not carried over");
+        tracing::warn!(error = %zoneward_zone::util::log::chain(&e), "the modes of the folders above a source are not carried over");
         Vec::new()
     });
     let accounts = accounts_of(&view.state, &view.opener, &run.layers).unwrap_or_else(|e| {
-        tracing::warn!(error = %zoneward_zone::log::chain(&e), "the names of the owners in a source are not carried over");
+        tracing::warn!(error = %zoneward_zone::util::log::chain(&e), "the names of the owners in a source are not carried over");
         Default::default()
     });
     PackTask {

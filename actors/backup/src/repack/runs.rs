@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use zoneward_consensus::model::Checkpoint;
+use zoneward_model::records::Checkpoint;
 use zoneward_sectors::ids::{LayerId, SourceId};
 
 /// Layers that can be written as one.

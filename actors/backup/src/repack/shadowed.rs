@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::entry::EntryKind;
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::catalogs::{Catalogs, CatalogsError};
 
 use super::runs::LayerRun;

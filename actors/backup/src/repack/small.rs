@@ -1,13 +1,13 @@
 //! Frequent backups leave many small sectors. Each costs records in the state, and several requests in a restore. This
 //! module tells when enough have piled up, and chooses the ones that a prune merges.
 //!
-//! Merging frees no room, so its cost must stay bounded. A sector waits until the smaller ones together have half its
+//! Merging frees no space, so its cost must stay bounded. A sector waits until the smaller ones together have half its
 //! size, so each byte moves only a few times. Only sectors of one `SectorGroup` are merged: they have the same copies,
 //! readers and targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_consensus::model::{RawSector, State};
+use zoneward_model::records::{RawSector, State};
 use zoneward_sectors::ids::{CheckpointId, SectorId};
 
 use super::SectorUsage;
@@ -29,7 +29,8 @@ pub(super) struct LongCatalog {
     pub sectors: BTreeSet<SectorId>,
 }
 
-/// Moving a sector rewrites each catalog that names it. So the small sectors of a long catalog wait until they are many.
+/// Moving a sector rewrites each catalog that names it. So the small sectors of a long catalog wait until they are
+/// many.
 pub(super) fn spare_long_catalogs(small: &mut Vec<(u64, SectorId)>, catalogs: &[LongCatalog]) {
     for catalog in catalogs {
         let count = small.iter().filter(|(_, sector)| catalog.sectors.contains(sector)).count();
@@ -106,7 +107,7 @@ pub(super) fn have_piled_up(state: &State, now_ms: u64) -> bool {
 
 /// Chooses among the small sectors of a group. One is taken only if the smaller ones together have half its size, so a
 /// byte's sector grows by half with each move. Together they fit into `room`.
-pub(super) fn to_merge(mut small: Vec<(u64, SectorId)>, room: u64) -> Vec<SectorId> {
+pub(super) fn to_merge(mut small: Vec<(u64, SectorId)>, space: u64) -> Vec<SectorId> {
     if small.len() < COUNT_MIN {
         return Vec::new();
     }
@@ -115,7 +116,7 @@ pub(super) fn to_merge(mut small: Vec<(u64, SectorId)>, room: u64) -> Vec<Sector
     let mut count = 0;
     for (at, (len, _)) in small.iter().enumerate() {
         let grows_by_half = *len <= 2 * smaller_len;
-        if grows_by_half && smaller_len + len <= room {
+        if grows_by_half && smaller_len + len <= space {
             count = at + 1;
         }
         smaller_len += len;
@@ -125,24 +126,24 @@ pub(super) fn to_merge(mut small: Vec<(u64, SectorId)>, room: u64) -> Vec<Sector
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::apply::{CommandOutcome, apply};
-    use zoneward_consensus::command::Command;
-    use zoneward_consensus::model::SectorState;
+    use zoneward_model::commands::Command;
+    use zoneward_model::commands::apply::{CommandOutcome, apply};
+    use zoneward_model::records::SectorState;
     use zoneward_sectors::ids::{Digest, NodeId, ZoneId};
 
     use super::*;
 
     /// The indexes of those that are merged.
-    fn merged(lens: &[u64], room: u64) -> Vec<usize> {
+    fn merged(lens: &[u64], space: u64) -> Vec<usize> {
         let all = lens.iter().zip(0..).map(|(len, n)| (*len, SectorId([n; 16])));
-        to_merge(all.collect(), room).into_iter().map(|s| usize::from(s.0[0])).collect()
+        to_merge(all.collect(), space).into_iter().map(|s| usize::from(s.0[0])).collect()
     }
 
     #[test]
     fn many_small_sectors_are_merged_and_a_larger_one_waits_for_its_like() {
         assert_eq!(merged(&[10; COUNT_MIN - 1], u64::MAX).len(), 0);
         assert_eq!(merged(&[&[10; COUNT_MIN][..], &[1000]].concat(), u64::MAX), Vec::from_iter(0..COUNT_MIN));
-        assert_eq!([19, 35].map(|room| merged(&[10; COUNT_MIN], room).len()), [0, 3]);
+        assert_eq!([19, 35].map(|space| merged(&[10; COUNT_MIN], space).len()), [0, 3]);
         assert_eq!(merged(&[&[10; COUNT_MIN][..], &[300, 900]].concat(), u64::MAX).len(), COUNT_MIN + 2);
     }
 

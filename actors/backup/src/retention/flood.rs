@@ -2,22 +2,22 @@
 //! make them. This module detects such a flood, so that the owner is told in time to undelete the old backups (decision
 //! 0392).
 //!
-//! It changes nothing: the rules still do what they say. Forgotten backups stay in the state for their grace, so the
-//! rules can be applied as of an earlier day, and the days that keep a backup can be compared. Both sides use today's
-//! rules, so neither new rules nor a `forget` look like a flood.
+//! It changes nothing: the rules still do what they say. Forgotten backups stay in the state for their grace period, so
+//! the rules can be applied as of an earlier day, and the days that keep a backup can be compared. Both sides use
+//! today's rules, so neither new rules nor a `forget` look like a flood.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
-use zoneward_consensus::continuous::FOLD;
-use zoneward_consensus::levels::DAY_MS;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, TaskState};
-use zoneward_consensus::retention_rules::RetentionRules;
+use zoneward_model::health::safety_rating::DAY_MS;
+use zoneward_model::records::{Checkpoint, CheckpointKind, State, TaskState};
+use zoneward_model::retention::retention_policy::RetentionPolicy;
+use zoneward_model::sources::continuous::FOLD;
 use zoneward_sectors::ids::SourceId;
 
 use super::{HOUR_MS, REPAIR, judge_series};
 
-/// The days that are compared with today. The usual grace is as long.
+/// The days that are compared with today. The usual grace period is as long.
 const DAYS_BACK: u64 = 7;
 /// Backups this far apart count as different days. Nightly ones are not exactly 24 hours apart.
 const APART_MS: u64 = 20 * HOUR_MS;
@@ -54,7 +54,7 @@ pub fn pushed_out(state: &State) -> Vec<u64> {
 
 /// The numbers of the backups that a flood has pushed out, and that can be undeleted. `series` has the backups of one
 /// source, oldest first.
-fn lost_days(series: &[&Checkpoint], rules: &[RetentionRules], now_ms: u64) -> Vec<u64> {
+fn lost_days(series: &[&Checkpoint], rules: &[RetentionPolicy], now_ms: u64) -> Vec<u64> {
     if series.iter().all(|c| c.forgotten.is_none()) {
         return Vec::new();
     }
@@ -73,7 +73,7 @@ fn lost_days(series: &[&Checkpoint], rules: &[RetentionRules], now_ms: u64) -> V
     }
     let days_left_at = BTreeMap::from_iter(ends.into_iter().map(|end| (end, days_kept_at(end))));
     // After a long pause `--keep-within` lets many days go at once, and that is no flood.
-    let counting_rules = Vec::from_iter(rules.iter().map(|rules| RetentionRules { within_s: 0, ..rules.clone() }));
+    let counting_rules = Vec::from_iter(rules.iter().map(|rules| RetentionPolicy { within_s: 0, ..rules.clone() }));
     // Finds the longest history of a recent day that a later measurement shows as lost.
     let mut most_days = 0;
     let mut lost = Vec::new();
@@ -92,7 +92,8 @@ fn lost_days(series: &[&Checkpoint], rules: &[RetentionRules], now_ms: u64) -> V
     one_a_day(lost).into_iter().filter(|c| is_worth_undeleting(c, flood_end_ms)).map(|c| c.seq).collect()
 }
 
-/// Whether a backup was forgotten with a grace, before the flood ended. One that outlived it went at its usual time.
+/// Whether a backup was forgotten with a grace period, before the flood ended. One that outlived it went at its usual
+/// time.
 fn is_worth_undeleting(checkpoint: &Checkpoint, flood_end_ms: u64) -> bool {
     let Some(forgotten) = checkpoint.forgotten else { return false };
     let has_grace = !forgotten.now;
@@ -105,7 +106,7 @@ fn is_loss(days_before: usize, days_left: usize) -> bool {
 }
 
 /// The backups of a series that any of these rules keep, oldest first.
-fn kept<'a>(series: &[&'a Checkpoint], all_rules: &[RetentionRules]) -> Vec<&'a Checkpoint> {
+fn kept<'a>(series: &[&'a Checkpoint], all_rules: &[RetentionPolicy]) -> Vec<&'a Checkpoint> {
     let newest_first = Vec::from_iter(series.iter().copied().enumerate().rev());
     let mut positions = BTreeSet::new();
     for rules in all_rules {
@@ -116,7 +117,7 @@ fn kept<'a>(series: &[&'a Checkpoint], all_rules: &[RetentionRules]) -> Vec<&'a 
     positions.into_iter().map(|at| series[at]).collect()
 }
 
-/// The first backup of each day. It goes by credited time, because junk can carry any date.
+/// The first backup of each day. It goes by trusted time, because junk can carry any date.
 fn one_a_day(mut series: Vec<&Checkpoint>) -> Vec<&Checkpoint> {
     series.dedup_by(|next, first| next.credit_ms.saturating_sub(first.credit_ms) < APART_MS);
     series
@@ -124,13 +125,13 @@ fn one_a_day(mut series: Vec<&Checkpoint>) -> Vec<&Checkpoint> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::model::Forgotten;
+    use zoneward_model::records::Forgotten;
 
     use super::super::tests::checkpoint;
     use super::*;
 
     /// Twenty nightly backups, then some more at these hours after the last one.
-    fn lost(rules: &[RetentionRules], hours: &[u64]) -> Vec<u64> {
+    fn lost(rules: &[RetentionPolicy], hours: &[u64]) -> Vec<u64> {
         let times = (1..=20).map(|day| day * 24).chain(hours.iter().map(|hour| 20 * 24 + hour));
         let mut all = Vec::from_iter((1..).zip(times).map(|(n, hour)| checkpoint(n, hour * HOUR_MS, hour * HOUR_MS)));
         let stay = Vec::from_iter(kept(&Vec::from_iter(&all), rules).iter().map(|c| c.seq));
@@ -140,13 +141,13 @@ mod tests {
         lost_days(&Vec::from_iter(&all), rules, all.last().unwrap().credit_ms)
     }
 
-    fn last(last: u32) -> RetentionRules {
-        RetentionRules { last, ..RetentionRules::default() }
+    fn last(last: u32) -> RetentionPolicy {
+        RetentionPolicy { last, ..RetentionPolicy::default() }
     }
 
     #[test]
     fn a_flood_is_found_under_each_rule_that_counts() {
-        let hourly = RetentionRules { hourly: 4, ..RetentionRules::default() };
+        let hourly = RetentionPolicy { hourly: 4, ..RetentionPolicy::default() };
         for rules in [&[last(4)][..], &[last(1), last(4)], &[hourly]] {
             assert_eq!(lost(rules, &[1, 2, 3, 4, 5, 6]), [16, 17, 18, 19, 20], "{rules:?}");
         }
@@ -159,7 +160,7 @@ mod tests {
         assert!(lost(&[last(2)], &[1]).is_empty());
         assert!(lost(&[last(10)], &[1, 2, 3]).is_empty());
         assert!(lost(&[last(3)], &[900, 924, 948]).is_empty());
-        assert!(lost(&[RetentionRules { within_s: 10 * 86_400, ..last(1) }], &[900]).is_empty());
-        assert!(lost(&[RetentionRules { daily: 7, ..last(10) }], &[1; 50]).is_empty());
+        assert!(lost(&[RetentionPolicy { within_s: 10 * 86_400, ..last(1) }], &[900]).is_empty());
+        assert!(lost(&[RetentionPolicy { daily: 7, ..last(10) }], &[1; 50]).is_empty());
     }
 }

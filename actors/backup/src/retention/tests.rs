@@ -1,4 +1,5 @@
-use zoneward_consensus::model::CheckpointState;
+use zoneward_base::message::Text;
+use zoneward_model::records::CheckpointState;
 use zoneward_sectors::ids::{LayerId, NodeId};
 
 use super::*;
@@ -33,7 +34,7 @@ fn state(all: Vec<Checkpoint>) -> State {
 }
 
 /// Numbers of those that are kept, newest first.
-fn kept(state: &State, rules: &RetentionRules) -> Vec<u8> {
+fn kept(state: &State, rules: &RetentionPolicy) -> Vec<u8> {
     let judged = judge(state, rules, &TimeZone::UTC);
     judged.into_iter().filter(|j| !j.reasons.is_empty()).map(|j| j.id.0[0]).collect()
 }
@@ -46,14 +47,14 @@ fn steady() -> State {
 #[test]
 fn the_newest_of_each_period_is_kept() {
     let s = steady();
-    assert_eq!(kept(&s, &RetentionRules { last: 3, ..RetentionRules::default() }), [40, 39, 38]);
+    assert_eq!(kept(&s, &RetentionPolicy { last: 3, ..RetentionPolicy::default() }), [40, 39, 38]);
     // The fortieth begins a day of its own; each day before has two.
-    assert_eq!(kept(&s, &RetentionRules { daily: 4, ..RetentionRules::default() }), [40, 39, 37, 35]);
-    assert_eq!(kept(&s, &RetentionRules { weekly: 2, ..RetentionRules::default() }).len(), 2);
-    assert_eq!(kept(&s, &RetentionRules { within_s: 86_400, ..RetentionRules::default() }), [40, 39, 38]);
-    assert_eq!(kept(&s, &RetentionRules::default()), [40], "the newest, whatever the rules");
+    assert_eq!(kept(&s, &RetentionPolicy { daily: 4, ..RetentionPolicy::default() }), [40, 39, 37, 35]);
+    assert_eq!(kept(&s, &RetentionPolicy { weekly: 2, ..RetentionPolicy::default() }).len(), 2);
+    assert_eq!(kept(&s, &RetentionPolicy { within_s: 86_400, ..RetentionPolicy::default() }), [40, 39, 38]);
+    assert_eq!(kept(&s, &RetentionPolicy::default()), [40], "the newest, whatever the rules");
     assert_eq!(
-        kept(&s, &RetentionRules { last: 1, daily: 2, ..RetentionRules::default() }),
+        kept(&s, &RetentionPolicy { last: 1, daily: 2, ..RetentionPolicy::default() }),
         [40, 39],
         "one may have several reasons"
     );
@@ -61,11 +62,11 @@ fn the_newest_of_each_period_is_kept() {
 
 #[test]
 fn only_what_the_former_rules_let_go_too_is_due() {
-    use zoneward_consensus::former_rules::FormerSetting;
-    let last = |last| Some(RetentionRules { last, ..RetentionRules::default() });
+    use zoneward_model::retention::previous_policy::PreviousSetting;
+    let last = |last| Some(RetentionPolicy { last, ..RetentionPolicy::default() });
     let mut s = steady();
     s.policy.retention = last(1);
-    s.policy.former.rules = [37, 5].map(|n| FormerSetting { value: last(n), until_ms: 1 }).into();
+    s.policy.former.rules = [37, 5].map(|n| PreviousSetting { value: last(n), until_ms: 1 }).into();
     s.policy.former.untagged.insert(CheckpointId([2; 16]), 1);
     assert_eq!(due(&s), [3, 1].map(|n| CheckpointId([n; 16])));
     assert_eq!(kept_by_former(&s).len(), 37);
@@ -77,7 +78,7 @@ fn only_what_the_former_rules_let_go_too_is_due() {
 fn three_devices() -> State {
     let mut s = steady();
     for i in 1..=3u8 {
-        let source = zoneward_consensus::model::Source::new(
+        let source = zoneward_model::records::Source::new(
             SourceId([i; 16]),
             format!("/{i}").into_bytes(),
             vec![NodeId([i; 16])],
@@ -104,13 +105,13 @@ fn imports_go_by_their_dates_in_whatever_order_they_were_stored() {
         ..checkpoint(n, 0, 0)
     };
     let all = state((1..).zip([3, 4, 1, 2, 5]).map(imported).collect());
-    assert_eq!(kept(&all, &RetentionRules { daily: 3, ..RetentionRules::default() }), [5, 2, 1]);
+    assert_eq!(kept(&all, &RetentionPolicy { daily: 3, ..RetentionPolicy::default() }), [5, 2, 1]);
 }
 
 #[test]
 fn keep_last_counts_for_each_device() {
     assert_eq!(
-        kept(&three_devices(), &RetentionRules { last: 2, ..RetentionRules::default() }),
+        kept(&three_devices(), &RetentionPolicy { last: 2, ..RetentionPolicy::default() }),
         [40, 39, 38, 37, 36, 35]
     );
 }
@@ -133,11 +134,11 @@ fn carried_until(seq: u64) -> State {
 fn a_source_that_is_away_or_removed_keeps_its_history_under_each_rule() {
     let mut removed = carried_until(12);
     removed.sources.remove(&SourceId([3; 16]));
-    let none = RetentionRules::default;
+    let none = RetentionPolicy::default;
     for rules in [
-        RetentionRules { last: 2, ..none() },
-        RetentionRules { daily: 2, ..none() },
-        RetentionRules { within_s: 172_800, ..none() },
+        RetentionPolicy { last: 2, ..none() },
+        RetentionPolicy { daily: 2, ..none() },
+        RetentionPolicy { within_s: 172_800, ..none() },
     ] {
         for (mut s, is_removed) in [(carried_until(40), false), (removed.clone(), true)] {
             let first = kept(&s, &rules);
@@ -154,17 +155,17 @@ fn the_last_content_of_a_removed_source_stays_if_it_is_only_carried() {
     let mut s = carried_until(12);
     s.sources.remove(&SourceId([3; 16]));
     s.checkpoints.remove(&CheckpointId([9; 16]));
-    assert_eq!(kept(&s, &RetentionRules { last: 1, ..RetentionRules::default() }), [40, 38, 12, 6]);
-    assert_eq!(kept(&s, &RetentionRules::default()), [40, 12]);
+    assert_eq!(kept(&s, &RetentionPolicy { last: 1, ..RetentionPolicy::default() }), [40, 38, 12, 6]);
+    assert_eq!(kept(&s, &RetentionPolicy::default()), [40, 12]);
 }
 
 #[test]
 fn tags_keep_and_the_forgotten_are_not_judged_again() {
     let mut s = steady();
     s.checkpoints.get_mut(&CheckpointId([7; 16])).unwrap().tags = ["move".to_owned()].into();
-    let rules = RetentionRules { last: 1, tags: ["move".to_owned()].into(), ..RetentionRules::default() };
+    let rules = RetentionPolicy { last: 1, tags: ["move".to_owned()].into(), ..RetentionPolicy::default() };
     assert_eq!(kept(&s, &rules), [40, 7]);
-    let gone = zoneward_consensus::model::Forgotten { at_ms: 1, credit_ms: 1, now: false };
+    let gone = zoneward_model::records::Forgotten { at_ms: 1, credit_ms: 1, now: false };
     s.checkpoints.get_mut(&CheckpointId([7; 16])).unwrap().forgotten = Some(gone);
     assert_eq!(kept(&s, &rules), [40]);
     assert_eq!(judge(&s, &rules, &TimeZone::UTC).len(), 39);
@@ -178,12 +179,12 @@ fn days_without_credited_time_use_no_retention_slot() {
     // Ten more within ten minutes, each stamped a week later than the one before.
     all.extend((6..=15).map(|n| checkpoint(n, u64::from(n) * 7 * DAY_MS, 5 * DAY_MS + u64::from(n) * 60_000)));
     let s = state(all);
-    let daily = kept(&s, &RetentionRules { daily: 3, ..RetentionRules::default() });
+    let daily = kept(&s, &RetentionPolicy { daily: 3, ..RetentionPolicy::default() });
     assert!([5, 4].iter().all(|n| daily.contains(n)), "{daily:?}");
-    let weekly = kept(&s, &RetentionRules { weekly: 2, ..RetentionRules::default() });
+    let weekly = kept(&s, &RetentionPolicy { weekly: 2, ..RetentionPolicy::default() });
     assert!(weekly.contains(&5), "{weekly:?}");
     // A clock that was set back years ago does not make the younger ones old.
-    assert!(kept(&s, &RetentionRules { within_s: 86_400, ..RetentionRules::default() }).contains(&5));
+    assert!(kept(&s, &RetentionPolicy { within_s: 86_400, ..RetentionPolicy::default() }).contains(&5));
 }
 
 /// One backup with a clock 40 days ahead: its date was guessed since, and its day is nobody's but its own.
@@ -195,8 +196,8 @@ fn a_checkpoint_with_a_guessed_date_displaces_no_other() {
         // The second was made between the first and the third.
         all[1] = Checkpoint { stamped_ms: Some(42 * DAY_MS), ..checkpoint(2, guess * DAY_MS, 2 * DAY_MS) };
         let s = state(all);
-        assert_eq!(kept(&s, &RetentionRules { daily: 9, ..RetentionRules::default() }).len(), 9, "{guess}");
-        assert_eq!(kept(&s, &RetentionRules { daily: 4, ..RetentionRules::default() }), [9, 8, 7, 6], "{guess}");
+        assert_eq!(kept(&s, &RetentionPolicy { daily: 9, ..RetentionPolicy::default() }).len(), 9, "{guess}");
+        assert_eq!(kept(&s, &RetentionPolicy { daily: 4, ..RetentionPolicy::default() }), [9, 8, 7, 6], "{guess}");
     }
     // Of many that one wrong clock stamped, each day has one.
     let hourly = |n: u8| {
@@ -204,7 +205,7 @@ fn a_checkpoint_with_a_guessed_date_displaces_no_other() {
         Checkpoint { stamped_ms: Some(at + 40 * DAY_MS), ..checkpoint(n, at, at) }
     };
     let s = state((1..=60).map(hourly).collect());
-    assert_eq!(kept(&s, &RetentionRules { daily: 9, ..RetentionRules::default() }), [60, 47, 23]);
+    assert_eq!(kept(&s, &RetentionPolicy { daily: 9, ..RetentionPolicy::default() }), [60, 47, 23]);
 }
 
 #[test]
@@ -213,7 +214,7 @@ fn synthetic_checkpoints_do_not_count_for_keep_last() {
     for n in [40, 38] {
         s.checkpoints.get_mut(&CheckpointId([n; 16])).unwrap().kind = CheckpointKind::Synthetic;
     }
-    assert_eq!(kept(&s, &RetentionRules { last: 2, ..RetentionRules::default() }), [40, 39, 37]);
+    assert_eq!(kept(&s, &RetentionPolicy { last: 2, ..RetentionPolicy::default() }), [40, 39, 37]);
 }
 
 #[test]
@@ -222,13 +223,13 @@ fn checkpoints_that_the_zone_makes_for_itself_push_out_none() {
     for n in [40, 38] {
         let c = s.checkpoints.get_mut(&CheckpointId([n; 16])).unwrap();
         c.kind = CheckpointKind::Synthetic;
-        c.rewrite = Some(zoneward_consensus::model::Rewrite { max_waste: Some(10), ..Default::default() });
+        c.rewrite = Some(zoneward_model::records::Rewrite { max_waste: Some(10), ..Default::default() });
     }
     let started = |n| s.checkpoints[&CheckpointId([n; 16])].started_ms;
     let within_s = (started(39) - started(37)) / 1000;
-    assert_eq!(kept(&s, &RetentionRules { within_s, ..RetentionRules::default() }), [40, 39, 37]);
+    assert_eq!(kept(&s, &RetentionPolicy { within_s, ..RetentionPolicy::default() }), [40, 39, 37]);
     s.checkpoints.get_mut(&CheckpointId([39; 16])).unwrap().tags = [REPAIR.to_owned()].into();
-    assert_eq!(kept(&s, &RetentionRules { last: 2, ..RetentionRules::default() }), [40, 39, 37, 36]);
+    assert_eq!(kept(&s, &RetentionPolicy { last: 2, ..RetentionPolicy::default() }), [40, 39, 37, 36]);
 }
 
 #[test]
@@ -251,10 +252,10 @@ fn the_last_intact_version_of_each_torn_file_is_kept() {
             let mut task = Task::new(SourceId([1; 16]), TaskState::Done, vec![LayerId([n; 16])], 0);
             task.stats.unread = *unread;
             task.stats.unsteady = *unsteady;
-            task.warnings = warnings.iter().map(|text| text.replace('!', TORN)).collect();
+            task.warnings = warnings.iter().map(|text| Text::plain(text.replace('!', TORN))).collect();
             all.push(Checkpoint { tasks: vec![task], ..checkpoint(n, u64::from(n) * DAY_MS, u64::from(n) * DAY_MS) });
         }
-        kept(&state(all), &RetentionRules { last: 1, ..RetentionRules::default() })
+        kept(&state(all), &RetentionPolicy { last: 1, ..RetentionPolicy::default() })
     };
     let intact = (0, 0, &[][..]);
     assert_eq!(kept_of(&[intact, intact, (0, 1, &["a!"]), (0, 2, &["a!", "b!"]), (0, 2, &["a!", "b!"])]), [5, 3, 2]);

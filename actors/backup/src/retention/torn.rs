@@ -1,13 +1,13 @@
-//! A file that changed while it was read is *torn*, and may be useless. If the retention policy keeps such a version, the
-//! last checkpoint before it with an intact one stays too.
+//! A file that changed while it was read is *torn*, and may be useless. If the retention policy keeps such a version,
+//! the last checkpoint before it with an intact one stays too.
 //!
-//! Retention reads no catalogs, so this goes by the warnings of each task. A checkpoint counts as intact for a file only
-//! if its warnings prove that the file was read, and was not torn.
+//! Retention reads no catalogs, so this goes by the warnings of each task. A checkpoint counts as intact for a file
+//! only if its warnings prove that the file was read, and was not torn.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_consensus::continuous::FOLD;
-use zoneward_consensus::model::{Checkpoint, Task};
+use zoneward_model::records::{Checkpoint, Task};
+use zoneward_model::sources::continuous::FOLD;
 use zoneward_sectors::ids::SourceId;
 
 use crate::packing::source_report::torn_path;
@@ -51,7 +51,8 @@ pub(super) fn last_intact(all: &[&Checkpoint], is_kept: impl Fn(usize) -> bool) 
 }
 
 fn torn_in(task: &Task) -> BTreeSet<TornPath<'_>> {
-    let mut all = BTreeSet::from_iter(task.warnings.iter().filter_map(|warning| torn_path(warning)).map(Some));
+    let mut all =
+        BTreeSet::from_iter(task.warnings.iter().filter_map(|warning| torn_path(warning.english())).map(Some));
     if (all.len() as u64) < task.stats.unsteady {
         all.insert(None);
     }
@@ -75,5 +76,5 @@ fn may_be_unread(task: &Task, path: &str) -> bool {
     };
     let ends = path.match_indices('/').map(|(end, _)| end).chain([0, path.len()]);
     let mut starts = ends.map(|end| format!("{}: ", &path[..end]));
-    starts.any(|start| warnings.iter().any(|warning| warning.starts_with(&start)))
+    starts.any(|start| warnings.iter().any(|warning| warning.english().starts_with(&start)))
 }

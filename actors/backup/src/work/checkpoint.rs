@@ -4,28 +4,29 @@
 //! checkpoint or resumes the interrupted one, has the executor pack it, and stores it. Copies, heads and retention
 //! follow.
 //!
-//! The order matters. An outdated home is refused before anything on a target is deleted. The survey comes before the
-//! checkpoint is opened, so that a backup whose sources are all refused leaves none behind.
+//! The order matters. An outdated state directory is refused before anything on a target is deleted. The survey comes
+//! before the checkpoint is opened, so that a backup whose sources are all refused leaves none behind.
 
 use std::sync::Arc;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, TaskState, TaskStats};
-use zoneward_consensus::plan::Work;
-use zoneward_consensus::turns::{self, DeviceFitness};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::backup_queue::{self, DeviceFitness};
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{Checkpoint, CheckpointKind, State, TaskState, TaskStats};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::pack::PackProgress;
 use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice, clean_up};
+use zoneward_zone::Zone;
 use zoneward_zone::cache::{self, TrimEffort};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::dropped;
-use zoneward_zone::{Zone, at_once};
+use zoneward_zone::util::log::dropped;
+use zoneward_zone::util::parallel;
 
 use super::foreground::{self, CopyScope, SettleReport, UnfinishedSectors};
 use super::until_it_fits;
-use crate::heads::adoption;
 use crate::heads::freshness::TargetHeads;
+use crate::heads::offline_import;
 use crate::journal::survey;
 use crate::packing::plan_source::{PackOptions, SurveyedSources, plan_source};
 use crate::packing::reachable_base::ReachableBase;
@@ -42,7 +43,7 @@ pub struct BackupRequest {
     pub kind: CheckpointKind,
     pub dry_run: bool,
     pub allow_empty: bool,
-    /// This home is the right one, though a target shows that the zone went on without it.
+    /// This state directory is the right one, though a target shows that the zone went on without it.
     pub allow_older_home: bool,
     pub threads: usize,
 }
@@ -62,7 +63,7 @@ pub struct BackupReport {
     pub sectors: u64,
     pub stored_bytes: u64,
     pub settled: SettleReport,
-    /// The result of applying the zone's retention rules.
+    /// The result of applying the zone's retention policy.
     pub retention: retention::AppliedRetention,
 }
 
@@ -83,7 +84,7 @@ impl BackupReport {
     }
 }
 
-/// Runs a backup, or continues the same one if it was cut. A long one takes several checkpoints.
+/// Runs a backup, or continues the same one if it was interrupted. A long one takes several checkpoints.
 pub fn backup(
     zone: &mut Zone,
     request: &BackupRequest,
@@ -100,7 +101,7 @@ pub fn backup(
     if let Some(sources) = cut_part(zone, request) {
         let cut = BackupRequest { sources, ..*request };
         match until_it_fits(|| backup_once(zone, &cut, CopyScope::OfSystemData, progress, tell)) {
-            // The backup of all sources meets the same trouble, and reports it.
+            // The backup of all sources meets the same problem, and reports it.
             Err(e) if e.is_about_the_source() => {}
             made => report.add(BackupReport { refused: Vec::new(), ..made? }),
         }
@@ -128,7 +129,7 @@ pub fn backup(
 /// The sources of an interrupted part of a long backup, if the request has them and more. That part is finished first,
 /// because a backup of other sources would give it up.
 fn cut_part(zone: &Zone, request: &BackupRequest) -> Option<Vec<SourceId>> {
-    if request.dry_run || request.kind != CheckpointKind::Incremental || zone.is_aside() {
+    if request.dry_run || request.kind != CheckpointKind::Incremental || zone.is_offline() {
         return None;
     }
     let state = zone.state();
@@ -155,12 +156,12 @@ fn backup_once(
         if request.dry_run {
             return None;
         }
-        let (leftovers, ()) = at_once::both(|| UnfinishedSectors::list(zone), || ask_ahead(zone));
+        let (leftovers, ()) = parallel::both(|| UnfinishedSectors::list(zone), || ask_ahead(zone));
         Some(leftovers)
     };
-    let (heads, leftovers) = at_once::both(|| TargetHeads::read(zone), list_leftovers);
-    // A side backup writes no head, and the zone may well have gone on.
-    if !zone.is_aside() {
+    let (heads, leftovers) = parallel::both(|| TargetHeads::read(zone), list_leftovers);
+    // An offline backup writes no head, and the zone may well have gone on.
+    if !zone.is_offline() {
         heads.refuse_older_home(zone, request.allow_older_home)?;
     }
     let mut warnings = Vec::new();
@@ -169,10 +170,10 @@ fn backup_once(
     if let Some(leftovers) = leftovers {
         warnings = heads.correct_records(zone)?;
         leftovers.tidy(zone)?;
-        if !zone.is_aside() {
+        if !zone.is_offline() {
             foreground::credit_time(zone)?;
             foreground::renew_secret(zone)?;
-            adoption::without_daemon(zone)?;
+            offline_import::without_daemon(zone)?;
         }
         resumed = resumable(zone, request)?;
         cache::trim(zone, TrimEffort::IfDue);
@@ -206,7 +207,7 @@ fn backup_once(
     }
     let mut settled = foreground::settle_with(zone, warnings, copies, request.threads, progress)?;
     settled.failed.extend(foreground::needed_targets(zone.state(), &[checkpoint], &zone.absent()));
-    if !zone.is_aside() && zone.state().waiting_journals().next().is_some() {
+    if !zone.is_offline() && zone.state().waiting_journals().next().is_some() {
         survey::record_all(zone)?;
     }
     let retention = zone.chore(retention::apply)?;
@@ -230,7 +231,7 @@ fn backup_once(
 
 /// Warms the targets' caches with the answers that the first write needs. After a failure, they ask again then.
 fn ask_ahead(zone: &Zone) {
-    at_once::each(zone.targets().values(), |target| (target.capabilities(), target.protection().is_ok()));
+    parallel::each(zone.targets().values(), |target| (target.capabilities(), target.versioning().protection().is_ok()));
 }
 
 /// Surveys the sources before a checkpoint is opened: a backup of which all are refused changes nothing. Returns the
@@ -249,7 +250,7 @@ fn survey_all(
     let mut reachable_base = ReachableBase::of(zone, &|_| false);
     for source in request.sources.iter().filter_map(|id| zone.state().sources.get(id)) {
         match plan_source(zone, source.clone(), &options, resumed, &mut reachable_base, &progress.stop, tell) {
-            // One source in trouble must not stop the others.
+            // One source with a problem must not stop the others.
             Err(e) if e.is_about_the_source() => refused.push((source.id, e)),
             Err(e) => return Err(e),
             Ok(planned) => {
@@ -271,16 +272,16 @@ fn survey_all(
     Ok((surveyed, refused.into_iter().map(|(_, e)| e).collect()))
 }
 
-/// Resumes an interrupted checkpoint that matches the request. Any other one in the way of this device is given up.
+/// Resumes an interrupted checkpoint that matches the request. Any other one in the way of this device is abandoned.
 fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
-    put_off_others(zone)?;
+    defer_others(zone)?;
     if let Some(command) = zone.state().separation() {
         zone.propose(command)?;
     }
     let state = zone.state();
     let mut in_the_way = Vec::new();
     for checkpoint in state.running_on(zone.node()) {
-        let may_stay = !zone.is_aside() && can_run_beside(state, checkpoint, request);
+        let may_stay = !zone.is_offline() && can_run_beside(state, checkpoint, request);
         if !may_stay {
             in_the_way.push((checkpoint.id, is_same_backup(checkpoint, request)));
         }
@@ -320,11 +321,12 @@ fn is_same_backup(interrupted: &Checkpoint, request: &BackupRequest) -> bool {
 }
 
 /// Other devices read their part of an interrupted checkpoint when daemons run again.
-fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
+fn defer_others(zone: &mut Zone) -> Result<(), ZoneError> {
     let state = zone.state();
     let me = zone.node();
     let alone = |id: NodeId| if id == me { DeviceFitness::Able } else { DeviceFitness::Unasked };
-    let commands: Vec<_> = state.running_on(me).flat_map(|c| turns::let_go_of_others(state, c, me, &alone)).collect();
+    let commands: Vec<_> =
+        state.running_on(me).flat_map(|c| backup_queue::let_go_of_others(state, c, me, &alone)).collect();
     for command in commands {
         zone.propose(command)?;
     }

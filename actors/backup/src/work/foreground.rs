@@ -1,40 +1,41 @@
 //! Without a daemon, nobody copies sectors, writes heads or cleans up after a crash in the background. So a command
-//! takes the place of the actors and the leader, and works through the plan until nothing is left to do ([`settle`]).
+//! takes the place of the actors and the leader: a [`Runner`] works through the same plan, with the same executor.
 //!
-//! This file only chooses the order. The steps are those of a daemon. A target that fails must not stop the work on the
-//! others: it is left out of the next plan, and named in the result.
+//! The functions here say which part of the plan a command wants done, and add what the leader would do.
 
 mod leftovers;
+mod runner;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CopyState, Standing, State, TaskState};
-use zoneward_consensus::plan::{BACKLOG_LEN_MIN, TargetCapacities, Work, content_len, plan_for};
-use zoneward_consensus::{keyless, limits};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::limits;
+use zoneward_model::planning::plan::{TargetCapacities, Work, content_len, plan_for};
+use zoneward_model::records::{MemberState, State, TaskState};
+use zoneward_model::sources::write_only;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, SectorId, TargetId};
 use zoneward_sectors::pack::PackProgress;
+use zoneward_zone::Zone;
 use zoneward_zone::cache::{self, TrimEffort};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
-use zoneward_zone::{Zone, credited_time, secrets};
+use zoneward_zone::keys::secrets;
+use zoneward_zone::state::trusted_time;
+use zoneward_zone::util::log::{chain, dropped};
 
 pub(super) use self::leftovers::UnfinishedSectors;
 use self::leftovers::give_up_cut_work;
 pub use self::leftovers::tidy;
-use super::give_way::GiveWay;
+use self::runner::Runner;
 use super::{StepContext, StepFigures, run_one, under_lease};
 use crate::copies::copy_sector::{CopyProgress, UnfinishedCopyPolicy};
-use crate::copies::target_capacity::TargetLimits;
 use crate::heads::freshness::TargetHeads;
 use crate::heads::{settings, system};
 use crate::packing::PackEvent;
 use crate::packing::plan_source::SurveyedSources;
-use crate::repack::readers;
-use crate::repack::turns::TurnFlag;
+use crate::repack::prune_yield::PriorityFlag;
 
 /// The work that was done, and the work that failed.
 #[derive(Debug, Default)]
@@ -43,7 +44,7 @@ pub struct SettleReport {
     pub copied_bytes: u64,
     pub heads_published: u64,
     /// Messages about work that failed because of a target.
-    pub failed: Vec<String>,
+    pub failed: Vec<Text>,
 }
 
 impl SettleReport {
@@ -55,9 +56,6 @@ impl SettleReport {
         self.failed.extend(later.failed);
     }
 }
-
-/// The most rounds of planning in a row that copy no further sector of content.
-const ROUNDS_MAX: usize = 64;
 
 /// Has the executor do work under a lease of this command. `None`: the work is not open any more.
 pub(super) fn run(
@@ -94,24 +92,15 @@ fn run_within(
     };
     let fits_one_claim = (1..=limits::CLAIM_MAX).contains(&work.len());
     if let Some(node) = zone.state().nodes.get(&zone.node())
-        && node.standing == Standing::Member
+        && node.standing == MemberState::Member
         && fits_one_claim
     {
         let incarnation = node.incarnation;
         return under_lease(zone, incarnation, work, |zone, _| run_one(zone, work, cx));
     }
     // The zone grants no lease to a node that drains, nor for so many sources at once. A typed command is done all the
-    // same: the home's lock keeps others out.
+    // same: the state directory's lock keeps others out.
     run_one(zone, work, cx).map(Some)
-}
-
-/// Splits a plan into claims. Removals that follow each other are claimed together for each target.
-fn batches(mut plan: Vec<Work>) -> Vec<Vec<Work>> {
-    let removals = |a: &Work, b: &Work| matches!((a, b), (Work::RemoveCopy { .. }, Work::RemoveCopy { .. }));
-    for run in plan.chunk_by_mut(removals) {
-        run.sort_by_key(Work::target);
-    }
-    plan.chunk_by(|a, b| removals(a, b) && a.target() == b.target()).map(<[Work]>::to_vec).collect()
 }
 
 /// Reports the time that passed, unless a daemon does: no moment may count twice.
@@ -121,7 +110,7 @@ pub fn credit_time(zone: &mut Zone) -> Result<(), ZoneError> {
     }
     let home = zone.home.clone();
     let node = zone.node();
-    zone.chore(|authority| credited_time::report(authority, &home, node))
+    zone.chore(|authority| trusted_time::report(authority, &home, node))
 }
 
 /// Replaces a stale secret in a zone of one node. Several nodes need their daemons to hand it round.
@@ -139,7 +128,7 @@ pub(super) fn renew_secret(zone: &mut Zone) -> Result<(), ZoneError> {
 pub fn forget_keys(zone: &mut Zone) -> Result<(), ZoneError> {
     end_stale_leases(zone)?;
     loop {
-        let sectors = keyless::due(zone.state());
+        let sectors = write_only::due(zone.state());
         if sectors.is_empty() || zone.has_workers() {
             return Ok(());
         }
@@ -184,25 +173,16 @@ pub fn save_settings(zone: &mut Zone) -> Result<(), ZoneError> {
     if !has_settings_to_save(zone)? {
         return Ok(());
     }
-    // The next daemon goes on with a cut copy of data.
+    // The next daemon goes on with an interrupted copy of data.
     give_up_cut_work(zone, |sector| sector.system)?;
     settings::save(zone)?;
-    let away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
     let newest = zone.state().newest_systems();
-    let is_copy = |w: &Work| matches!(w, Work::Copy { sector, .. } if newest.contains(sector));
-    let is_head = |w: &Work| matches!(w, Work::Publish { .. });
-    let mut tried = BTreeSet::new();
-    // A difference is planned once its target has the base.
-    for is_due in [&is_copy as &dyn Fn(&Work) -> bool, &is_copy, &is_head] {
-        for work in plan_without(zone, &away, &TargetCapacities::default()).into_iter().filter(is_due) {
-            if !tried.insert(work) {
-                continue;
-            }
-            // The next backup plans it again, and reports a target that fails.
-            let done = run(zone, &[work], SurveyedSources::new(), 1, &Arc::default(), &mut |_| {});
-            zoneward_zone::log::dropped("bring the settings to a target", done);
-        }
-    }
+    // The next backup reports a target that fails.
+    let done = Runner::new(zone, 1, &Arc::default()).run(zone, |_, work| match work {
+        Work::Copy { sector, .. } => newest.contains(sector),
+        work => matches!(work, Work::Publish { .. }),
+    });
+    dropped("bring the settings to a target", done);
     Ok(())
 }
 
@@ -214,135 +194,29 @@ pub(super) enum CopyScope {
     OfSystemData,
 }
 
-impl CopyScope {
-    fn leave_out(self, state: &State, work: &Work) -> bool {
-        let Work::Copy { sector, .. } = work else { return false };
-        let Some(sector) = state.sectors.get(sector) else { return false };
-        self == Self::OfSystemData && !sector.system
-    }
-}
-
-/// Tells the display of progress how much waits for the targets that are here.
-fn count_waiting(state: &State, takes: &TargetCapacities, away: &BTreeSet<TargetId>, progress: &PackProgress) {
-    let mut waiting = zoneward_consensus::plan::queue::bytes(state, takes, |_| true);
-    waiting.retain(|target, _| !away.contains(target));
-    if !waiting.is_empty() {
-        let done = progress.copies.sent.load(Ordering::Relaxed) + progress.copies.skipped.load(Ordering::Relaxed);
-        progress.copies.total.store(done + waiting.values().sum::<u64>(), Ordering::Relaxed);
-    }
-}
-
 /// Like [`settle`], in a run that has read the targets' heads already, with these `warnings`.
 pub(super) fn settle_with(
     zone: &mut Zone,
-    warnings: Vec<String>,
+    warnings: Vec<Text>,
     copies: CopyScope,
     threads: usize,
     progress: &Arc<PackProgress>,
 ) -> Result<SettleReport, ZoneError> {
+    let mut runner = Runner::new(zone, threads, progress);
+    runner.shows_backlog = copies == CopyScope::All;
+    runner.run(zone, |zone, work| {
+        let is_content = content_len(zone.state(), work).is_some();
+        (copies == CopyScope::All || !is_content) && !is_deferred(zone, work)
+    })?;
+    let takes = runner.takes(zone.state());
     let mut settled = SettleReport { failed: warnings, ..SettleReport::default() };
-    let mut given_up: BTreeSet<Work> = BTreeSet::new();
-    // Targets that failed or cannot be reached. Their copies go to other targets, if there are any.
-    let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
-    let mut target_limits = TargetLimits::of(zone);
-    let mut copied = BTreeSet::new();
-    let mut give_way = GiveWay::default();
-    let mut idle_rounds = 0;
-    while idle_rounds < ROUNDS_MAX {
-        idle_rounds += 1;
-        let mut planned = plan_without(zone, &away, &target_limits.takes());
-        if target_limits.lift_freed(&planned) {
-            planned = plan_without(zone, &away, &target_limits.takes());
-        }
-        planned.retain(|work| !copies.leave_out(zone.state(), work));
-        if copies == CopyScope::All {
-            count_waiting(zone.state(), &target_limits.takes(), &away, progress);
-        }
-        planned.retain(|work| !given_up.contains(work));
-        if readers::any(&zone.home) {
-            planned.retain(|work| !readers::waits_for_them(zone.state(), work));
-        }
-        let takes = target_limits.takes();
-        // Set once the next plan may differ from this one.
-        let mut plan_again = false;
-        let mut round_len = 0;
-        for batch in batches(planned) {
-            let Some(&work) = batch.first() else { continue };
-            if progress.stop.load(Ordering::Relaxed) {
-                return Err(ZoneError::Interrupted);
-            }
-            let is_away = work.target().is_some_and(|target| away.contains(&target));
-            if is_away || !target_limits.may_take(zone.state(), &work) || is_put_off(zone, &work) {
-                continue;
-            }
-            let len = content_len(zone.state(), &work);
-            let copies_content = len.is_some();
-            let len = len.unwrap_or(0);
-            round_len += len;
-            if plan_again && copies_content && round_len >= BACKLOG_LEN_MIN {
-                // A head may be due by now, and must not wait for a long copy.
-                break;
-            }
-            let freed = batch.iter().find_map(|removal| target_limits.frees(zone.state(), removal));
-            let done = give_way.run(zone, &work, progress, |zone, progress| {
-                take_up(zone, &batch, &takes, threads, progress, &mut settled)
-            });
-            let error = match done {
-                Ok(true) => {
-                    plan_again = true;
-                    if let Some(target) = freed {
-                        target_limits.note_freed(target);
-                    }
-                    if copies_content && copied.insert(work) {
-                        idle_rounds = 0;
-                    }
-                    continue;
-                }
-                Ok(false) => {
-                    round_len -= len;
-                    given_up.extend(batch);
-                    continue;
-                }
-                Err(error) => error,
-            };
-            let message = || format!("{}: {}", describe(zone, &work), chain(&error));
-            if let Work::Copy { sector, .. } = work
-                && error.is_unreadable()
-            {
-                // No copy can be read. That is no fault of the target that was to get one more.
-                settled.failed.push(message());
-                target_limits.unreadable(sector);
-                plan_again = true;
-                given_up.extend(batch);
-            } else if target_limits.note_if_full(zone.state(), &work, &error, message) {
-                // The target still gets short sectors. Other targets may take this one.
-                plan_again = true;
-            } else if is_fault_of_target(&error) {
-                settled.failed.push(message());
-                // Another round may find another target for it.
-                if let Some(target) = work.target() {
-                    plan_again |= away.insert(target);
-                }
-                given_up.extend(batch);
-            } else {
-                return Err(error);
-            }
-        }
-        if !plan_again {
-            break;
-        }
-    }
-    let takes = target_limits.takes();
-    if give_way.has_left_copies {
-        settled.failed.push("a later backup waits for this home, and makes the remaining copies".into());
-    }
-    settled.failed.extend(target_limits.warnings(zone.state()));
-    // The zone makes the other copies of a side backup, and looks after the locks.
-    if !zone.is_aside() {
+    settled.add(runner.finish(zone.state()));
+    // The zone makes the other copies of an offline backup, and looks after the locks.
+    if !zone.is_offline() {
         name_unreachable(zone, &takes, &mut settled);
     }
     forget_keys(zone)?;
-    if !zone.is_aside() {
+    if !zone.is_offline() {
         extend_locks(zone, &mut settled);
     }
     settled.failed.extend(lost_sectors(zone.state()));
@@ -354,13 +228,14 @@ fn name_unreachable(zone: &Zone, takes: &TargetCapacities, settled: &mut SettleR
     for away in zone.unreachable() {
         let is_swapped = zone.state().targets.get(&away.target).is_some_and(|known| known.is_swapped());
         if !is_swapped && plan_for(zone.state(), takes).iter().any(|work| work.target() == Some(away.target)) {
-            settled.failed.push(format!("target {} cannot be reached and waits for its copies", away.name));
+            settled.failed.push(t!("target {} cannot be reached and waits for its copies", away.name));
         }
     }
 }
 
-/// True for a copy that would let a prune hold up a backup: the prune is unfinished, or a backup waits for the home.
-fn is_put_off(zone: &Zone, work: &Work) -> bool {
+/// True for a copy that would let a prune hold up a backup: the prune is unfinished, or a backup waits for the state
+/// directory.
+fn is_deferred(zone: &Zone, work: &Work) -> bool {
     let Work::Copy { sector, .. } = work else { return false };
     let Some(sector) = zone.state().sectors.get(sector) else { return false };
     let Some(checkpoint) = zone.state().checkpoints.get(&sector.checkpoint) else { return false };
@@ -372,7 +247,7 @@ fn is_put_off(zone: &Zone, work: &Work) -> bool {
     if checkpoint.is_running() && !must_move {
         return true;
     }
-    TurnFlag::BackupWaits.is_set(zone.home.dir())
+    PriorityFlag::BackupWaits.is_set(zone.home.dir())
 }
 
 /// Extends the locks in buckets, and brings back hidden files. It comes last, so that it sees this run's deletions.
@@ -380,16 +255,16 @@ fn extend_locks(zone: &Zone, settled: &mut SettleReport) {
     for (id, target) in zone.targets() {
         let name = name(zone, *id);
         match crate::copies::bucket_locks::protect(zone.state(), *id, &**target, true, None) {
-            Ok(round) => settled.failed.extend(round.guard.alarms().iter().map(|c| format!("target {name}: {c}"))),
-            Err(e) => settled.failed.push(format!("target {name}: {}", chain(&e))),
+            Ok(round) => settled.failed.extend(round.guard.alarms().iter().map(|c| t!("target {name}: {c}"))),
+            Err(e) => settled.failed.push(t!("target {name}: {}", chain(&e))),
         }
     }
 }
 
 /// The warning about lost sectors that the newest checkpoint builds on.
-pub fn lost_sectors(state: &State) -> Vec<String> {
+pub fn lost_sectors(state: &State) -> Vec<Text> {
     let text = |sector| {
-        format!(
+        t!(
             "sector {}: no whole copy is left, and the newest backup needs it: the next zoneward backup stores \
              its files again if their source still has them",
             short(sector)
@@ -399,10 +274,10 @@ pub fn lost_sectors(state: &State) -> Vec<String> {
 }
 
 /// The warnings about absent targets without which the sources that these checkpoints read cannot be restored.
-pub fn needed_targets(state: &State, checkpoints: &[CheckpointId], absent: &BTreeSet<TargetId>) -> Vec<String> {
+pub fn needed_targets(state: &State, checkpoints: &[CheckpointId], absent: &BTreeSet<TargetId>) -> Vec<Text> {
     let tasks = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| &c.tasks);
     let needed = state.needed_by(tasks.filter(|t| t.state == TaskState::Done).flat_map(|t| &t.layers)).0;
-    let text = |name: &str| format!("a part of this backup lies only on target {name}, which is away");
+    let text = |name: &str| t!("a part of this backup lies only on target {name}, which is away");
     state.targets_with(&(&needed & &state.only_among(absent))).iter().map(|t| text(&t.name)).collect()
 }
 
@@ -421,54 +296,6 @@ pub(super) fn is_fault_of_target(e: &ZoneError) -> bool {
     }
 }
 
-/// Plans as if these targets were paused, so that the others get their copies.
-fn plan_without(zone: &Zone, away: &BTreeSet<TargetId>, takes: &TargetCapacities) -> Vec<Work> {
-    if away.is_empty() && !zone.is_aside() {
-        return plan_for(zone.state(), takes);
-    }
-    let mut view = if zone.is_aside() { super::side_backup::own_part(zone.state()) } else { zone.state().clone() };
-    for target in view.targets.values_mut() {
-        if away.contains(&target.id) {
-            target.paused = true;
-        }
-    }
-    for cut in zone.state().copies.unsettled().filter(|c| c.state == CopyState::Open && away.contains(&c.target)) {
-        view.copies.remove(&cut.id);
-    }
-    plan_for(&view, takes)
-}
-
-/// Does and counts planned work of the kinds that follow the packing. Returns false if the work is left undone.
-fn take_up(
-    zone: &mut Zone,
-    work: &[Work],
-    takes: &TargetCapacities,
-    threads: usize,
-    progress: &Arc<PackProgress>,
-    settled: &mut SettleReport,
-) -> Result<bool, ZoneError> {
-    match work.first() {
-        Some(&Work::FinishCheckpoint { checkpoint }) => zone.propose(Command::FinishCheckpoint { checkpoint })?,
-        Some(
-            first @ (Work::Copy { .. } | Work::WriteSystem { .. } | Work::Publish { .. } | Work::RemoveCopy { .. }),
-        ) => {
-            let Some(done) = run_within(zone, work, takes, SurveyedSources::new(), threads, progress, &mut |_| {})?
-            else {
-                return Ok(false);
-            };
-            settled.copied_bytes += done.copied_bytes;
-            settled.heads_published += done.heads_published;
-            settled.failed.extend(done.warnings);
-            if matches!(first, Work::Copy { .. }) {
-                settled.copies_made += 1;
-            }
-        }
-        // A cut checkpoint is left to the next backup, which knows what was asked for. Only daemons stage and audit.
-        _ => return Ok(false),
-    }
-    Ok(true)
-}
-
 fn name(zone: &Zone, target: TargetId) -> String {
     zone.state().targets.get(&target).map_or_else(|| target.to_string(), |t| t.name.clone())
 }
@@ -477,17 +304,17 @@ fn short(sector: SectorId) -> String {
     sector.to_string().chars().take(8).collect()
 }
 
-pub(super) fn describe(zone: &Zone, work: &Work) -> String {
+pub(super) fn describe(zone: &Zone, work: &Work) -> Text {
     match *work {
-        Work::Copy { sector, target } => format!("copying sector {} to {}", short(sector), name(zone, target)),
-        Work::Publish { target } => format!("publishing the head on {}", name(zone, target)),
-        Work::RemoveCopy { target, .. } => format!("removing leftovers on {}", name(zone, target)),
-        Work::WriteSystem { .. } => "writing the system data".into(),
+        Work::Copy { sector, target } => t!("copying sector {} to {}", short(sector), name(zone, target)),
+        Work::Publish { target } => t!("publishing the head on {}", name(zone, target)),
+        Work::RemoveCopy { target, .. } => t!("removing leftovers on {}", name(zone, target)),
+        Work::WriteSystem { .. } => t!("writing the system data"),
         Work::FinishCheckpoint { .. }
         | Work::ResumeCheckpoint { .. }
         | Work::StoreCheckpoint { .. }
         | Work::Stage { .. }
         | Work::Audit { .. }
-        | Work::Pack { .. } => "finishing the backup".into(),
+        | Work::Pack { .. } => t!("finishing the backup"),
     }
 }

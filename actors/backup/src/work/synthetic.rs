@@ -7,28 +7,28 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, TaskState};
-use zoneward_consensus::owner::OwnerWord;
-use zoneward_consensus::plan::Work;
-use zoneward_consensus::redundancy::{MissingCopy, missing_copies, waits_in_vain};
+use zoneward_model::commands::Command;
+use zoneward_model::commands::owner_approval::OwnerApproval;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{Checkpoint, TaskState};
+use zoneward_model::retention::redundancy::{MissingCopy, missing_copies, waits_in_vain};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::PackProgress;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::{chain, dropped};
 
 use super::checkpoint::seq_of;
 use super::foreground::{self, SettleReport};
-use crate::heads::adoption;
 use crate::heads::freshness::TargetHeads;
+use crate::heads::offline_import;
 use crate::packing::plan_source::SurveyedSources;
-use crate::repack::awaited;
+use crate::repack::awaited_copies;
 use crate::repack::plan::unfinished;
+use crate::repack::prune_yield::PriorityFlag;
 use crate::repack::rewrite::{self, RewriteReport};
-use crate::repack::turns::TurnFlag;
 
 /// The result of a synthetic checkpoint.
 #[derive(Debug)]
@@ -41,27 +41,27 @@ pub struct SyntheticReport {
     pub settled: SettleReport,
 }
 
-/// Makes a synthetic checkpoint. A checkpoint that was cut is given up for it. `None`: a prune has given way to a
-/// backup, and can be resumed.
+/// Makes a synthetic checkpoint. A checkpoint that was interrupted is abandoned for it. `None`: a prune has given way
+/// to a backup, and can be resumed.
 pub fn synthesize(
     zone: &mut Zone,
     checkpoint: CheckpointId,
     max_waste: Option<u8>,
-    owner: Option<OwnerWord>,
+    owner: Option<OwnerApproval>,
     threads: usize,
     progress: &Arc<PackProgress>,
 ) -> Result<Option<SyntheticReport>, ZoneError> {
     TargetHeads::read(zone).refuse_older_home(zone, false)?;
     give_up_cut(zone)?;
     foreground::credit_time(zone)?;
-    adoption::without_daemon(zone)?;
+    offline_import::without_daemon(zone)?;
     fsx::point("open-rewrite:before");
     zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
     fsx::point("open-rewrite:after");
     finish_synthetic(zone, checkpoint, threads, progress)
 }
 
-/// Continues a prune that was cut. The result is like that of [`synthesize`].
+/// Continues a prune that was interrupted. The result is like that of [`synthesize`].
 pub fn resume_prune(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -72,7 +72,7 @@ pub fn resume_prune(
     zone.propose(Command::ResumeCheckpoint { checkpoint })?;
     foreground::tidy(zone)?;
     foreground::credit_time(zone)?;
-    adoption::without_daemon(zone)?;
+    offline_import::without_daemon(zone)?;
     finish_synthetic(zone, checkpoint, threads, progress)
 }
 
@@ -105,11 +105,11 @@ fn finish_synthetic(
             give_up(zone, checkpoint)?;
             return Err(ZoneError::Sector(NOT_COPIED.into()));
         }
-        if TurnFlag::BackupWaits.is_set(zone.home.dir()) {
+        if PriorityFlag::BackupWaits.is_set(zone.home.dir()) {
             return Ok(None);
         }
-        if !awaited::waits_as_planned(zone.state()) {
-            settled.failed.extend(awaited::waiting_message(zone.state()));
+        if !awaited_copies::waits_as_planned(zone.state()) {
+            settled.failed.extend(awaited_copies::waiting_message(zone.state()));
         }
         let seq = seq_of(zone, checkpoint);
         return Ok(Some(SyntheticReport { checkpoint, seq, is_waiting: true, rewritten, settled }));
@@ -128,7 +128,8 @@ fn finish_synthetic(
 
 const NOT_COPIED: &str = "the repacked data could not be copied to every target that needs it, so it is discarded. All backups stay as they are";
 
-/// Makes the copies that a synthetic checkpoint waits for, on the targets at hand, until a backup wants the home.
+/// Makes the copies that a synthetic checkpoint waits for, on the targets at hand, until a backup wants the state
+/// directory.
 fn make_awaited_copies(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -140,7 +141,7 @@ fn make_awaited_copies(
     usable.retain(|target| zone.target(*target).is_some());
     let mut tried = BTreeSet::new();
     while let Some(running) = zone.state().checkpoints.get(&checkpoint)
-        && !TurnFlag::BackupWaits.is_set(zone.home.dir())
+        && !PriorityFlag::BackupWaits.is_set(zone.home.dir())
     {
         let to_usable_target = |copy: MissingCopy| {
             let target = copy.targets.into_iter().find(|target| usable.contains(target))?;
@@ -159,7 +160,7 @@ fn make_awaited_copies(
                 return Err(e);
             }
             Err(e) if foreground::is_fault_of_target(&e) => {
-                report.failed.push(format!("{}: {}", foreground::describe(zone, &work), chain(&e)));
+                report.failed.push(t!("{}: {}", foreground::describe(zone, &work), chain(&e)));
                 usable.retain(|target| Some(*target) != work.target());
             }
             Err(e) => return Err(e),

@@ -7,11 +7,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use zoneward_consensus::limits::CLAIM_MAX;
-use zoneward_consensus::model::{CheckpointKind, CheckpointState, Source, Standing};
+use zoneward_base::message::Text;
 use zoneward_consensus::store::Store;
+use zoneward_model::limits::CLAIM_MAX;
+use zoneward_model::records::{CheckpointKind, CheckpointState, MemberState, Source};
 use zoneward_sectors::ids::SourceId;
-use zoneward_sectors::owner::RsaSize;
+use zoneward_sectors::keys::owner::RsaSize;
 use zoneward_targets::Url;
 use zoneward_zone::init::{NewZone, TargetAccess, create_target, init, record_target};
 
@@ -70,7 +71,7 @@ fn back_up(
 /// Backs up, and checks that the checkpoint is published and that no lease stays.
 fn published(zone: &mut Zone, tell: &mut dyn FnMut(PackEvent<'_>)) -> BackupReport {
     let report = back_up(zone, &Arc::default(), tell).unwrap();
-    assert_eq!(report.settled.failed, Vec::<String>::new());
+    assert_eq!(report.settled.failed, Vec::<Text>::new());
     assert_eq!(zone.state().checkpoints[&report.checkpoint.unwrap()].state, CheckpointState::Published);
     assert!(zone.state().leases.is_empty());
     report
@@ -102,6 +103,23 @@ fn a_backup_without_a_daemon_packs_under_a_lease_and_ends_it() {
     });
     assert_eq!(held, [Work::Pack { checkpoint: report.checkpoint.unwrap(), source: report.sources[0].source }]);
     assert_eq!((report.settled.copies_made, report.settled.heads_published), (2, 2));
+}
+
+#[test]
+fn a_publisher_that_was_overtaken_leaves_the_newer_head() {
+    use crate::heads::{freshness, system};
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    published(&mut zone, &mut |_| {});
+    let old = zone.state().head.clone().unwrap();
+    let pointer = system::signed(&mut zone, &old).unwrap();
+    fs::write(folder(dir.path(), 0).join("new"), "new").unwrap();
+    published(&mut zone, &mut |_| {});
+    let (id, target) = zone.targets().iter().map(|(id, target)| (*id, target.clone())).next().unwrap();
+    let alias = zone.keys().alias(id);
+    let newest = freshness::read_head(&*target, alias).unwrap();
+    assert!(!system::put_head(&mut zone, id, (&old, pointer), &Default::default()).unwrap().is_written);
+    assert_eq!(freshness::read_head(&*target, alias).unwrap(), newest);
 }
 
 #[test]
@@ -152,7 +170,7 @@ fn more_sources_than_a_lease_holds_are_backed_up_together() {
 fn a_node_that_drains_still_does_a_typed_backup() {
     let dir = tempfile::tempdir().unwrap();
     let mut zone = zone(dir.path(), 1);
-    zone.propose(Command::SetNode { node: zone.node(), name: None, standing: Some(Standing::Draining) }).unwrap();
+    zone.propose(Command::SetNode { node: zone.node(), name: None, standing: Some(MemberState::Draining) }).unwrap();
     assert_eq!(published(&mut zone, &mut |_| {}).sources.len(), 1);
 }
 
@@ -200,14 +218,16 @@ fn cached_catalog_parts_of_a_failed_backup_do_not_stay() {
 fn a_check_names_a_target_without_the_owners_key() {
     let dir = tempfile::tempdir().unwrap();
     let mut zone = zone(dir.path(), 0);
-    // An adding that was cut before the key.
+    // An adding that was interrupted before the key.
     let place = TargetAccess { url: Url::from_path(&dir.path().join("three")).unwrap(), credentials: None };
     let target = create_target(&place, false).unwrap();
     let keys = zone.keys().clone();
     record_target(&mut zone, &keys, "three", &place, None, target.clone()).unwrap();
     let findings = check(&zone, CheckDepth::Metadata, 1, &CheckProgress::default()).unwrap().findings;
     assert!(
-        findings.iter().any(|f| f.target == Some(target.id()) && f.what.contains("no sealed key of the owner")),
+        findings
+            .iter()
+            .any(|f| f.target == Some(target.id()) && f.what.english().contains("no sealed key of the owner")),
         "{findings:?}"
     );
 }
@@ -223,7 +243,7 @@ fn freed_copies_leave_together_and_stored_ones_never() {
     assert!(zone.propose(Command::RemovedCopies { copies: copies.clone() }).unwrap_err().is_refusal());
 
     for copy in state.copies.select_mut(|c| c.target == target) {
-        copy.state = zoneward_consensus::model::CopyState::Abandoned;
+        copy.state = zoneward_model::records::CopyState::Abandoned;
         copy.lease = None;
     }
     let store = Store::seed(&dir.path().join("seeded"), state, zone.node()).unwrap();

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries};
-use zoneward_sectors::entry::{Entry, EntryKind, is_at_or_below, path_cmp};
 use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, is_at_or_below, path_cmp};
 use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::catalogs::seek::parts_begun;
 
@@ -54,7 +54,7 @@ impl LayerChain {
         Ok(LayerCursor { parts, part: (layer, part), block, from, rows: BlockCursor::default() })
     }
 
-    /// The entries from `path` on, as long as they lie in `top`.
+    /// The entries from `path` on, as long as they are in `top`.
     pub fn range(&self, path: &[u8], top: &[u8]) -> Result<MergedEntries, CatalogError> {
         let run = |layer: &LayerId| -> LineStream {
             let lines = or_error(self.layer_from(*layer, path));
@@ -122,7 +122,7 @@ impl LayerChain {
         while all.len() < limit {
             let mut entries = match (ahead.take(), all.last().map(Vec::as_slice).or(after)) {
                 (Some(entries), _) => entries,
-                // A zero byte sorts right after the slash, so this skips all that lies below the last child.
+                // A zero byte sorts right after the slash, so this skips all that is below the last child.
                 (None, Some(last_child)) => self.range(&[last_child, b"\0"].concat(), dir)?,
                 (None, None) => self.range(dir, dir)?,
             };

@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use zoneward_sectors::entry::Entry;
-use zoneward_sectors::extents::Extents;
 use zoneward_sectors::restore::{FilePiece, InOrder, NoReadableCopy};
+use zoneward_sectors::tree::entry::Entry;
+use zoneward_sectors::tree::extents::Extents;
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 /// The pieces of a file from [`super::History::entry`]. About `ahead` bytes are read before they are asked for.
 pub fn content(zone: &Zone, file: Entry, ahead: u64) -> InOrder {
@@ -47,7 +47,7 @@ impl ContentQueue {
     fn join(&self) -> JoinedFiles {
         let in_memory: Vec<_> = self.files.iter().map_while(Extents::as_slice).collect();
         let (count, extents) = match in_memory.len() {
-            // A list that lies in a temporary file is not copied.
+            // A list that is in a temporary file is not copied.
             0 => (1, self.files.front().cloned().unwrap_or_default()),
             count => (count, Extents::from(in_memory.concat())),
         };
@@ -84,5 +84,5 @@ impl ContentQueue {
 }
 
 fn too_short() -> NoReadableCopy {
-    NoReadableCopy { why: "a reading thread ended unexpectedly".into(), damage: false, owner_only: false }
+    NoReadableCopy { why: t!("a reading thread ended unexpectedly"), damage: false, owner_only: false }
 }

@@ -6,10 +6,10 @@
 use std::borrow::Borrow;
 use std::collections::HashSet;
 
-use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::{absolute, is_within};
+use zoneward_zone::util::paths::{absolute, is_within};
 
 use super::{CheckpointRef, History, HistoryItem, LastSighting, NameFilter};
 use crate::HeldSource;

@@ -7,12 +7,12 @@
 
 use std::collections::HashMap;
 
-use zoneward_consensus::model::Checkpoint;
-use zoneward_consensus::names::inside;
+use zoneward_model::records::Checkpoint;
+use zoneward_model::sources::names::inside;
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::entry::{EntryKind, is_at_or_below, path_cmp};
+use zoneward_sectors::tree::entry::{EntryKind, is_at_or_below, path_cmp};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use super::chain::LayerChain;
 use super::{History, HistoryItem};
@@ -172,7 +172,7 @@ impl History {
     }
 }
 
-/// The paths of those names that lie in a source, in path order, each with its name's number.
+/// The paths of those names that are in a source, in path order, each with its name's number.
 fn paths_in<'a>(held: &HeldSource, names: &[Vec<u8>], places: &'a [Vec<u8>]) -> Vec<(&'a [u8], usize)> {
     let top = inside(&held.name);
     let within =

@@ -19,8 +19,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, Meta, Stamp, path_cmp};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Meta, Stamp, path_cmp};
 
 /// Lines in a block. Unit tests take few, so that small trees have many borders.
 const ROWS: usize = if cfg!(test) { 3 } else { 256 };
@@ -86,7 +86,7 @@ fn checksum(identity: &str, body: &[u8]) -> [u8; SUM_LEN] {
 }
 
 fn unreadable() -> CatalogError {
-    io::Error::other("an index cannot be decoded: delete the files catalogs/*.idx in the home").into()
+    io::Error::other(t!("an index cannot be decoded: delete the files catalogs/*.idx in the home")).into()
 }
 
 impl PartIndex {

@@ -1,6 +1,7 @@
 //! One lost catalog must not make the whole history unreadable. So a question about all backups skips such a backup,
 //! and remembers its number: the caller can then warn that the answer may lack versions.
 
+use zoneward_base::message::Text;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::NoReadableCopy;
 
@@ -19,7 +20,7 @@ pub(super) fn loss(seqs: impl IntoIterator<Item = u64>) -> Option<NoReadableCopy
     if let Some(more) = named.get_mut(NAMED_MAX) {
         "…".clone_into(more);
     }
-    let why = format!("these backups have lost their list of files: {}", named.join(", "));
+    let why = t!("these backups have lost their list of files: {}", Text::join(named.iter(), ", "));
     Some(NoReadableCopy { why, damage: true, owner_only: false })
 }
 

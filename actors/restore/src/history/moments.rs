@@ -1,7 +1,7 @@
 //! Adds the moments of continuous folders to the history, so that people find versions which no backup saw (decision
 //! 0305).
 //!
-//! Older moments lie in folds. A fold is a catalog, so it is read through an index like a backup. Newer ones lie in
+//! Older moments are in folds. A fold is a catalog, so it is read through an index like a backup. Newer ones are in
 //! journals, of which only the catalog lines are read. An unreadable fold or record must not hide the other files: it
 //! becomes a *doubt*, which is shown with the answer.
 
@@ -13,16 +13,17 @@ use parking_lot::Mutex;
 use zoneward_backup::journal::changes::TimelineSectors;
 use zoneward_backup::journal::saves::{folded_line, folded_moment, moment_folder};
 use zoneward_backup::journal::timeline::{MomentRun, Timeline};
-use zoneward_backup::ruin::{RuinedMoments, in_newest_moment};
-use zoneward_consensus::model::{Checkpoint, Layer, LayerPart, Source, State, TaskState};
+use zoneward_backup::ransomware::{CorruptedMoments, in_newest_moment};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Layer, LayerPart, Source, State, TaskState};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries};
-use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::journal::Moment as Recorded;
+use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::log::chain;
+use zoneward_zone::util::paths::is_within;
 
 use super::chain::{LayerChain, LineStream};
 use super::index::{PartIndex, as_indexed};
@@ -40,11 +41,11 @@ pub(super) struct HistoryMoments {
     pub sources: Vec<SourceId>,
     /// For each base of a source: the first checkpoint that holds it, and the number of the last.
     pub bases: HashMap<(SourceId, CheckpointId), (CheckpointRef, u64)>,
-    doubts: Mutex<Vec<String>>,
+    doubts: Mutex<Vec<Text>>,
 }
 
 impl HistoryMoments {
-    fn doubt(&self, why: String) {
+    fn doubt(&self, why: Text) {
         let mut all = self.doubts.lock();
         if all.len() < DOUBTS_MAX && !all.contains(&why) {
             all.push(why);
@@ -79,8 +80,9 @@ fn caught_up(zone: &Zone, timeline: &Timeline) -> Result<Option<Zone>, ZoneError
 }
 
 impl History {
-    /// Adds the moments of these sources, as far as the zone's targets and its home have them. Without a source,
-    /// nobody is asked. If a backup has taken over moments meanwhile, the history goes on to the state that has it.
+    /// Adds the moments of these sources, as far as the zone's targets and its state directory have them. Without a
+    /// source, nobody is asked. If a backup has taken over moments meanwhile, the history goes on to the state that has
+    /// it.
     pub fn with_moments(mut self, zone: &Zone, sources: &[SourceId]) -> Result<Self, ZoneError> {
         if sources.is_empty() {
             return Ok(self);
@@ -111,7 +113,7 @@ impl History {
     }
 
     /// The folders whose newest moments have ruin that no backup has judged yet.
-    pub fn ruined_moments(&self, zone: &Zone) -> Result<Vec<RuinedMoments>, ZoneError> {
+    pub fn corrupted_moments(&self, zone: &Zone) -> Result<Vec<CorruptedMoments>, ZoneError> {
         let mut all = Vec::new();
         let Some(moments) = &self.moments else { return Ok(all) };
         let newer = caught_up(zone, &moments.changes.timeline)?;
@@ -126,7 +128,7 @@ impl History {
     }
 
     /// Why the answers so far may lack versions.
-    pub fn doubts(&self) -> Vec<String> {
+    pub fn doubts(&self) -> Vec<Text> {
         let of_moments = self.moments.iter().flat_map(|moments| moments.doubts.lock().clone());
         self.loss().map(|loss| loss.why).into_iter().chain(of_moments).collect()
     }

@@ -1,7 +1,7 @@
-//! Gets the index of a catalog part at the least cost: from a cache in memory, from a file in the home, or by reading
-//! the part. Targets are opened only if the part has no local copy.
+//! Gets the index of a catalog part at the least cost: from a cache in memory, from a file in the state directory, or
+//! by reading the part. Targets are opened only if the part has no local copy.
 //!
-//! An index reveals file names, so it must not outlive its layer. It lies beside the part's local copy, and its name
+//! An index reveals file names, so it must not outlive its layer. It is beside the part's local copy, and its name
 //! begins with the layer's id too, so whatever deletes or wipes those copies takes it along. No lock is needed: all
 //! writers write the same bytes, and readers check them.
 
@@ -13,26 +13,27 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::{Layer, LayerPart, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Layer, LayerPart, State};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, SectorTable};
-use zoneward_sectors::entry::Entry;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
+use zoneward_sectors::tree::entry::Entry;
 use zoneward_zone::cache::{self, CacheLimit, INDEX_EXTENSION, is_local, may_keep_index};
 use zoneward_zone::catalogs::seek::Seeker;
-use zoneward_zone::catalogs::{LayerParts, fetch_part, local_part_in, room_for};
-use zoneward_zone::copy_reader::SectorOpener;
+use zoneward_zone::catalogs::{LayerParts, fetch_part, local_part_in, space_for};
 use zoneward_zone::home::Home;
-use zoneward_zone::log::{chain, dropped};
-use zoneward_zone::read_only::LateOpener;
+use zoneward_zone::state::read_only::LateOpener;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::log::{chain, dropped};
 
 use super::QueryProgress;
 use super::index::{IndexBlock, PartIndex, as_indexed};
 
 /// Bytes that each cache in memory holds at most.
 const CACHE_MAX: usize = 16 << 20;
-/// A cache is full with these bytes already, once it has room for a value of each layer of a chain. The blocks of a
+/// A cache is full with these bytes already, once it has space for a value of each layer of a chain. The blocks of a
 /// page of large folders take two thirds of it.
 const CACHE_USUAL: usize = 3 << 20;
 const VALUES_MIN: usize = 20;
@@ -68,7 +69,7 @@ pub(super) struct IndexedParts {
 /// Opens the targets when the first part has no local copy.
 struct LateTargets {
     connect: LateOpener,
-    opener: OnceLock<Result<SectorOpener, String>>,
+    opener: OnceLock<Result<SectorOpener, Text>>,
 }
 
 impl LateTargets {
@@ -129,8 +130,8 @@ impl IndexedParts {
         layers.iter().filter_map(|l| self.state.layers.get(l)).all(|l| l.parts.iter().all(|p| is_open(l, p)))
     }
 
-    /// Whether a part of these layers has no intact copy, and can be read neither from the home nor from a damaged
-    /// copy.
+    /// Whether a part of these layers has no intact copy, and can be read neither from the state directory nor from a
+    /// damaged copy.
     pub fn are_lost(&self, layers: &[LayerId]) -> bool {
         let gone = self.gone.get_or_init(|| self.state.gone());
         if gone.is_empty() {
@@ -164,7 +165,7 @@ impl IndexedParts {
         let home = self.home.clone();
         let targets = self.targets.clone();
         let read =
-            move |part: &LayerPart| match local_part_in(&home.catalog_part(id.0, part.part), part, room_for(part)) {
+            move |part: &LayerPart| match local_part_in(&home.catalog_part(id.0, part.part), part, space_for(part)) {
                 Some(bytes) => Ok(bytes),
                 None => fetch_part(&targets.opener()?, part),
             };
@@ -239,7 +240,7 @@ impl IndexedParts {
         Ok(index)
     }
 
-    /// Saves the index of a part, if that is missing and may be kept. False if the home does not take it.
+    /// Saves the index of a part, if that is missing and may be kept. False if the state directory does not take it.
     pub fn prepare(&self, id: PartId) -> Result<bool, CatalogError> {
         let (layer, part) = self.record(id)?;
         let path = self.path_of(layer, part);
@@ -250,7 +251,7 @@ impl IndexedParts {
         Ok(path.exists())
     }
 
-    /// The parts of recent backups that the home has a copy of but no index, with their lengths.
+    /// The parts of recent backups that the state directory has a copy of but no index, with their lengths.
     pub fn local_without_index(&self) -> Vec<(PartId, u64)> {
         let lacks = |layer: &Layer, part: &LayerPart| {
             !is_short(layer, part) && is_local(&self.home, layer, part) && !self.path_of(layer, part).exists()

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, HashSet};
 
 use zoneward_backup::journal::saves::ROOT_NAME;
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::entry::EntryKind;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::journal::Moment as Recorded;
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::{absolute, is_within};
+use zoneward_zone::util::paths::{absolute, is_within};
 
 use super::moments::every_position;
 use super::{CheckpointRef, History, HistoryItem, SearchTerms};

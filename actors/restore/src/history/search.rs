@@ -13,19 +13,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 
 use parking_lot::Mutex;
-use zoneward_consensus::devices::bare;
+use zoneward_model::sources::path_clashes::bare;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries};
-use zoneward_sectors::entry::EntryKind;
-use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{CheckpointId, LayerId};
+use zoneward_sectors::scan::glob::{Excludes, PatternError};
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::dropped;
-use zoneward_zone::paths::absolute;
+use zoneward_zone::util::log::dropped;
+use zoneward_zone::util::paths::absolute;
 
 use super::chain::LineStream;
 use super::index::PartIndex;
+use super::normalize::plain;
 use super::parts::{IndexedParts, PartId, weight};
-use super::plain::plain;
 use super::walk::{BranchSource, BranchWalk, MergeContext, everything, merge, overlap, sides};
 use super::{CheckpointRef, History, HistoryItem, LastSighting, NameFilter, aside, or_error};
 use crate::HeldSource;
@@ -190,8 +190,8 @@ impl HistorySearch<'_> {
             let save = saves.remove(&item.name);
             all.extend(LastSighting::later(Some(LastSighting::of(last, item)), save));
         }
-        let room = limit.saturating_sub(all.len());
-        all.extend(saves.into_values().filter_map(|save| LastSighting::later(None, Some(save))).take(room));
+        let space = limit.saturating_sub(all.len());
+        all.extend(saves.into_values().filter_map(|save| LastSighting::later(None, Some(save))).take(space));
         Ok(all)
     }
 
@@ -251,7 +251,7 @@ impl HistorySearch<'_> {
         side.chain.layers.iter().map(|layer| self.scanner.candidates(*layer)).collect()
     }
 
-    /// The context of the candidates that lie in several sources; `None` if it is too large.
+    /// The context of the candidates that are in several sources; `None` if it is too large.
     fn context(&self, sides: &[BranchSource]) -> Result<Option<MergeContext>, ZoneError> {
         let mut context = MergeContext::default();
         if sides.len() < 2 {
@@ -304,7 +304,7 @@ impl Scanner {
         known.weight = known.found.values().map(|found| found.weight).sum();
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         self.known.lock().weight < REMEMBERED_MAX
     }
 
@@ -324,7 +324,7 @@ impl Scanner {
             None => self.in_index(&self.parts.load(part)?)?,
         });
         self.parts.watch.done.fetch_add(1, Ordering::Relaxed);
-        if self.has_room() {
+        if self.has_space() {
             let mut known = self.known.lock();
             known.weight += found.weight;
             known.found.insert(part, found.clone());
@@ -352,7 +352,7 @@ impl Scanner {
         Ok(Candidates { weight: weight(&lines) + size_of_val(&rest[..]), lines, rest })
     }
 
-    /// Scans new parts in parallel, as long as the cache has room for their candidates.
+    /// Scans new parts in parallel, as long as the cache has space for their candidates.
     fn scan_ahead(
         self: &Arc<Self>,
         layers: impl Iterator<Item = LayerId>,
@@ -381,7 +381,7 @@ impl Scanner {
     /// Takes parts from a list that other threads take from too. A failure ends the list for all.
     fn scan_some(&self, (todo, next): &(Vec<PartId>, AtomicUsize), enough: usize) -> Result<(), CatalogError> {
         while let Some(part) = todo.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if !self.has_room() || self.has_enough(enough) {
+            if !self.has_space() || self.has_enough(enough) {
                 break;
             }
             if let Err(e) = self.scan(*part) {

@@ -6,17 +6,17 @@
 
 use std::iter::Peekable;
 
-use zoneward_consensus::names;
-use zoneward_sectors::entry::{Entry, EntryKind, Stamp, is_at_or_below, is_below, path_cmp};
+use zoneward_model::sources::names;
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::path_display::show_path;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Stamp, is_at_or_below, is_below, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use super::{History, or_error};
-use crate::fetched::has_no_modes;
 use crate::held_by;
+use crate::safeguards::remote_files::has_no_modes;
 use crate::tree::{Branch, BranchEntry, Subtrees, ancestors, dates, join};
 
 type Stored<'a> = Box<dyn Iterator<Item = Result<Entry, ZoneError>> + 'a>;

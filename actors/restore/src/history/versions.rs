@@ -3,13 +3,13 @@
 //! Consecutive checkpoints with the same content are one version. A version must not span a checkpoint that cannot be
 //! read, because that one may have had other content.
 
-use zoneward_consensus::model::Checkpoint;
+use zoneward_model::records::Checkpoint;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_zone::errors::ZoneError;
 
+use super::expiry::{Expiry, RetentionOutlook};
 use super::follow::NameVerdict;
-use super::kept::{KeptUntil, RetentionOutlook};
 use super::lost::loss;
 use super::{History, HistoryItem};
 
@@ -29,7 +29,7 @@ pub struct PathVersion {
     pub first: CheckpointRef,
     pub last: CheckpointRef,
     /// The longest time for which one of them is kept.
-    pub kept: KeptUntil,
+    pub kept: Expiry,
 }
 
 /// The history of a path.
@@ -45,7 +45,7 @@ pub struct PathVersions {
 
 /// The history of a path in short.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Past {
+pub struct PathHistorySummary {
     /// Its versions in all checkpoints. One in which it was gone is not counted.
     pub versions: usize,
     /// The last checkpoint, up to the one that was asked about, that holds it.
@@ -65,7 +65,7 @@ impl PathVersions {
     }
 
     /// Adds consecutive checkpoints with one verdict.
-    fn add(&mut self, run: &[&Checkpoint], verdict: NameVerdict, kept: KeptUntil) {
+    fn add(&mut self, run: &[&Checkpoint], verdict: NameVerdict, kept: Expiry) {
         let item = match verdict {
             NameVerdict::Open(item) => item,
             NameVerdict::Closed => return self.closed.extend(run.iter().map(|c| CheckpointRef::of(c))),
@@ -98,14 +98,14 @@ impl History {
         let mut all = vec![PathVersions::default(); names.len()];
         let outlook = RetentionOutlook::of_now(self.state());
         self.follow(names, |i, run, seen| {
-            all[i].add(run, seen, run.iter().map(|c| outlook.of(c)).max().unwrap_or(KeptUntil::NoEnd));
+            all[i].add(run, seen, run.iter().map(|c| outlook.of(c)).max().unwrap_or(Expiry::NoEnd));
         })?;
         Ok(all)
     }
 
     /// The histories of many names, in one pass over the checkpoints. `up_to` is a checkpoint's number.
-    pub fn pasts(&self, names: &[Vec<u8>], up_to: u64) -> Result<Vec<Past>, ZoneError> {
-        let mut all = vec![(Past::default(), PathVersions::default()); names.len()];
+    pub fn pasts(&self, names: &[Vec<u8>], up_to: u64) -> Result<Vec<PathHistorySummary>, ZoneError> {
+        let mut all = vec![(PathHistorySummary::default(), PathVersions::default()); names.len()];
         self.follow(names, |i, run, seen| {
             let (past, newest) = &mut all[i];
             if let NameVerdict::Open(Some(item)) = &seen
@@ -114,7 +114,7 @@ impl History {
                 past.last = Some((CheckpointRef::of(c), item.clone()));
             }
             let before = newest.all.len();
-            newest.add(run, seen, KeptUntil::NoEnd);
+            newest.add(run, seen, Expiry::NoEnd);
             past.versions += newest.all[before..].iter().filter(|v| v.item.is_some()).count();
             // The next run is compared with the last one only.
             newest.all.drain(..newest.all.len().saturating_sub(1));

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use zoneward_sectors::catalog::MergedEntries;
-use zoneward_sectors::entry::{Entry, EntryKind, is_at_or_below, path_cmp};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, is_at_or_below, path_cmp};
 use zoneward_zone::errors::ZoneError;
 
 use super::chain::{LayerChain, LineStream};
@@ -135,7 +135,7 @@ impl<'a> BranchWalk<'a> {
                 context.add_above(place);
             }
         }
-        // A source may lie below a place that the outer one lacks.
+        // A source may be below a place that the outer one lacks.
         for side in &sides {
             if places.iter().any(|place| is_at_or_below(&side.at, place)) {
                 context.add_above(&side.at);

@@ -8,20 +8,20 @@
 use std::collections::HashSet;
 
 use rustix::fs::FileType;
-use zoneward_sectors::attrs::read_xattrs;
-use zoneward_sectors::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights};
-use zoneward_sectors::walk::{ScanScope, ScannedEntry};
+use zoneward_sectors::scan::walk::{ScanScope, ScannedEntry};
+use zoneward_sectors::tree::attrs::read_xattrs;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::MirrorContent;
 
 use super::compare::{CatalogCursor, SourceCatalogs, has_stamp, is_same, is_untouched};
-use super::place::MirrorPlace;
+use super::layout::MirrorPlace;
 use super::tree::{DiskTree, TreeItem, TreeWalk};
 use super::{MirrorError, UpdateRequest};
 use crate::pipeline::{Destination, ForeignParts, Safeguards};
-use crate::torn::TornFiles;
+use crate::safeguards::torn::TornFiles;
 
 /// Makes the next tree complete and durable. Returns the report, and the paths at which that tree does not share the
 /// folder's files. `None` if the folder is right as it is; the next tree may then be incomplete. `kept` is an older
@@ -34,7 +34,7 @@ pub(super) fn build(
     request: &UpdateRequest,
     progress: &RestoreProgress,
 ) -> Result<Option<(RestoreReport, ScanScope)>, MirrorError> {
-    let gone = || MirrorError::Unfit(format!("backup {} is gone", request.version.seq));
+    let gone = || MirrorError::Unfit(t!("backup {} is gone", request.version.seq));
     let wanted = || -> Result<_, MirrorError> {
         Ok(stored.entries(request.version)?.ok_or_else(gone)?.map(|entry| entry.map(WantedEntry::from)))
     };
@@ -197,7 +197,7 @@ impl Linking<'_> {
         if path.is_empty() {
             self.differs |= !is_unchanged;
             if kind != EntryKind::Dir {
-                return Err(MirrorError::Unfit("the source is a single file, and only folders have mirrors".into()));
+                return Err(MirrorError::Unfit(t!("the source is a single file, and only folders have mirrors")));
             }
             return Ok(());
         }

@@ -9,22 +9,22 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_consensus::mirrors::MirrorVersion;
-use zoneward_sectors::database;
-use zoneward_sectors::entry::{Entry, EntryKind, Meta, path_cmp};
+use zoneward_model::sources::mirrors::MirrorVersion;
 use zoneward_sectors::extract::NEW_PREFIX;
 use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::restore::has_content;
-use zoneward_sectors::walk::{ScanScope, ScannedEntry};
+use zoneward_sectors::scan::database;
+use zoneward_sectors::scan::walk::{ScanScope, ScannedEntry};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::CatalogEntries;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::mirrors::MirrorContent;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use super::MirrorError;
-use super::place::AsideFolder;
-use super::trail::UpdateFocus;
+use super::changed_paths::UpdateFocus;
+use super::layout::AsideFolder;
 use super::tree::{DiskTree, TreeItem};
 
 /// The most names that a list keeps. All are counted.
@@ -203,7 +203,7 @@ impl CatalogCursor {
 
 /// The use of a tree after [`sort_out`] has checked it.
 #[derive(Clone, Copy)]
-pub(super) enum TreeFate<'a> {
+pub(super) enum TreeAction<'a> {
     /// It stays as an older version.
     Kept,
     Deleted,
@@ -217,7 +217,7 @@ pub(super) enum TreeFate<'a> {
     },
 }
 
-impl TreeFate<'_> {
+impl TreeAction<'_> {
     /// Whether a name needs no check. Only the spare tree has such names.
     fn exempts(self, seen: &ScannedEntry) -> bool {
         let Self::Spare { older, begun } = self else { return false };
@@ -242,7 +242,7 @@ pub(super) fn sort_out(
     stored: &SourceCatalogs<'_>,
     (tree, content): (&DiskTree, MirrorContent),
     current: &DiskTree,
-    fate: TreeFate<'_>,
+    fate: TreeAction<'_>,
     aside_folder: &mut AsideFolder<'_>,
 ) -> Result<(), MirrorError> {
     let (mut catalog, is_built) = stored.base(content)?;
@@ -273,7 +273,7 @@ pub(super) fn sort_out(
         if !has_copy {
             walk.skip_below(&path);
             aside_folder.take(tree, &path)?;
-        } else if matches!(fate, TreeFate::BecomesSpare) && is_file && stored.may_change(&seen.path) {
+        } else if matches!(fate, TreeAction::BecomesSpare) && is_file && stored.may_change(&seen.path) {
             tree.remove(&path)?;
         }
     }
@@ -355,9 +355,9 @@ mod tests {
     #[test]
     fn a_file_is_read_before_its_last_name_goes() {
         let begun = ScanScope::default();
-        let spare = TreeFate::Spare { older: &[], begun: &begun };
+        let spare = TreeAction::Spare { older: &[], begun: &begun };
         for (fate, keeps_names) in
-            [(TreeFate::Kept, true), (TreeFate::Deleted, false), (TreeFate::BecomesSpare, false), (spare, false)]
+            [(TreeAction::Kept, true), (TreeAction::Deleted, false), (TreeAction::BecomesSpare, false), (spare, false)]
         {
             assert_eq!(fate.trusts_stamp(true, false), keeps_names);
             assert!(fate.trusts_stamp(true, true));

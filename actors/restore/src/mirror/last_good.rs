@@ -4,14 +4,14 @@
 //! The targets may be lost together with the live device. So the good files must also outlast a takeover, in which the
 //! suspect ones become live.
 
-use zoneward_sectors::entry::EntryKind;
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::restore::RestoreProgress;
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::Zone;
 use zoneward_zone::home::mirrors::{MirrorContent, OlderVersion, VersionStage};
 
 use super::compare::SourceCatalogs;
-use super::place::{MirrorPlace, NEXT};
+use super::layout::{MirrorPlace, NEXT};
 use super::tree::{DiskTree, TreeItem};
 use super::{MirrorError, MirrorTrees, PathSample, UpdateRequest, UpdateTrail};
 
@@ -68,8 +68,8 @@ impl MirrorTrees {
             Ok(Some(_)) => {}
             Ok(None) => return Ok(()),
             Err(e) => {
-                // The mirror needs the room to go on. A spare tree may still have somebody's files.
-                if e.is_no_room() && self.intent_log.spare.is_none() {
+                // The mirror needs the space to go on. A spare tree may still have somebody's files.
+                if e.is_no_space() && self.intent_log.spare.is_none() {
                     place.remove(NEXT)?;
                 }
                 return Err(e);

@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{CheckpointKind, Source};
-use zoneward_consensus::reading::SnapshotKind;
-use zoneward_sectors::entry::EntryKind;
+use zoneward_model::records::{CheckpointKind, Source};
+use zoneward_model::sources::consistency::SnapshotKind;
 use zoneward_sectors::restore::WithoutRights;
-use zoneward_sources::allowed;
+use zoneward_sectors::tree::entry::EntryKind;
+use zoneward_sources::consent::allowed;
 use zoneward_sources::preparation::own_kind;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -57,7 +57,7 @@ impl Readiness {
 pub struct MirrorExtras {
     /// Entries with special rights, and devices.
     pub with_rights: PathSample,
-    /// These mean subvolumes only if the source lies on btrfs.
+    /// These mean subvolumes only if the source is on btrfs.
     pub subvolumes: PathSample,
 }
 

@@ -16,13 +16,14 @@ use std::rc::Rc;
 
 use rustix::fs::{AtFlags, Mode, OFlags, chmod, fstat, linkat, mkdirat, readlinkat};
 use rustix::io::Errno;
+use zoneward_base::message::Text;
 use zoneward_sectors::beneath::{open_beneath, split};
-use zoneward_sectors::entry::is_below;
 use zoneward_sectors::fsx::{FileCall, gate};
 use zoneward_sectors::kernel::{FileStatus, rename_free, status};
-use zoneward_sectors::walk::{ScannedEntry, SkipReason, Walk, WalkItem, WalkOptions};
+use zoneward_sectors::scan::walk::{ScannedEntry, SkipReason, Walk, WalkItem, WalkOptions};
+use zoneward_sectors::tree::entry::is_below;
 
-use super::trail::UpdateFocus;
+use super::changed_paths::UpdateFocus;
 use super::{MirrorError, failed};
 use crate::rollback::{RollbackError, remove};
 
@@ -32,7 +33,7 @@ pub(super) struct DiskTree {
     root: OwnedFd,
     /// For messages only.
     pub path: PathBuf,
-    /// A cache of the last parent folder. Most entries lie beside the one before.
+    /// A cache of the last parent folder. Most entries are beside the one before.
     last: RefCell<Option<(Vec<u8>, Rc<OwnedFd>)>>,
 }
 
@@ -40,7 +41,7 @@ pub(super) struct DiskTree {
 pub(super) enum TreeItem {
     Entry(Box<ScannedEntry>),
     Socket,
-    /// It cannot be looked into, or is the home of a zone.
+    /// It cannot be looked into, or is the state directory of a zone.
     Closed,
 }
 
@@ -159,11 +160,11 @@ impl DiskTree {
         let name = CString::new(name).map_err(failed("delete", &path))?;
         remove::tree(dir.as_fd(), &name, device, &path).map_err(|e| match e {
             RollbackError::Move { what, path, source } => MirrorError::Io { what, path, source },
-            e => failed("delete", &path)(io::Error::other(e.to_string())),
+            e => failed("delete", &path)(io::Error::other(Text::of(&e))),
         })
     }
 
-    /// All that lies below the top, or only that in a focus, in path order.
+    /// All that is below the top, or only that in a focus, in path order.
     pub fn walk(&self, focus: Option<&UpdateFocus>) -> Result<TreeWalk, MirrorError> {
         let options = WalkOptions {
             threads: 0,

@@ -1,8 +1,8 @@
 //! Makes the changes up to a moment readable like any backup.
 //!
-//! Readers need a catalog and sectors, but a moment lies in journals and folds. So its changes are packed into one more
-//! layer, in encrypted temporary files of the home. Only a private copy of the state knows them. Nothing is written to
-//! a target, and no command reaches the zone.
+//! Readers need a catalog and sectors, but a moment is in journals and folds. So its changes are packed into one more
+//! layer, in encrypted temporary files of the state directory. Only a private copy of the state knows them. Nothing is
+//! written to a target, and no command reaches the zone.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_backup::copies::new_copy::mint_header;
 use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
 use zoneward_backup::journal::files::temporary;
-use zoneward_consensus::model::{Checkpoint, Copy, CopyState, Layer, LayerPart, RawSector, State, Task};
+use zoneward_model::records::{Checkpoint, Copy, CopyState, Layer, LayerPart, RawSector, State, Task};
 use zoneward_sectors::catalog::CatalogLine;
 use zoneward_sectors::crypto::Secret32;
+use zoneward_sectors::dedup::index::ChunkIndex;
+use zoneward_sectors::format::encryption::RecordKeys;
+use zoneward_sectors::format::sector_writer::{FinishedSector, SectorFacts, SectorWriteError, SkippedHashing};
 use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId};
-use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_sectors::pack::{
     self, OpenedSector, PackError, PackProgress, PackSettings, Packer, PlacedPart, SectorSupply,
 };
-use zoneward_sectors::sector_writer::{FinishedSector, SectorFacts, SectorWriteError, SkippedHashing};
-use zoneward_sectors::stream::RecordKeys;
-use zoneward_sources::shared::workload;
+use zoneward_sources::kinds::shared::workload;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::accounts_of;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::copy_reader::StagedFile;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::copy_reader::StagedFile;
+use zoneward_zone::util::clock::now_ms;
 
 /// A private copy of the state, and the temporary sectors that were added to it.
 pub(crate) struct PrivateState<'a> {
@@ -139,7 +139,7 @@ impl SectorSupply for PrivateState<'_> {
             checkpoint: self.checkpoint,
             class_log2: CLASS_LOG2_MAX,
             system: false,
-            state: zoneward_consensus::model::SectorState::Sealed,
+            state: zoneward_model::records::SectorState::Sealed,
             raw_id: Some(done.raw_id),
             raw_len: done.raw_len,
             tar_len: done.tar_len,

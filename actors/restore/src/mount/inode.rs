@@ -2,10 +2,10 @@
 
 use std::io;
 
-use zoneward_sectors::entry::{Entry, Extent};
+use zoneward_sectors::tree::entry::{Entry, Extent};
 use zoneward_zone::content::{IndexedFile, PlacedExtents, STRIDE, stretches_from};
 
-/// A longer list of extents lies in a temporary file.
+/// A longer list of extents is in a temporary file.
 const IN_MEMORY_MAX: usize = 32 << 10;
 
 pub(super) struct Inode {

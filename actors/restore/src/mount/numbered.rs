@@ -8,7 +8,7 @@ use std::io;
 
 use parking_lot::Mutex;
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::{Entry, EntryKind};
+use zoneward_sectors::tree::entry::{Entry, EntryKind};
 
 use crate::tree::dates::made_up_folder;
 use crate::tree::{OpenBranch, Subtrees};
@@ -62,7 +62,7 @@ impl NumberedBranch {
 
     /// The entry of a number, with its place as its path.
     pub fn entry(&self, number: u64) -> Result<Entry, CatalogError> {
-        let no_root = || io::Error::new(io::ErrorKind::InvalidData, "its catalog does not name its root");
+        let no_root = || io::Error::new(io::ErrorKind::InvalidData, t!("its catalog does not name its root"));
         let found = match number {
             ROOT => self.branch.row(&self.top)?.ok_or_else(no_root)?,
             MADE_UP.. => return Ok(self.plain_dir(self.place(number)?)),
@@ -123,7 +123,7 @@ impl NumberedBranch {
         Ok(Some(NamedEntry { place: place.to_vec(), position: number, number, entry: self.plain_dir(place.to_vec()) }))
     }
 
-    /// Whether entries lie below a place that has no entry, or a symlink. Those below a file are reported and not
+    /// Whether entries are below a place that has no entry, or a symlink. Those below a file are reported and not
     /// shown.
     fn needs_folder(&self, place: &[u8], stored: Option<EntryKind>) -> Result<bool, CatalogError> {
         let mut hidden = 0;

@@ -1,8 +1,8 @@
-//! Turns a recovered state into the home of one new node, which replaces the lost ones. The owner's key certifies that
-//! node, and begins a new generation with it as the only voter.
+//! Turns a recovered state into the state directory of one new node, which replaces the lost ones. The owner's key
+//! certifies that node, and begins a new generation with it as the only voter.
 //!
-//! The sources on the new machine are still empty, and a backup of them would hide the real files. So the home gets a
-//! [`PendingRecovery`] note, which stays until the files are back.
+//! The sources on the new machine are still empty, and a backup of them would hide the real files. So the state
+//! directory gets a [`PendingRecovery`] note, which stays until the files are back.
 //!
 //! The rename of the state file is the commit point, and comes last. An interrupted run can be repeated.
 
@@ -13,33 +13,37 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_backup::heads::alone::{self, AloneStart};
+use zoneward_backup::heads::forced_start::{self, ForceQuorumState};
 use zoneward_backup::heads::headchain::HeadPayload;
 use zoneward_backup::journal::survey;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::deletion::keeps_replaced_sectors;
-use zoneward_consensus::model::{Head, State, TargetRecord, ZoneRecord};
-use zoneward_consensus::store::{Store, taken_over};
-use zoneward_consensus::{quorum, roster};
+use zoneward_base::message::Text;
+use zoneward_consensus::force_quorum;
+use zoneward_consensus::store::Store;
+use zoneward_model::commands::Command;
+use zoneward_model::membership::roster;
+use zoneward_model::records::takeover::taken_over;
+use zoneward_model::records::{Head, State, TargetRecord, ZoneRecord};
+use zoneward_model::retention::deletion::keeps_replaced_sectors;
 use zoneward_sectors::crypto::{Signer, sha256};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId};
-use zoneward_sectors::keyfile::OwnerKeyFile;
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::zonekeys::ZoneKeys;
-use zoneward_sources::{ReadingDevice, admission};
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::owner::OwnerKeys;
+use zoneward_sectors::keys::zone_keys::ZoneKeys;
+use zoneward_sources::ReadingDevice;
+use zoneward_sources::consent::admission;
 use zoneward_transport::identity::NodeIdentity;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::device_records::{DeviceLoss, DeviceRecords};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
 use zoneward_zone::init::{TargetAccess, clear_unfinished};
 use zoneward_zone::seal_credentials;
+use zoneward_zone::util::clock::now_ms;
 
 use super::target_heads::own_records;
-use super::{FoundState, RecoverError, SourceFallback, StateDoubt, not_back};
+use super::{FoundState, RecoverError, SourceFallback, StaleStateReason, pending_items};
 
-/// A home's record of an unfinished recovery.
+/// A state directory's record of an unfinished recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PendingRecovery {
@@ -49,7 +53,7 @@ pub struct PendingRecovery {
     pub begun_ms: u64,
     /// Why the state may not be the newest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub doubt: Option<StateDoubt>,
+    pub doubt: Option<StaleStateReason>,
     /// The sources that the recovery has restored to some place, each with the number of that backup.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restored: BTreeMap<SourceId, u64>,
@@ -57,7 +61,7 @@ pub struct PendingRecovery {
     pub fallbacks: Vec<SourceFallback>,
 }
 
-/// The note of a home whose recovery is not finished.
+/// The note of a state directory whose recovery is not finished.
 pub fn pending(home: &Path) -> Result<Option<PendingRecovery>, ZoneError> {
     if !files::STATE.path(home).exists() {
         // The recovery was interrupted before its commit point.
@@ -83,9 +87,9 @@ pub fn finish(home: &Path) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// Makes a home in `dir` with one new node, in place of all lost ones. If the node `replaces` only one of them, the
-/// sources of the others wait for new devices. A key file that `is_shown` by the target may be newer than the state,
-/// and counts from now on.
+/// Makes a state directory in `dir` with one new node, in place of all lost ones. If the node `replaces` only one of
+/// them, the sources of the others wait for new devices. A key file that `is_shown` by the target may be newer than the
+/// state, and counts from now on.
 pub fn take_over(
     dir: &Path,
     found: FoundState,
@@ -98,18 +102,22 @@ pub fn take_over(
     let home = Arc::new(Home::create(dir).map_err(ZoneError::from)?);
     clear_unfinished(&home)?;
     let node = NodeId::random();
-    let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State("it tells of no zone".into()))?;
+    let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State(t!("it tells of no zone")))?;
     let keys = ZoneKeys::derive(zone.id, found.secret.clone(), zone.secret_epoch);
     let head = found.head.as_ref().zip(found.head_text.as_ref()).map(|(head, text)| head_record(head, text));
     let newest = found.state.complete().last().map(|c| c.seq);
     let doubt = found.doubt();
-    // A disk that lies elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
+    // A disk that is elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
     let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
     // The node of an export has never allowed a path, and has closed none.
     let signed = if found.exported_user.is_some() { &DeviceRecords::default() } else { &found.devices };
-    let consent = not_back::InheritedConsent::of(&found.state, signed, replaces);
-    let losses =
-        not_back::after_recovery((&found.state, &found.devices), (node, replaces), &found.at_hand, &consent.held_back);
+    let consent = pending_items::InheritedConsent::of(&found.state, signed, replaces);
+    let losses = pending_items::after_recovery(
+        (&found.state, &found.devices),
+        (node, replaces),
+        &found.at_hand,
+        &consent.held_back,
+    );
     let mut state = found.state;
     state.head = head.or(state.head);
     let head_records = own_records(&state, &found.seen_heads);
@@ -141,7 +149,7 @@ pub fn take_over(
     let identity =
         NodeIdentity::create(&home.secrets(), node, zone.secret_epoch, owner.signing_key()).map_err(ZoneError::from)?;
     let generation = zone.generation.saturating_add(1);
-    let signature = owner.signing_key().sign(&quorum::message(zone.id, generation, node));
+    let signature = owner.signing_key().sign(&force_quorum::message(zone.id, generation, node));
     let add = Command::AddNode {
         node,
         name: node_name.to_owned(),
@@ -153,16 +161,16 @@ pub fn take_over(
             Some(_) => roster::by_owner(store.state(), owner.signing_key(), node, Some(command)),
             None => Ok(command),
         };
-        let command = command.map_err(|e| RecoverError::State(e.to_string()))?;
+        let command = command.map_err(|e| RecoverError::State(Text::of(&e)))?;
         store.propose(now_ms(), node, command).map_err(ZoneError::from)?;
     }
     let alone = Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) };
     store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
-    if let Some(rise) = zoneward_zone::level::rise(store.state()) {
+    if let Some(rise) = zoneward_zone::state::feature_level::rise(store.state()) {
         store.propose(now_ms(), node, rise).map_err(ZoneError::from)?;
     }
     admission::adopt(ReadingDevice { home: dir, state: store.state(), node }, &consent.readable)?;
-    let start = if may_be_behind { Some(AloneStart::of(store.state(), generation)) } else { None };
+    let start = if may_be_behind { Some(ForceQuorumState::of(store.state(), generation)) } else { None };
     let has_replaced_sectors = found.targets.keys().any(|id| keeps_replaced_sectors(store.state(), *id));
     if has_replaced_sectors || store.state().has_moments() {
         let mut zone = zoneward_zone::Zone::unfinished(home.clone(), store, found.targets)?;
@@ -175,7 +183,7 @@ pub fn take_over(
     } else {
         drop(store);
     }
-    alone::write(&home, start.as_slice()).map_err(ZoneError::from)?;
+    forced_start::write(&home, start.as_slice()).map_err(ZoneError::from)?;
     let note = PendingRecovery {
         format: 1,
         checkpoint: newest,
@@ -263,7 +271,7 @@ pub(super) fn head_record(head: &HeadPayload, text: &str) -> Head {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::owner::RsaSize;
+    use zoneward_sectors::keys::owner::RsaSize;
 
     use super::*;
 
@@ -284,7 +292,7 @@ mod tests {
                 secret_epoch: 1,
             };
             let mut state = State::default();
-            zoneward_consensus::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
+            zoneward_model::commands::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
             own_key(&state.zone.unwrap(), &owner, true)
         };
         let put_back = Some(Command::SetOwnerKey { fingerprint, public: public.clone() });

@@ -14,17 +14,18 @@ use std::time::Duration;
 
 use zoneward_backup::heads::freshness::POINTER_LEN_MAX;
 use zoneward_backup::heads::headchain::{HeadComparison, SignedHead, signed_head};
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_targets::{ObjectName, Target, TargetError};
-use zoneward_zone::copy_reader::Targets;
-use zoneward_zone::log::chain;
 use zoneward_zone::open_target;
+use zoneward_zone::storage::copy_reader::Targets;
+use zoneward_zone::util::log::chain;
 
-use super::adopt::adopt;
-use super::behind::TargetPromises;
-use super::belief::StateTrust;
+use super::find_copies::adopt;
+use super::lagging_target::TargetPromises;
+use super::state_trust::StateTrust;
 use super::system::{
     OpenTarget, RecoveryTargets, SystemData, WASTE_MAX, has_system_data, keys_of, read_system, search, search_beside,
 };
@@ -122,7 +123,7 @@ impl HeadSearch<'_> {
             if tried.contains(&record.id) {
                 continue;
             }
-            let away = |why: String| SearchNote::Away { target: record.name.clone(), why };
+            let away = |why: Text| SearchNote::Away { target: record.name.clone(), why };
             let open = match open_target(record, &keys, None) {
                 Ok(target) => OpenTarget::new(record.name.clone(), keys.alias(record.id), target),
                 Err(e) => {
@@ -215,7 +216,7 @@ impl HeadSearch<'_> {
             notes,
             lone_signer,
             exported_user,
-            side_backups: Vec::new(),
+            offline_backups: Vec::new(),
             fallbacks: Vec::new(),
             behind,
             seen_heads,

@@ -10,40 +10,41 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_backup::heads::adoption::in_state;
 use zoneward_backup::heads::freshness::is_unknown;
 use zoneward_backup::heads::headchain::SignedHead;
+use zoneward_backup::heads::offline_import::in_state;
 use zoneward_backup::retention::UNDELETED;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::heads::FirstVoterVoucher;
-use zoneward_consensus::limits::STARTS_SKIPPED;
-use zoneward_consensus::model::{Checkpoint, Standing, State, Task, TaskState};
+use zoneward_consensus::force_quorum;
 use zoneward_consensus::raft::Peer;
-use zoneward_consensus::reunion::{Reunion, removed_in};
 use zoneward_consensus::store::StoreError;
-use zoneward_consensus::{quorum, roster};
+use zoneward_model::commands::Command;
+use zoneward_model::limits::STARTS_SKIPPED;
+use zoneward_model::membership::fork_merge::{ForkMerge, removed_in};
+use zoneward_model::membership::roster;
+use zoneward_model::records::heads::FirstVoterVoucher;
+use zoneward_model::records::{Checkpoint, MemberState, State, Task, TaskState};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId, TargetId};
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
-use zoneward_zone::clock::now_ms;
+use zoneward_sectors::keys::owner::OwnerKeys;
+use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecrets};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::count_start;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::chain;
 use zoneward_zone::{Zone, open_credentials, seal_credentials};
 
-use super::alone::{
+use super::force_quorum::{
     ask_targets, end_work, generation, new_store, put_in_place, record_superseded, supersede_heads, target_name,
 };
 use super::new_home::head_record;
 use super::target_heads::record_own;
-use super::{AloneObstacle, FoundState, RecoverError, SearchNote, find};
+use super::{ForceQuorumError, FoundState, RecoverError, SearchNote, find};
 
 /// A zone as it will be after its reunion.
 #[derive(Debug)]
 pub struct ReunitedZone {
     pub state: State,
-    /// The target whose state counts. `None`: this home's does.
+    /// The target whose state counts. `None`: this state directory's does.
     pub from: Option<String>,
     /// The history that does not count, as far as it is known here.
     pub other: Option<State>,
@@ -120,12 +121,12 @@ impl KeyedHistory {
 }
 
 /// The state that an unknown head names.
-fn history_on(zone: &Zone, id: TargetId, owner: &OwnerKeys) -> Result<KeyedHistory, AloneObstacle> {
-    let unreadable = |why| AloneObstacle::Unreadable { target: target_name(zone, id), why };
+fn history_on(zone: &Zone, id: TargetId, owner: &OwnerKeys) -> Result<KeyedHistory, ForceQuorumError> {
+    let unreadable = |why| ForceQuorumError::Unreadable { target: target_name(zone, id), why };
     let at = zone.target(id).ok_or_else(|| unreadable(None))?;
     let FoundState { mut state, head, head_text, secret, seen_heads, .. } =
         match find(at, zone.keys().alias(id), owner, true) {
-            Ok(FoundState { lone_signer: Some(signer), .. }) => return Err(AloneObstacle::Unbacked(signer)),
+            Ok(FoundState { lone_signer: Some(signer), .. }) => return Err(ForceQuorumError::Unbacked(signer)),
             Ok(found) if found.doubt().is_none() => found,
             Ok(_) => return Err(unreadable(None)),
             Err(RecoverError::Zone(e)) => return Err(e.into()),
@@ -138,7 +139,7 @@ fn history_on(zone: &Zone, id: TargetId, owner: &OwnerKeys) -> Result<KeyedHisto
 
 impl ReunitedZone {
     /// Plans a reunion. It changes nothing.
-    pub fn plan(zone: &Zone, owner: &OwnerKeys) -> Result<Self, AloneObstacle> {
+    pub fn plan(zone: &Zone, owner: &OwnerKeys) -> Result<Self, ForceQuorumError> {
         let (heads, unasked) = ask_targets(zone);
         let me = zone.node();
         let own = KeyedHistory { state: zone.state().clone(), secrets: zone.keys().secrets() };
@@ -157,7 +158,7 @@ impl ReunitedZone {
             removed.extend(removed_in(&other.state, &kept.state));
         }
         if !kept.state.takes_records_of(me) || removed.contains(&me) {
-            return Err(AloneObstacle::Removed);
+            return Err(ForceQuorumError::Removed);
         }
         let superseded = match &other {
             Some(other) => &other.state,
@@ -183,7 +184,7 @@ impl ReunitedZone {
         Ok(Self { state, from, other, adopted, covered, removed, unasked, secrets })
     }
 
-    /// Makes the planned state this home's.
+    /// Makes the planned state this state directory's.
     pub fn apply(&self, zone: &Zone, owner: &OwnerKeys, addresses: &BTreeMap<NodeId, Peer>) -> Result<(), ZoneError> {
         let home = &zone.home;
         let me = zone.node();
@@ -191,7 +192,7 @@ impl ReunitedZone {
         let mut state = self.state.clone();
         let starts = [zone.state(), &state].iter().filter_map(|s| s.nodes.get(&me)).map(|n| n.incarnation).max();
         count_start(home.dir(), starts.unwrap_or(0).saturating_add(STARTS_SKIPPED))?;
-        // A device whose home was restored from an old copy counts its starts from a lower number.
+        // A device whose state directory was restored from an old copy counts its starts from a lower number.
         for node in state.nodes.values_mut() {
             node.incarnation = node.incarnation.min(1);
         }
@@ -199,7 +200,7 @@ impl ReunitedZone {
         let record = state.zone.as_mut().ok_or(ZoneError::Unfinished)?;
         let id = record.id;
         let generation = record.generation.saturating_add(1);
-        record.reunion = Some(Reunion::signed(id, generation, me, signer));
+        record.reunion = Some(ForkMerge::signed(id, generation, me, signer));
         if let Some(roster) = &mut record.roster
             && let Some(serial) = serial
         {
@@ -207,14 +208,14 @@ impl ReunitedZone {
         }
         let mut members = BTreeMap::new();
         for node in state.nodes.values() {
-            if node.standing == Standing::Faulty || self.removed.contains(&node.id) {
+            if node.standing == MemberState::Faulty || self.removed.contains(&node.id) {
                 continue;
             }
             let address = addresses.get(&node.id).map(|peer| peer.address.clone()).unwrap_or_default();
             members.insert(node.id, Peer { address, public_key: node.public_key.clone() });
         }
         let mut store = new_store(home)?.seeded(state, me, members)?;
-        let signature = STANDARD.encode(signer.sign(&quorum::message(id, generation, me)));
+        let signature = STANDARD.encode(signer.sign(&force_quorum::message(id, generation, me)));
         store.propose(
             now_ms(),
             me,
@@ -227,7 +228,7 @@ impl ReunitedZone {
             let signed = roster::by_owner(store.state(), signer, me, None).map_err(StoreError::Refused)?;
             store.propose(now_ms(), me, signed)?;
         }
-        zoneward_zone::secrets::store(home, &self.secrets)?;
+        zoneward_zone::keys::secrets::store(home, &self.secrets)?;
         put_in_place(home, store, &self.unasked)
     }
 }
@@ -238,13 +239,13 @@ fn merge(
     kept: &mut KeyedHistory,
     other: &KeyedHistory,
     heads: &[(TargetId, SignedHead)],
-) -> Result<usize, AloneObstacle> {
+) -> Result<usize, ForceQuorumError> {
     if let Some(other_zone) = &other.state.zone
         && let Some(newest_key_file) = other_zone.owner_files.last()
     {
         let is_known = kept.state.zone.as_ref().is_some_and(|record| record.owner_files.contains(newest_key_file));
         if !is_known {
-            return Err(AloneObstacle::OtherKeys);
+            return Err(ForceQuorumError::OtherKeys);
         }
     }
     let keys = kept.keys()?;

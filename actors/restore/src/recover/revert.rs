@@ -10,16 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::deletion::keeps_replaced_sectors;
-use zoneward_consensus::limits::ADOPT_MAX;
-use zoneward_consensus::model::{Checkpoint, Copy, CopyState, RebasedChain, State};
-use zoneward_consensus::redundancy;
-use zoneward_consensus::rotation::WholeBackupFinder;
-use zoneward_consensus::side::adoption::AdoptionParcel;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::ADOPT_MAX;
+use zoneward_model::planning::offline_backup::import::OfflineImportBatch;
+use zoneward_model::planning::rotation::WholeBackupFinder;
+use zoneward_model::records::{Checkpoint, Copy, CopyState, RebasedChain, State};
+use zoneward_model::retention::deletion::keeps_replaced_sectors;
+use zoneward_model::retention::redundancy;
+use zoneward_sectors::format::sector_reader::ExpectedSector;
 use zoneward_sectors::ids::{CopyId, LayerId, SectorId, SourceId, TargetId};
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::sector_reader::ExpectedSector;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
@@ -126,7 +126,7 @@ fn revert_to(
     let mut sectors = Vec::from_iter(kept.content.keys().filter_map(|id| former.sectors.get(id)));
     sectors.retain(|sector| sector.is_sealed() && (!is_known || needed.contains(&sector.id)));
     for some in sectors.chunks(ADOPT_MAX) {
-        let mut parcel = AdoptionParcel::default();
+        let mut parcel = OfflineImportBatch::default();
         for sector in some {
             for copy in kept.content.get(&sector.id).into_iter().flatten() {
                 let is_keyless = sector.write_only && copy.stored_id.is_some();

@@ -1,5 +1,5 @@
-//! Reads a zone's state and secrets from a target with only the owner's keys. In a recovery there is no home yet that
-//! could say which sector holds them.
+//! Reads a zone's state and secrets from a target with only the owner's keys. In a recovery there is no state directory
+//! yet that could say which sector holds them.
 //!
 //! A head names the system sector. Without a head, every sector is opened, and the state of the highest rank wins. A
 //! system sector may hold only a difference, whose base is then looked up too.
@@ -16,23 +16,25 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_backup::heads::base::{IndexBase, SystemIndex};
 use zoneward_backup::heads::headchain::HeadPayload;
-use zoneward_consensus::export::{import_difference, import_state};
-use zoneward_consensus::limits::EXPORT_LEN_MAX;
-use zoneward_consensus::model::State;
-use zoneward_consensus::{roster, stripes};
+use zoneward_base::message::Text;
+use zoneward_model::health::stripes;
+use zoneward_model::limits::EXPORT_LEN_MAX;
+use zoneward_model::membership::roster;
+use zoneward_model::records::State;
+use zoneward_model::records::export::{import_difference, import_state};
 use zoneward_sectors::crypto::Secret32;
-use zoneward_sectors::header::Header;
+use zoneward_sectors::format::header::Header;
+use zoneward_sectors::format::sector_reader::{ExpectedSector, SectorIn, SectorReadError, SectorReader, read_header};
 use zoneward_sectors::ids::{CopyId, NodeId, SectorId, TargetId, ZoneAlias};
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
+use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecrets};
 use zoneward_sectors::pack::IndexSystem;
-use zoneward_sectors::sector_reader::{ExpectedSector, SectorIn, SectorReadError, SectorReader, read_header};
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_targets::Target;
-use zoneward_zone::copy_reader::{CopyInput, to_io};
 use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::copy_reader::{CopyInput, to_io};
+use zoneward_zone::util::log::chain;
 
 use super::RecoverError;
 
@@ -118,7 +120,7 @@ pub(super) fn read_system(
     head: &HeadPayload,
     owner: &OwnerKeys,
 ) -> Result<SystemData, RecoverError> {
-    let mut why = "it lies on other targets".to_owned();
+    let mut why = t!("it lies on other targets");
     for named in &head.copies {
         let Some(open) = opened.get(&named.target) else { continue };
         let expected = ExpectedSector {
@@ -129,7 +131,7 @@ pub(super) fn read_system(
         let sector = open_sector(open, named.copy, owner, &expected, true).map_err(RecoverError::from);
         match sector.and_then(|(header, _, reader)| system_in(&header, &reader, open, opened, owner)) {
             done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
-            Err(e) => why = format!("{}: {}", open.name, chain(&e)),
+            Err(e) => why = t!("{}: {}", open.name, chain(&e)),
         }
     }
     // A copy that was rebuilt since the head was written has another name, and is recognized by its content.
@@ -140,7 +142,7 @@ pub(super) fn read_system(
             if (trailer.sector, trailer.raw_id) == (head.sector, head.raw_id) {
                 match system_in(&header, &reader, open, opened, owner) {
                     done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
-                    Err(e) => why = format!("{}: {}", open.name, chain(&e)),
+                    Err(e) => why = t!("{}: {}", open.name, chain(&e)),
                 }
             }
         }
@@ -243,7 +245,7 @@ pub(super) fn system_in(
     let target = open.target.id();
     let alias = open.alias;
     let sealer = header.verify(owner.public().sign_public()).map_err(SectorReadError::from)?.node;
-    let bad = |what: &str| RecoverError::State(what.to_owned());
+    let bad = |what: &Text| RecoverError::State(what.to_owned());
     // Whoever has this copy's key can forge its tags. Only the leaves tie its bytes to the head.
     let reader = &reader.comparing_plain()?;
     let (at, base) = members_of(reader)?;
@@ -254,16 +256,16 @@ pub(super) fn system_in(
     let state = state_in(reader, at, base)?;
     let secret = zeroize::Zeroizing::new(reader.read_tar(at.secret.0, at.secret.1, SECRET_LEN_MAX)?);
     let secret = ZoneSecrets::from_json(&secret).map_err(ZoneError::from)?;
-    let zone = state.zone.as_ref().ok_or_else(|| bad("it tells of no zone"))?;
+    let zone = state.zone.as_ref().ok_or_else(|| bad(&t!("it tells of no zone")))?;
     if STANDARD.decode(&zone.owner_sign_public).ok().as_deref() != Some(&owner.public().sign_public()[..]) {
-        return Err(bad("it is another owner's"));
+        return Err(bad(&t!("it is another owner's")));
     }
-    roster::check(&state, false).map_err(|e| RecoverError::State(e.to_string()))?;
+    roster::check(&state, false).map_err(|e| RecoverError::State(Text::of(&e)))?;
     let keys = ZoneKeys::derive(zone.id, secret.clone(), zone.secret_epoch);
     if keys.alias(target) != alias {
         return Err(match state.targets.keys().find(|id| keys.alias(**id) == alias) {
             Some(right) => RecoverError::WrongMarker { found: target, right: *right },
-            None => bad("it belongs to another place"),
+            None => bad(&t!("it belongs to another place")),
         });
     }
     // Unreadable notice channels do not fail a recovery. Empty bytes tell the caller that they are lost.
@@ -284,18 +286,18 @@ pub(super) fn system_in(
 }
 
 fn members_of(reader: &SectorReader) -> Result<(IndexSystem, Option<IndexBase>), RecoverError> {
-    let bad = |what: &str| RecoverError::State(what.to_owned());
-    let index: SystemIndex =
-        serde_json::from_slice(&reader.index_json()?).map_err(|_| bad("its index is not the JSON it should be"))?;
+    let bad = |what: &Text| RecoverError::State(what.to_owned());
+    let index: SystemIndex = serde_json::from_slice(&reader.index_json()?)
+        .map_err(|_| bad(&t!("its index is not the JSON it should be")))?;
     match index.common.system {
         Some(at) if reader.trailer().system => Ok((at, index.base)),
-        _ => Err(bad("it is no system sector")),
+        _ => Err(bad(&t!("it is no system sector"))),
     }
 }
 
 fn state_in(reader: &SectorReader, at: IndexSystem, base: Option<State>) -> Result<State, RecoverError> {
     let json = reader.read_tar(at.state.0, at.state.1, EXPORT_LEN_MAX)?;
-    let bad = |e: std::io::Error| RecoverError::State(e.to_string());
+    let bad = |e: std::io::Error| RecoverError::State(Text::of(&e));
     let Some(base) = base else { return import_state(&json).map_err(bad) };
     let mut state = import_difference(base, &json).map_err(bad)?;
     stripes::skip_unrecorded_keys(&mut state);
@@ -329,11 +331,11 @@ fn read_base(
             }
         }
     }
-    Err(RecoverError::State(format!("it builds on sector {}, which is missing or damaged", base.sector)))
+    Err(RecoverError::State(t!("it builds on sector {}, which is missing or damaged", base.sector)))
 }
 
 pub(super) fn keys_of(system: &SystemData) -> Result<ZoneKeys, RecoverError> {
-    let zone = system.state.zone.as_ref().ok_or_else(|| RecoverError::State("it tells of no zone".into()))?;
+    let zone = system.state.zone.as_ref().ok_or_else(|| RecoverError::State(t!("it tells of no zone")))?;
     Ok(ZoneKeys::derive(zone.id, system.secret.clone(), zone.secret_epoch))
 }
 

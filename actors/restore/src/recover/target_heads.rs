@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use zoneward_backup::heads::headchain::SignedHead;
 use zoneward_backup::heads::lineage::{HeadRecord, is_own};
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
 
 /// A head that the search has read, on a target that it has listed.

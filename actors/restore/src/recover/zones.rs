@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
+use zoneward_sectors::format::sector_reader::read_header;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
-use zoneward_sectors::keyfile::OwnerKeyFile;
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::sector_reader::read_header;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_targets::{ObjectName, Op, Target, TargetError};
-use zoneward_zone::copy_reader::CopyInput;
-use zoneward_zone::sealed_key::KEY_LEN_MAX;
+use zoneward_zone::keys::sealed_key::KEY_LEN_MAX;
+use zoneward_zone::storage::copy_reader::CopyInput;
 
 /// The most headers that are read to learn a zone's owner. The first one is enough, unless it is damaged.
 const HEADERS_MAX: usize = 8;
@@ -67,7 +67,7 @@ pub fn zones_on(target: &dyn Target, beginning: &str) -> Result<Vec<ZoneOn>, Tar
 pub fn replaced_keys(target: &dyn Target, alias: ZoneAlias) -> Result<Vec<Vec<u8>>, TargetError> {
     let mut keys = Vec::new();
     for name in [ObjectName::OwnerKey, ObjectName::SecondOwnerKey] {
-        for bytes in target.replaced_objects(alias, name, KEY_LEN_MAX)? {
+        for bytes in target.versioning().replaced_objects(alias, name, KEY_LEN_MAX)? {
             if !keys.contains(&bytes) {
                 keys.push(bytes);
             }

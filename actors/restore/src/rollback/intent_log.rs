@@ -1,8 +1,8 @@
 //! A rollback renames many files, and a crash can come between any two. The next run must know which way they were
 //! moving. So this write-ahead log records the phase of the rollback, and the step of each source.
 //!
-//! It is one JSON file in the home, replaced atomically and durably before the step that it announces. Its field names
-//! are a stored format. A file of an unknown format is an error, and never counts as "no rollback".
+//! It is one JSON file in the state directory, replaced atomically and durably before the step that it announces. Its
+//! field names are a stored format. A file of an unknown format is an error, and never counts as "no rollback".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -10,11 +10,12 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::path_text;
-use zoneward_sectors::attrs::{meta_of, read_xattrs};
-use zoneward_sectors::entry::{EntryKind, Meta, Stamp, Xattrs};
+use zoneward_base::message::Text;
+use zoneward_model::records::path_text;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sectors::tree::attrs::{meta_of, read_xattrs};
+use zoneward_sectors::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
 
 use super::RollbackError;
@@ -245,17 +246,17 @@ impl RollbackLog {
         HomeFile::of(&files::ROLLBACK, home.dir())
     }
 
-    /// The rollback that is under way in a home, or whose replaced files are kept.
+    /// The rollback that is under way in a state directory, or whose replaced files are kept.
     pub fn read(home: &Home) -> Result<Option<Self>, RollbackError> {
         let file = Self::file(home);
-        let bad = |why: String| RollbackError::IntentLog { path: file.path().to_owned(), why };
+        let bad = |why: Text| RollbackError::IntentLog { path: file.path().to_owned(), why };
         match file.load() {
             Ok(Some(intent_log)) if intent_log.format != FORMAT => {
-                Err(bad(format!("its form {} is not known here", intent_log.format)))
+                Err(bad(t!("its form {} is not known here", intent_log.format)))
             }
             Ok(intent_log) => Ok(intent_log),
             Err(LoadError::Read(e)) => Err(e.into()),
-            Err(LoadError::Damaged(e)) => Err(bad(e.to_string())),
+            Err(LoadError::Damaged(e)) => Err(bad(Text::of(&e))),
         }
     }
 

@@ -9,20 +9,22 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::names;
-use zoneward_sectors::entry::{Entry, EntryKind};
+use zoneward_base::message::Text;
+use zoneward_model::sources::names;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_sectors::tree::entry::{Entry, EntryKind};
 use zoneward_sources::link::{ResolvedPath, follow};
 use zoneward_sources::live_path;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::copy_reader::SectorOpener;
+use zoneward_zone::util::log::chain;
 
-use crate::owners::{Owners, mapping_for};
+use crate::safeguards::origin;
+use crate::safeguards::owners::{Owners, mapping_for};
 use crate::tree::{Region, ancestors, region};
-use crate::{HeldSource, OwnerMapping, origin, sources_of};
+use crate::{HeldSource, OwnerMapping, sources_of};
 
 /// A source, and its place here.
 pub(super) struct SourceLocation {
@@ -30,11 +32,11 @@ pub(super) struct SourceLocation {
     /// Its path, with no link followed.
     name: PathBuf,
     /// Where links lead it now, or why they are not followed.
-    pub led: Result<ResolvedPath, String>,
+    pub led: Result<ResolvedPath, Text>,
     /// Its place in the tree of the checkpoint; `None` if nobody can tell where a link led then.
     at: Option<PathBuf>,
     /// Why it cannot be rolled back on its own.
-    pub stays: Option<String>,
+    pub stays: Option<Text>,
 }
 
 impl SourceLocation {
@@ -134,7 +136,7 @@ impl<'a> SourceLocations<'a> {
         Owners::new(self.zone, opener, mapping, true, std::iter::once((Vec::new(), held.path.clone(), held)))
     }
 
-    /// Whether another device has stored a source, or one that lies in or around it.
+    /// Whether another device has stored a source, or one that is in or around it.
     pub fn is_foreign(&self, source: SourceId) -> Result<bool, ZoneError> {
         let mut near = vec![source];
         if let Some(own) = self.of(source) {
@@ -168,7 +170,7 @@ impl<'a> SourceLocations<'a> {
 fn local_sources(zone: &Zone, checkpoint: CheckpointId) -> Vec<HeldSource> {
     let state = zone.state();
     let mut all = sources_of(zone, checkpoint);
-    // A source with a label lies on another device's disk.
+    // A source with a label is on another device's disk.
     all.retain(|held| held.name == held.path);
     for source in state.sources.values() {
         let is_held = all.iter().any(|held| held.source == source.id);
@@ -192,7 +194,7 @@ fn why_it_stays(
     catalogs: Catalogs<'_>,
     location: &SourceLocation,
     earlier: &[SourceLocation],
-) -> Result<Option<String>, ZoneError> {
+) -> Result<Option<Text>, ZoneError> {
     for other in earlier {
         if collides(catalogs, location, other)?
             && let Some(why) = location.held.led_onto(zone, checkpoint, location.link_made_ms(), &other.held)

@@ -8,8 +8,8 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use zoneward_sectors::database::{self, JOURNAL, SHARED, WAL};
 use zoneward_sectors::fsx;
+use zoneward_sectors::scan::database::{self, JOURNAL, SHARED, WAL};
 
 use super::intent_log::PathBytes;
 

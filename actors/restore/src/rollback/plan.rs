@@ -13,15 +13,16 @@ use std::sync::Arc;
 
 use rustix::fs::{Access, access};
 use zoneward_backup::copies::keyless::closed;
-use zoneward_consensus::model::{Source, State, Task};
-use zoneward_sectors::entry::{Entry, EntryKind};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State, Task};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sectors::path_display::show_path;
 use zoneward_sectors::restore::WithoutRights;
-use zoneward_sectors::shown::show_path;
-use zoneward_sectors::walk::{SkipReason, Walk, WalkError, WalkItem, WalkOptions};
+use zoneward_sectors::scan::walk::{SkipReason, Walk, WalkError, WalkItem, WalkOptions};
+use zoneward_sectors::tree::entry::{Entry, EntryKind};
 use zoneward_sources::excludes::own::is_of_rollback;
 use zoneward_sources::excludes::{left_out, restricted};
-use zoneward_sources::folder::mounts::{away, ground_of, in_words, mounts_in, on_other};
+use zoneward_sources::kinds::folder::mounts::{away, ground_of, in_words, mounts_in, on_other};
 use zoneward_sources::link::as_led;
 use zoneward_sources::{files_of, live_path};
 use zoneward_targets::Url;
@@ -29,14 +30,14 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
 use zoneward_zone::mounts::probe::silent_in;
-use zoneward_zone::paths::FOLDER_PREFIX;
+use zoneward_zone::util::paths::FOLDER_PREFIX;
 
 use super::RollbackError;
 use super::intent_log::{DirAttributes, PathBytes, Swap, SwapStep};
 use super::locations::{SourceLocation, SourceLocations};
 use super::logs::{keep_with_databases, logs_of};
-use super::room::{SpaceAndEntries, SpaceShortage, short};
-use super::spared;
+use super::preserved;
+use super::space::{SpaceAndEntries, SpaceShortage, short};
 use crate::{HeldSource, sources_of};
 
 /// A source that would go back.
@@ -46,13 +47,13 @@ pub struct PlannedSwap {
     /// When what the checkpoint holds of it was read.
     pub as_of_ms: u64,
     /// Notes for the user.
-    pub notes: Vec<String>,
+    pub notes: Vec<Text>,
     needs: SpaceAndEntries,
 }
 
 /// Why a source does not go back.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LeftWhy {
+pub enum SkipCause {
     /// The checkpoint does not hold it.
     NotHeld,
     /// It is no folder.
@@ -62,7 +63,7 @@ pub enum LeftWhy {
     /// It goes back with this source, in which it lies.
     Along(Vec<u8>),
     /// This node could roll it back, but for this reason.
-    Here(String),
+    Here(Text),
 }
 
 /// A source that would stay as it is.
@@ -70,11 +71,11 @@ pub enum LeftWhy {
 pub struct SkippedSource {
     pub source: SourceId,
     pub path: Vec<u8>,
-    pub why: LeftWhy,
+    pub why: SkipCause,
 }
 
 impl SkippedSource {
-    fn of(source: &Source, why: LeftWhy) -> Self {
+    fn of(source: &Source, why: SkipCause) -> Self {
         Self { source: source.id, path: source.path.clone(), why }
     }
 }
@@ -115,11 +116,11 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<RollbackPreview,
     let mut swapped: Vec<(&Candidate<'_>, Swap)> = Vec::new();
     for candidate in &candidates {
         if let Some((outer, _)) = swapped.iter().find(|(outer, swap)| candidate.goes_with(outer, swap)) {
-            out.left.push(SkippedSource::of(candidate.source, LeftWhy::Along(outer.source.path.clone())));
+            out.left.push(SkippedSource::of(candidate.source, SkipCause::Along(outer.source.path.clone())));
             continue;
         }
         if let Some(why) = &candidate.location.stays {
-            out.left.push(SkippedSource::of(candidate.source, LeftWhy::Here(why.clone())));
+            out.left.push(SkippedSource::of(candidate.source, SkipCause::Here(why.clone())));
             continue;
         }
         let others: Vec<&Candidate<'_>> = candidates.iter().filter(|it| it.source.id != candidate.source.id).collect();
@@ -128,20 +129,20 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<RollbackPreview,
                 swapped.push((candidate, planned.swap.clone()));
                 out.planned.push(planned);
             }
-            Err(why) => out.left.push(SkippedSource::of(candidate.source, LeftWhy::Here(why))),
+            Err(why) => out.left.push(SkippedSource::of(candidate.source, SkipCause::Here(why))),
         }
     }
     // A source that the checkpoint does not hold still moves with the one around it.
     for left in &mut out.left {
         let Some(source) = state.sources.get(&left.source) else { continue };
         let is_spared = swapped.iter().any(|(outer, _)| restricted::path_in(state, outer.source, source).is_some());
-        if left.why != LeftWhy::NotHeld || !source.is_on(zone.node()) || is_spared {
+        if left.why != SkipCause::NotHeld || !source.is_on(zone.node()) || is_spared {
             continue;
         }
         let Some(path) = live_path(state, zone.node(), &left.path) else { continue };
         let place = real(&path);
         if let Some((outer, _)) = swapped.iter().find(|(outer, swap)| takes_along(&outer.real, swap, &place)) {
-            left.why = LeftWhy::Along(outer.source.path.clone());
+            left.why = SkipCause::Along(outer.source.path.clone());
         }
     }
     out.planned.sort_by_key(|planned| held.iter().position(|held| held.source == planned.swap.source));
@@ -161,26 +162,26 @@ struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    fn of(source: &'a Source, held: &'a [HeldSource], places: &'a SourceLocations<'a>) -> Result<Self, LeftWhy> {
+    fn of(source: &'a Source, held: &'a [HeldSource], places: &'a SourceLocations<'a>) -> Result<Self, SkipCause> {
         let state = places.zone.state();
         let me = places.zone.node();
-        let Some(held) = held.iter().find(|held| held.source == source.id) else { return Err(LeftWhy::NotHeld) };
+        let Some(held) = held.iter().find(|held| held.source == source.id) else { return Err(SkipCause::NotHeld) };
         if state.bucket_of(&source.path).is_some() {
-            return Err(LeftWhy::Here("it is a bucket, and needs zoneward restore with --in-place".into()));
+            return Err(SkipCause::Here(t!("it is a bucket, and needs zoneward restore with --in-place")));
         }
         if source.workload().is_some() {
-            return Err(LeftWhy::Workload);
+            return Err(SkipCause::Workload);
         }
         if !state.can_read(me, source) {
-            return Err(LeftWhy::Elsewhere(state.readers(source).filter(|node| *node != me).collect()));
+            return Err(SkipCause::Elsewhere(state.readers(source).filter(|node| *node != me).collect()));
         }
         let Some(location) = places.of(source.id) else {
-            return Err(LeftWhy::Here("it lies nowhere on this device".into()));
+            return Err(SkipCause::Here(t!("it lies nowhere on this device")));
         };
         // A link is followed to its present target, unless somebody else may have changed it.
         match &location.led {
             Ok(led) => Ok(Self { source, held, places, location, real: led.path.clone() }),
-            Err(why) => Err(LeftWhy::Here(why.clone())),
+            Err(why) => Err(SkipCause::Here(why.clone())),
         }
     }
 
@@ -248,7 +249,7 @@ fn root_of(candidate: &Candidate<'_>) -> Result<Option<Entry>, RollbackError> {
 }
 
 /// The error is the reason why a source is left alone, in words for the user.
-type OrReason<T> = Result<T, String>;
+type OrReason<T> = Result<T, Text>;
 
 /// How one source would go back, or why it cannot.
 fn plan_source(
@@ -259,18 +260,18 @@ fn plan_source(
     others: &[&Candidate<'_>],
 ) -> Result<OrReason<PlannedSwap>, RollbackError> {
     if !closed(zone, &candidate.held.layers).is_empty() {
-        return Ok(Err("it is write-only, and only the owner's key reads it: add --with-owner-key".into()));
+        return Ok(Err(t!("it is write-only, and only the owner's key reads it: add --with-owner-key")));
     }
     let is_part = |source: &Source| task_of(zone.state(), checkpoint, source.id).is_some_and(|it| it.stats.is_part());
     let mut nested = others.iter().filter(|other| other.real.starts_with(&candidate.real));
     if is_part(candidate.source) || nested.any(|other| is_part(other.source)) {
-        return Ok(Err("the backup holds only a part of it".into()));
+        return Ok(Err(t!("the backup holds only a part of it")));
     }
     let Some(mut root) = root_of(candidate)? else {
-        return Ok(Err("the backup holds nothing of it".into()));
+        return Ok(Err(t!("the backup holds nothing of it")));
     };
     if candidate.places.is_foreign(candidate.source.id)? && !WithoutRights::default().pass(b"", &mut root) {
-        return Ok(Err("it is a special file, as in /dev, that another device stored".into()));
+        return Ok(Err(t!("it is a special file, as in /dev, that another device stored")));
     }
     let swap = match swap_of(zone, seq, candidate, &root, others) {
         Ok(swap) => swap,
@@ -284,10 +285,10 @@ fn plan_source(
     let after = if swap.only.is_none() { Some(DirAttributes::of(&root.meta, &root.xattrs)) } else { None };
     let swap = Swap { after, files: counts.files, bytes: counts.bytes, ..swap };
     let task = task_of(zone.state(), checkpoint, candidate.source.id);
-    let mut notes = notes(&swap, spared::preview(zone, checkpoint, &swap)?, task);
+    let mut notes = notes(&swap, preserved::preview(zone, checkpoint, &swap)?, task);
     let is_link = live_path(zone.state(), zone.node(), &candidate.source.path).is_some_and(|place| place.is_symlink());
     if is_link {
-        notes.push(format!("it is a link, and its current destination goes back: {}", candidate.real.display()));
+        notes.push(t!("it is a link, and its current destination goes back: {}", candidate.real.display()));
     }
     Ok(Ok(PlannedSwap { swap, as_of_ms: task.map_or(0, |task| task.as_of_ms), notes, needs: counts.needs }))
 }
@@ -296,7 +297,7 @@ fn task_of(state: &State, checkpoint: CheckpointId, source: SourceId) -> Option<
     state.checkpoints.get(&checkpoint)?.task(source)
 }
 
-fn notes(swap: &Swap, (spared, has_gaps): (Vec<Vec<u8>>, bool), task: Option<&Task>) -> Vec<String> {
+fn notes(swap: &Swap, (spared, has_gaps): (Vec<Vec<u8>>, bool), task: Option<&Task>) -> Vec<Text> {
     const NAMED_MAX: usize = 20;
     let mut notes = Vec::new();
     let staying = swap.stay.iter().map(|name| &name.0).chain(&spared);
@@ -305,15 +306,15 @@ fn notes(swap: &Swap, (spared, has_gaps): (Vec<Vec<u8>>, bool), task: Option<&Ta
         names.push("…".into());
     }
     if !names.is_empty() {
-        notes.push(format!("not backed up, so these stay as they are: {}", names.join(", ")));
+        notes.push(t!("not backed up, so these stay as they are: {}", Text::join(names.iter(), ", ")));
     }
     if has_gaps {
-        notes.push("it is not known which paths the backup left out, so all files that it lacks stay".into());
+        notes.push(t!("it is not known which paths the backup left out, so all files that it lacks stay"));
     }
     if let Some(unread) = task.map(|task| task.stats.unread)
         && unread > 0
     {
-        notes.push(format!("the backup lacks {unread} of its paths: they could not be read then"));
+        notes.push(t!("the backup lacks {unread} of its paths: they could not be read then"));
     }
     notes
 }
@@ -328,9 +329,9 @@ fn swap_of(
 ) -> OrReason<Swap> {
     let place = &candidate.real;
     let mut ours = own_places(zone);
-    ours.extend(homes_in(place).map_err(|e| e.to_string())?);
+    ours.extend(homes_in(place).map_err(|e| Text::of(&e))?);
     if let Some(around) = ours.iter().find(|own| place.starts_with(own)) {
-        return Err(format!("it lies in {}, which is the zone's own", around.display()));
+        return Err(t!("it lies in {}, which is the zone's own", around.display()));
     }
     let new_swap = |dir: &Path, only: Option<PathBytes>, folder: String| Swap {
         source: candidate.source.id,
@@ -353,17 +354,17 @@ fn swap_of(
         // The directory stays, and its entries are swapped.
         require_same_disk(zone, candidate, place, false)?;
         let stay = names_that_stay(candidate, &ours, others)?;
-        let before = Some(DirAttributes::read(place).map_err(|e| format!("it cannot be looked at: {e}"))?);
+        let before = Some(DirAttributes::read(place).map_err(|e| t!("it cannot be looked at: {e}"))?);
         Swap { stay, before, ..new_swap(place, None, format!("{FOLDER_PREFIX}{seq}")) }
     } else {
         // The source is swapped as one name in its parent.
         let name = place.file_name().ok_or("its place has no name of its own")?.as_bytes().to_vec();
         let dir = place.parent().ok_or("its place has no folder above it")?.to_owned();
         if !dir.is_dir() {
-            return Err(format!("the folder above it, {}, is not there", dir.display()));
+            return Err(t!("the folder above it, {}, is not there", dir.display()));
         }
         if ours.iter().any(|own| own.starts_with(place)) {
-            return Err("the zone's own files lie in it".into());
+            return Err(t!("the zone's own files lie in it"));
         }
         require_same_disk(zone, candidate, &dir, true)?;
         let id = candidate.source.id.to_string();
@@ -376,11 +377,11 @@ fn swap_of(
     refuse_mounts(&swap, place)?;
     refuse_other_rollback(&swap)?;
     access(&dir, Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|e| format!("{} cannot be written to: {}", dir.display(), std::io::Error::from(e)))?;
+        .map_err(|e| t!("{} cannot be written to: {}", dir.display(), std::io::Error::from(e)))?;
     Ok(swap)
 }
 
-/// The home and the targets that are folders here.
+/// The state directory and the targets that are folders here.
 fn own_places(zone: &Zone) -> Vec<PathBuf> {
     let urls = zone.state().targets.values().filter_map(|t| t.url.parse::<Url>().ok());
     let folders = urls.filter_map(|u| match u {
@@ -416,7 +417,7 @@ fn homes_in(dir: &Path) -> Result<Vec<PathBuf>, WalkError> {
 fn require_same_disk(zone: &Zone, candidate: &Candidate<'_>, dir: &Path, is_parent: bool) -> OrReason<()> {
     let source = as_led(zone.state(), zone.node(), candidate.source);
     let Some(was) = source.grounds.get(&zone.node()) else { return Ok(()) };
-    let now = ground_of(dir, source.one_file_system).map_err(|e| e.to_string())?;
+    let now = ground_of(dir, source.one_file_system).map_err(|e| Text::of(&e))?;
     let difference = if !is_parent {
         away(dir, was, &now, files_of(zone.state(), source.id))
     } else if on_other(was, &now) {
@@ -427,7 +428,7 @@ fn require_same_disk(zone: &Zone, candidate: &Candidate<'_>, dir: &Path, is_pare
     };
     match difference {
         Some((at, was, now)) => {
-            Err(format!("{} was {was} at the last backup and is {now} now: is the right disk mounted?", at.display()))
+            Err(t!("{} was {was} at the last backup and is {now} now: is the right disk mounted?", at.display()))
         }
         None => Ok(()),
     }
@@ -437,11 +438,11 @@ fn require_same_disk(zone: &Zone, candidate: &Candidate<'_>, dir: &Path, is_pare
 /// excluded source, are deeper.
 fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candidate<'_>]) -> OrReason<Vec<PathBytes>> {
     let place = &candidate.real;
-    let is_excluded = left_out(candidate.source).map_err(|e| e.to_string())?;
+    let is_excluded = left_out(candidate.source).map_err(|e| Text::of(&e))?;
     let mut stay = BTreeSet::new();
-    for entry in std::fs::read_dir(place).map_err(|e| format!("it cannot be listed: {e}"))? {
-        let entry = entry.map_err(|e| format!("it cannot be listed: {e}"))?;
-        let is_dir = entry.file_type().map_err(|e| format!("it cannot be listed: {e}"))?.is_dir();
+    for entry in std::fs::read_dir(place).map_err(|e| t!("it cannot be listed: {e}"))? {
+        let entry = entry.map_err(|e| t!("it cannot be listed: {e}"))?;
+        let is_dir = entry.file_type().map_err(|e| t!("it cannot be listed: {e}"))?.is_dir();
         let name = entry.file_name().into_vec();
         if !name.starts_with(FOLDER_PREFIX.as_bytes()) && is_excluded(&name, is_dir) {
             stay.insert(PathBytes(name));
@@ -451,7 +452,7 @@ fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candi
     for own in ours {
         let Some(inside) = strictly_inside(place, own) else { continue };
         if inside.components().count() != 1 {
-            return Err(format!("the zone's own files lie in it, at {}: they cannot be moved aside", inside.display()));
+            return Err(t!("the zone's own files lie in it, at {}: they cannot be moved aside", inside.display()));
         }
         stay.insert(PathBytes(inside.as_os_str().as_bytes().to_vec()));
     }
@@ -468,7 +469,7 @@ fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candi
         }
         let is_in_excluded_folder = (0..inside.len()).any(|i| inside[i] == b'/' && is_excluded(&inside[..i], true));
         if is_in_excluded_folder || is_excluded(inside, true) {
-            return Err(format!("the source {} lies in it and is left out of it", show_path(&other.source.path)));
+            return Err(t!("the source {} lies in it and is left out of it", show_path(&other.source.path)));
         }
     }
     Ok(stay.into_iter().collect())
@@ -481,15 +482,14 @@ fn strictly_inside<'p>(dir: &Path, path: &'p Path) -> Option<&'p Path> {
 
 /// Refuses to move a mount point, or a folder that contains one.
 fn refuse_mounts(swap: &Swap, place: &Path) -> OrReason<()> {
-    let mounts =
-        mounts_in(place, swap.only.is_some()).map_err(|e| format!("the list of mounts cannot be read: {e}"))?;
+    let mounts = mounts_in(place, swap.only.is_some()).map_err(|e| t!("the list of mounts cannot be read: {e}"))?;
     for mount in &mounts {
         let stays = match first_name_in(place, mount) {
             Some(first) if swap.only.is_none() => !swap.moves(&first),
             _ => false,
         };
         if !stays {
-            return Err(format!("something is mounted on {}: unmount it first", mount.display()));
+            return Err(t!("something is mounted on {}: unmount it first", mount.display()));
         }
     }
     Ok(())
@@ -502,10 +502,10 @@ fn refuse_other_rollback(swap: &Swap) -> OrReason<()> {
         Some(_) => name == swap.folder.as_bytes(),
         None => is_of_rollback(name),
     };
-    for e in std::fs::read_dir(&dir).map_err(|e| format!("{} cannot be listed: {e}", dir.display()))? {
-        let name = e.map_err(|e| format!("{} cannot be listed: {e}", dir.display()))?.file_name();
+    for e in std::fs::read_dir(&dir).map_err(|e| t!("{} cannot be listed: {e}", dir.display()))? {
+        let name = e.map_err(|e| t!("{} cannot be listed: {e}", dir.display()))?.file_name();
         if is_of_other(name.as_bytes()) {
-            return Err(format!("{} belongs to another rollback: end that one first", dir.join(name).display()));
+            return Err(t!("{} belongs to another rollback: end that one first", dir.join(name).display()));
         }
     }
     Ok(())

@@ -81,7 +81,7 @@ fn open_up(dir: BorrowedFd<'_>, name: &CStr, device: u64) -> io::Result<OwnedFd>
     let held = hold_dir(dir, name.to_bytes())?;
     let stat = fstat(&held)?;
     if stat.st_dev != device {
-        return Err(io::Error::other("another file system is mounted there"));
+        return Err(io::Error::other(t!("another file system is mounted there")));
     }
     if stat.st_mode & 0o700 != 0o700 {
         // If this fails, deleting the entries fails too and reports the error.

@@ -17,9 +17,9 @@ use super::intent_log::{RollbackLog, Swap};
 use super::locations::SourceLocations;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
 use super::{RollbackError, plan};
-use crate::filter::WantedEntries;
-use crate::pipeline::{Destination, ForeignParts, Safeguards, Wish};
-use crate::torn::TornFiles;
+use crate::pipeline::{ChunkRequest, Destination, ForeignParts, Safeguards};
+use crate::planning::filter::WantedEntries;
+use crate::safeguards::torn::TornFiles;
 use crate::{HeldSource, OwnerMapping, sources_of};
 
 /// Stages all sources of a rollback. The files of an earlier run are compared, and not restored again.
@@ -71,7 +71,7 @@ fn stage_source(
     // Ancestors do not exist yet, and are restored as they were.
     let entries = WantedEntries::new(entries, |path, _| wanted(path)).map(|wish| wish.map(|wish| wish.entry.into()));
     // A source's directory stays, and gets its attributes after the swap.
-    let stays = |wish: &Wish| swap.only.is_none() && matches!(wish, Ok(wish) if wish.entry.path.is_empty());
+    let stays = |wish: &ChunkRequest| swap.only.is_none() && matches!(wish, Ok(wish) if wish.entry.path.is_empty());
     let top = swap.only.as_ref().map_or(&[][..], |name| &name.0);
     let within = places.within(held);
     let safeguards = Safeguards {

@@ -1,6 +1,7 @@
 //! The second phase of a rollback: the current files move to `old`, and the staged ones from `new` into their place.
 //! The source's directory itself must stay, because it may be a mount point or have excluded entries. So the swap is a
-//! series of renames, and a crash can come between any two. The same holds for each subfolder that leads to a spared path.
+//! series of renames, and a crash can come between any two. The same holds for each subfolder that leads to a spared
+//! path.
 //!
 //! The intent log records the direction before the first rename. The next run moves the rest in that direction: `old`
 //! and `new` show how far the last one came. No rename may overwrite anything. If a program has meanwhile created a
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chmod, mkdirat, open, openat, statat};
 use rustix::io::Errno;
+use zoneward_base::message::Text;
 use zoneward_sectors::beneath::open_beneath;
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::fsx::{self, FileCall, gate};
@@ -39,7 +41,7 @@ pub(super) struct SwapEffects<'a> {
     /// Called at each crash point. Tests interrupt the steps there.
     pub pass: &'a mut dyn FnMut(&'static str) -> Result<(), RollbackError>,
     /// Warnings for the user.
-    pub told: Vec<String>,
+    pub told: Vec<Text>,
     /// How many of the warnings are no failure, because the file system or the user's rights allow nothing else.
     pub natural: usize,
 }
@@ -360,7 +362,7 @@ fn carry_one(
             Some(Errno::NOENT) if from == SwapSide::Place => return Ok(()),
             Some(Errno::EXIST | Errno::NOTEMPTY) => {
                 sides.move_to_late(name).map_err(failed("move aside", &at()))?;
-                effects.told.push(format!(
+                effects.told.push(t!(
                     "{} was created again meanwhile: it is now in {}",
                     at().display(),
                     swap_mut(intent_log, index)?.kept().join(LATE).display()
@@ -440,11 +442,11 @@ fn set_attributes(
         match worker.finish_dir(path, &meta, &xattrs) {
             Ok(lacks) => {
                 effects.natural += lacks.iter().filter(|lack| lack.is_natural()).count();
-                effects.told.extend(lacks.into_iter().map(|w| format!("{}: {w}", at.display())));
+                effects.told.extend(lacks.into_iter().map(|w| t!("{}: {w}", at.display())));
             }
             Err(e) if path.is_empty() => return Err(failed("set the attributes of", &dir)(io::Error::other(e))),
             // A program may have removed the subfolder.
-            Err(e) => effects.told.push(format!("{}: {e}", at.display())),
+            Err(e) => effects.told.push(t!("{}: {e}", at.display())),
         }
     }
     let synced = if swap.held.is_empty() { fsx::sync_dir(&dir) } else { sync_all(&fd) };

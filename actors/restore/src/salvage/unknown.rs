@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use zoneward_sectors::format::sector_reader::{ExpectedSector, SectorIn, SectorReader, SectorRecords, read_header};
 use zoneward_sectors::ids::{CopyId, NodeId, SectorId, SourceId};
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::pack::IndexJson;
-use zoneward_sectors::sector_reader::{ExpectedSector, SectorIn, SectorReader, SectorRecords, read_header};
-use zoneward_zone::copy_reader::CopyInput;
+use zoneward_zone::storage::copy_reader::CopyInput;
 
 use crate::recover::system::{OpenTarget, WASTE_MAX};
 

@@ -4,7 +4,7 @@
 //!
 //! The time of a local folder is never changed, because its 1970 is real and must be restored.
 
-use zoneward_sectors::entry::{Entry, EntryKind, Meta, Stamp};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, Stamp};
 
 use super::Speaker;
 

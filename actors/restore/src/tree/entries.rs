@@ -11,11 +11,11 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
-use zoneward_sectors::entry::is_at_or_below;
-use zoneward_sectors::entry::{Entry, EntryKind, Meta, path_cmp};
+use zoneward_sectors::tree::entry::is_at_or_below;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 
 use super::logs::LogMatcher;
-use super::looked::ScanTime;
+use super::scanned_paths::ScanTime;
 use super::{PathVerdict, Speaker, below, join, speaks_for};
 
 /// The file that marks a cache.
@@ -35,7 +35,7 @@ struct Links(HashMap<Vec<u8>, Holder>);
 #[derive(Debug)]
 enum Holder {
     Skipped(Box<Entry>),
-    /// Its content now lies under this path.
+    /// Its content now is under this path.
     Moved(Vec<u8>),
 }
 
@@ -48,7 +48,7 @@ impl Links {
     }
 
     /// Repairs a hard link whose first name was dropped.
-    fn mend(&mut self, entry: &mut Entry) {
+    fn repair(&mut self, entry: &mut Entry) {
         if entry.meta.kind != EntryKind::HardLink {
             return;
         }
@@ -68,7 +68,7 @@ impl Links {
 /// The position of the merge in one source's catalog.
 struct Cursor<I> {
     entries: I,
-    /// Its next entry, and where that lies in the tree.
+    /// Its next entry, and where that is in the tree.
     head: Option<(Vec<u8>, Entry)>,
     /// The place and kind of its previous entry.
     last: Option<(Vec<u8>, EntryKind)>,
@@ -323,7 +323,7 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
                 entry.meta.size = 0;
                 entry.extents = Default::default();
             }
-            cursor.links.mend(&mut entry);
+            cursor.links.repair(&mut entry);
             speaker.date(&mut entry.meta);
             if entry.meta.kind == EntryKind::HardLink {
                 entry.link = below(&join(&speaker.at, &entry.link), &self.top).to_vec();

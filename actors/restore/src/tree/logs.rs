@@ -5,11 +5,11 @@
 //! database. If the log and the database are each a source, one backup must have read both. A file is dropped only if
 //! its first bytes show that it is a log.
 
-use zoneward_sectors::database::{self, SHARED};
-use zoneward_sectors::entry::{Entry, EntryKind, Extent};
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::scan::database::{self, SHARED};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent};
 use zoneward_zone::catalogs::Catalogs;
-use zoneward_zone::copy_reader::SectorOpener;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use super::Speaker;
 

@@ -8,7 +8,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, path_cmp};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, path_cmp};
 use zoneward_zone::catalogs::CatalogEntries;
 use zoneward_zone::catalogs::seek::{CatalogRow, SeekChain};
 

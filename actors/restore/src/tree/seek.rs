@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries};
-use zoneward_sectors::entry::{Entry, Stamp, is_at_or_below, is_below, path_cmp};
+use zoneward_sectors::tree::entry::{Entry, Stamp, is_at_or_below, is_below, path_cmp};
 use zoneward_zone::catalogs::seek::{CatalogRow, SeekChain, Seeker};
 use zoneward_zone::catalogs::{self, CatalogsError, LayerLines};
 
@@ -23,7 +23,7 @@ use super::{Branch, BranchEntries, Speaker, below, from_base, join};
 /// The entries that [`OpenBranch::select`] gives.
 pub type SelectedEntries<'a> = BranchEntries<catalogs::CatalogEntries<'a>>;
 
-/// The roots of some subtrees, in path order. None lies in another.
+/// The roots of some subtrees, in path order. None is in another.
 #[derive(Clone, Debug)]
 pub(crate) struct Subtrees(Arc<[Vec<u8>]>);
 
@@ -213,7 +213,7 @@ impl OpenBranch {
     /// The place of a folder's first child, or of the child after another one. A child counts if any source has an
     /// entry at or below it.
     pub fn next_child(&self, dir: &[u8], after: Option<&[u8]>) -> Result<Option<Vec<u8>>, CatalogError> {
-        // A zero byte sorts right after the slash, so this skips all that lies below the last child.
+        // A zero byte sorts right after the slash, so this skips all that is below the last child.
         let from = match after {
             Some(child) => [child, b"\0"].concat(),
             None => join(dir, b"\0"),

@@ -1,10 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, Task, TaskState};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, CheckpointKind, CheckpointState, Source, Task, TaskState};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
-use zoneward_sectors::entry::{Entry, EntryKind, Meta, Stamp};
 use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, Stamp};
 use zoneward_sources::excludes::left_out;
 
 use super::*;
@@ -192,7 +193,7 @@ fn an_unreadable_path_does_not_count_as_deleted() {
         let (mut held, outer) = nested(source("/x", &[]), vec![entry("a", File, 1)]);
         let tasks = &mut held.state.checkpoints.values_mut().next().unwrap().tasks;
         let task = tasks.iter_mut().find(|t| t.source == outer.id).unwrap();
-        (task.stats.unread, task.warnings) = (unread, [warning.to_owned()].into());
+        (task.stats.unread, task.warnings) = (unread, [Text::plain(warning)].into());
         assert_eq!(held.sizes("").contains_key("x/in/a"), want, "{warning}, {unread}");
     }
 }
@@ -203,12 +204,13 @@ fn an_unreadable_path_that_is_too_long_for_its_warning_does_not_count_as_deleted
     let (mut held, outer) = nested(source("/x", &[]), vec![entry(&name, EntryKind::File, 1)]);
     let tasks = &mut held.state.checkpoints.values_mut().next().unwrap().tasks;
     let task = tasks.iter_mut().find(|t| t.source == outer.id).unwrap();
-    let warning = zoneward_zone::path_warnings::told(format!("in/{name}").as_bytes(), "cannot open it");
+    let warning = zoneward_zone::util::path_warnings::told(format!("in/{name}").as_bytes(), "cannot open it");
     (task.stats.unread, task.warnings) = (1, [warning].into());
     assert!(held.sizes("").contains_key(&format!("x/in/{name}")));
 }
 
-/// `/x/in` was read by its own source at some time. At 3 the outer one could not read it, and kept what it had seen at 1.
+/// `/x/in` was read by its own source at some time. At 3 the outer one could not read it, and kept what it had seen at
+/// 1.
 #[test]
 fn an_unreadable_path_keeps_the_time_of_its_last_read() {
     let told = |warning: &str, unread, inner_ms, is_known| {
@@ -222,7 +224,7 @@ fn an_unreadable_path_keeps_the_time_of_its_last_read() {
         let task = held.put(&source("/x", &[]), 3, all(&outer, 3));
         let mut before = task.clone();
         before.as_of_ms = 1;
-        (task.stats.unread, task.warnings) = (unread, [warning.to_owned()].into());
+        (task.stats.unread, task.warnings) = (unread, [Text::plain(warning)].into());
         held.put(&source("/x/in", &[]), inner_ms, all(&["", "a", "new", "sub", "sub/f", "sub/new"], 2));
         let now = held.state.checkpoints.values_mut().next().unwrap();
         now.seq = 2;
@@ -258,7 +260,7 @@ fn nobody_knows_what_lies_below_a_folder_that_could_not_be_read() {
     let mut held = Stored::default();
     let all = ["", "in", "in/sub", "other"].map(|p| entry(p, EntryKind::Dir, 0));
     let task = held.put(&source("/x", &[]), 1, all.to_vec());
-    (task.stats.unread, task.warnings) = (1, ["in: cannot list: permission denied".to_owned()].into());
+    (task.stats.unread, task.warnings) = (1, ["in: cannot list: permission denied".into()].into());
     let branch = tree_of(&held.state, NodeId([1; 16]), held.checkpoint.unwrap()).remove(0);
     let left_out = |path: &str| branch.leaves_out(path.as_bytes(), false, &|| false);
     assert_eq!(["in/x", "in/sub/x", "other/x"].map(left_out), [true, true, false]);
@@ -315,7 +317,8 @@ fn hard_links_stay_linked_where_sources_overlap() {
 #[test]
 fn fresh_hard_links_stay_linked_unless_a_later_backup_saw_other_content() {
     use EntryKind::{Dir, File, HardLink};
-    let data = |byte| zoneward_sectors::entry::Extent::Data { sector: 0, offset: 0, len: 7, fingerprint: [byte; 32] };
+    let data =
+        |byte| zoneward_sectors::tree::entry::Extent::Data { sector: 0, offset: 0, len: 7, fingerprint: [byte; 32] };
     let file = |path: &str, ino, byte| {
         let mut e = Entry { extents: vec![data(byte)].into(), ..entry(path, File, 7) };
         (e.meta.ino, e.meta.nlink) = (ino, 2);
@@ -351,7 +354,7 @@ fn a_mute_source_decides_paths_but_yields_no_entries() {
     assert_eq!(told.collect::<Vec<_>>(), ["", "in", "in/a.log"], "only with the directories above it");
 }
 
-/// Names at three depths: enough for every way to lie in each other.
+/// Names at three depths: enough for every way to be in each other.
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 fn universe() -> Vec<String> {
@@ -412,8 +415,8 @@ fn looks<'p>(disk: &Disk, way: impl Iterator<Item = &'p str>, out: impl Fn(&str)
 type Reading = (usize, BTreeMap<String, Option<Option<u64>>>);
 
 proptest! {
-    /// Sources in each other, with their own patterns, are read in any order while the disk changes. What a source says is what
-    /// its last reading found: a path that it looked at before, and leaves out now, it says nothing of.
+    /// Sources in each other, with their own patterns, are read in any order while the disk changes. What a source says
+    /// is what its last reading found: a path that it looked at before, and leaves out now, it says nothing of.
     #[test]
     fn a_tree_is_the_disk_as_each_path_was_last_read(
         acts in acts(),

@@ -1,29 +1,29 @@
-//! Some damage cannot be told from a file's form, such as truncation. It shows only as a sudden change of many
-//! files. An alarm of ruin also covers the sudden changes of its source, so an undo may end it only if the
-//! ruined files explain them.
+//! Some damage cannot be told from a file's form, such as truncation. It shows only as a mass change of many
+//! files. An alarm of corruption also covers the mass changes of its source, so an undo may end it only if the
+//! corrupted files explain them.
 //!
-//! This file compares the backup before the sudden change with the newest one, and counts the changed files that the
+//! This file compares the backup before the mass change with the newest one, and counts the changed files that the
 //! undo would not bring back.
 
 use std::collections::HashSet;
 
 use zoneward_backup::journal::changes::of_catalog;
-use zoneward_backup::ruin::{Ruin, StoredSource, has_same_content};
-use zoneward_consensus::alarms::{Alarm, LastGood};
-use zoneward_consensus::model::{CheckpointKind, State};
-use zoneward_consensus::retention_rules::{FILES_MIN, SuddenChange, most_changed};
-use zoneward_sectors::entry::{EntryKind, path_cmp};
+use zoneward_backup::ransomware::{Ruin, StoredSource, has_same_content};
+use zoneward_model::records::{CheckpointKind, State};
+use zoneward_model::retention::alarms::{Alarm, LastGood};
+use zoneward_model::retention::retention_policy::{FILES_MIN, MassChange, most_changed};
+use zoneward_sectors::tree::entry::{EntryKind, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-/// A sudden change of files that do not look ruined.
+/// A mass change of files that do not look corrupted.
 #[derive(Clone, Copy, Debug)]
 pub struct OtherChange {
     pub files: u64,
     pub before: LastGood,
 }
 
-/// The backup before the first one in which most files may have changed. A sudden change is listed only for 30 days,
+/// The backup before the first one in which most files may have changed. A mass change is listed only for 30 days,
 /// and an alarm can last longer.
 fn before_sudden_change<'a>(state: &State, alarm: &Alarm, all: &[StoredSource<'a>]) -> Option<StoredSource<'a>> {
     let recent = state.unanswered_changes();
@@ -35,7 +35,7 @@ fn before_sudden_change<'a>(state: &State, alarm: &Alarm, all: &[StoredSource<'a
             || most_changed(&task.stats).is_some()
             || recent.iter().any(|change| change.source == alarm.source && change.seq == checkpoint.seq);
         let is_settled = alarm.is_open()
-            && state.is_answered(&SuddenChange { source: alarm.source, seq: checkpoint.seq, files: 0, of: 0 });
+            && state.is_answered(&MassChange { source: alarm.source, seq: checkpoint.seq, files: 0, of: 0 });
         if may_be_sudden && !is_settled {
             return Some(pair[0]);
         }
@@ -43,9 +43,9 @@ fn before_sudden_change<'a>(state: &State, alarm: &Alarm, all: &[StoredSource<'a
     None
 }
 
-/// The sudden change that the ruined files do not explain. It uses the newest backup instead of the live folder,
+/// The mass change that the corrupted files do not explain. It uses the newest backup instead of the live folder,
 /// because ransomware may keep the size and the time of a file.
-pub(super) fn beside_ruin(zone: &Zone, alarm: &Alarm, found: &Ruin) -> Result<Option<OtherChange>, ZoneError> {
+pub(super) fn beside_corruption(zone: &Zone, alarm: &Alarm, found: &Ruin) -> Result<Option<OtherChange>, ZoneError> {
     let all = zone.state().readings(alarm.source);
     let Some((checkpoint, before)) = before_sudden_change(zone.state(), alarm, &all) else { return Ok(None) };
     let Some((_, newest)) = all.last() else { return Ok(None) };
@@ -81,11 +81,11 @@ pub(super) fn beside_ruin(zone: &Zone, alarm: &Alarm, found: &Ruin) -> Result<Op
     Ok(Some(OtherChange { files: changed, before }))
 }
 
-/// Whether so many `changed` files, beside the `same` ones, are too many for normal work. Neither number counts ruined
-/// files, but `all` does.
+/// Whether so many `changed` files, beside the `same` ones, are too many for normal work. Neither number counts
+/// corrupted files, but `all` does.
 fn is_sudden(changed: u64, same: u64, all: u64) -> bool {
     let is_majority = changed > same;
-    // Where nearly all files were ruined, the few others may all be good work.
+    // Where nearly all files were corrupted, the few others may all be good work.
     let is_more_than_a_few = changed > FILES_MIN / 2 && changed > all / 10;
     is_majority && is_more_than_a_few
 }

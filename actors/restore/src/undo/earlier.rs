@@ -1,25 +1,25 @@
-//! The present state of a source may no longer show all ruin. A person or a virus scanner deletes remains, and an undo
-//! can be interrupted. Those files would then never get their good versions.
+//! The present state of a source may no longer show all corruption. A person or a virus scanner deletes remains, and an
+//! undo can be interrupted. Those files would then never get their good versions.
 //!
-//! So the backups that found ruin are searched too, and their ruined files are added. A file whose old name has other
-//! content by now is left alone, because that may be new work.
+//! So the backups that found corruption are searched too, and their corrupted files are added. A file whose old name
+//! has other content by now is left alone, because that may be new work.
 
 use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 
 use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
-use zoneward_backup::ruin::{self, Ruin, RuinedFile, StoredSource};
-use zoneward_consensus::alarms::Alarm;
-use zoneward_sectors::entry::Entry;
+use zoneward_backup::ransomware::{self, CorruptedFile, Ruin, StoredSource};
+use zoneward_model::retention::alarms::Alarm;
+use zoneward_sectors::tree::entry::Entry;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-use crate::remains::OldName;
+use crate::ransomware_leftovers::OldName;
 
 /// The most missing files that are listed.
 const GONE_MAX: usize = 10_000;
 
-/// Adds the ruined files of the backups that found ruin, unless they are repaired. `folder` is the live one.
+/// Adds the corrupted files of the backups that found corruption, unless they are repaired. `folder` is the live one.
 pub(super) fn add_stored(
     zone: &Zone,
     alarm: &Alarm,
@@ -31,7 +31,7 @@ pub(super) fn add_stored(
     let mut known: HashSet<Vec<u8>> = found.files.iter().map(|file| file.good.path.clone()).collect();
     let mut unjudged: HashSet<Vec<u8>> = found.left_alone().cloned().collect();
     unjudged.extend(found.unrelated.iter().map(|(path, _)| path.clone()));
-    // Each stretch of backups ends just before one that found ruin.
+    // Each stretch of backups ends just before one that found corruption.
     let mut start = 0;
     let mut stretches = Vec::new();
     for (at, (checkpoint, task)) in backups.iter().enumerate() {
@@ -42,7 +42,7 @@ pub(super) fn add_stored(
     }
     for stretch in stretches.into_iter().rev() {
         let mut then = zone.catalogs(&zone.opener()).entries(&backups[stretch.end].1.layers)?;
-        let stored = ruin::in_history(zone, &backups[stretch.clone()], Some(moments), &mut then)?;
+        let stored = ransomware::in_history(zone, &backups[stretch.clone()], Some(moments), &mut then)?;
         for mut file in stored.files {
             if file.good.looks_odd() || known.contains(&file.good.path) {
                 continue;
@@ -82,8 +82,8 @@ fn is_excluded(file: &Entry, folder: Option<&Path>, found: &Ruin) -> bool {
     !found.is_present(&file.path) && OldName::of(folder, file) != OldName::Free
 }
 
-/// Whether a file that was ruined earlier still needs its good version, or its remains put aside.
-fn is_unmended(file: &RuinedFile, folder: Option<&Path>, found: &Ruin) -> bool {
+/// Whether a file that was corrupted earlier still needs its good version, or its remains put aside.
+fn is_unmended(file: &CorruptedFile, folder: Option<&Path>, found: &Ruin) -> bool {
     let Some(folder) = folder else { return !found.is_present(&file.good.path) };
     match OldName::of(folder, &file.good) {
         OldName::Free => true,
@@ -119,7 +119,7 @@ pub(super) fn gone(
     }
     let fits = |size: u64| sizes.range(size.saturating_sub(1024 + size / 256)..=size).next().is_some();
     let remains = Vec::from_iter(found.unrelated.iter().filter(|(_, size)| fits(*size)).map(|(path, _)| path.clone()));
-    if remains.len().min(all.len()) as u64 >= ruin::alarm_threshold(0) {
+    if remains.len().min(all.len()) as u64 >= ransomware::alarm_threshold(0) {
         found.unjudged.extend(remains);
     }
     Ok(all)

@@ -1,5 +1,5 @@
-//! The search for ruin compares a source's history with its present state, as a stream of catalog entries. This file
-//! supplies that stream: from a scan of the live folder, or else from the newest backup with its newest moment.
+//! The search for corruption compares a source's history with its present state, as a stream of catalog entries. This
+//! file supplies that stream: from a scan of the live folder, or else from the newest backup with its newest moment.
 //!
 //! The scan stores nothing. It skips the unfinished files of an interrupted undo, and a path that it cannot read is
 //! reported as not judged.
@@ -10,16 +10,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
-use zoneward_backup::ruin::Ruin;
-use zoneward_consensus::model::Task;
+use zoneward_backup::ransomware::Ruin;
+use zoneward_model::records::Task;
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
-use zoneward_sectors::diff::EntryChange;
-use zoneward_sectors::entry::{Entry, EntryKind, Extent, Meta};
 use zoneward_sectors::extract::UNDER_WAY;
-use zoneward_sectors::form::{ContentForm, ContentKind, judged_name};
+use zoneward_sectors::format::leaves::ChunkHash;
 use zoneward_sectors::ids::LayerId;
-use zoneward_sectors::leaves::ChunkHash;
-use zoneward_sectors::walk::ScannedEntry;
+use zoneward_sectors::ransomware::content_profile::{ContentKind, ContentProfile, judged_name};
+use zoneward_sectors::scan::diff::EntryChange;
+use zoneward_sectors::scan::walk::ScannedEntry;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Meta};
 use zoneward_sources::ready::{self, ReadySource};
 use zoneward_sources::survey::{CompareMode, ScanFindings, SurveyBase};
 use zoneward_sources::{Admitted, Pass, PassPurpose, prepare};
@@ -95,7 +95,7 @@ impl LiveFolder {
     /// Samples may miss a change, so a file that has its stored size is compared with the stored fingerprints too.
     fn describe(&self, seen: &ScannedEntry, entry: &mut Entry) -> io::Result<()> {
         let file = seen.open()?;
-        entry.form = ContentForm::of_file(judged_name(&self.source_path, &seen.path), &file)?;
+        entry.form = ContentProfile::of_file(judged_name(&self.source_path, &seen.path), &file)?;
         let Some(stored) = seen.line.as_deref().filter(|stored| stored.meta.size == entry.meta.size) else {
             return Ok(());
         };

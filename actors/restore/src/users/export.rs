@@ -5,8 +5,8 @@
 //! Nothing of the exporting zone may leak. Credentials, commands, homes of zones, recovery kits and the names of other
 //! users stay behind. Names of devices go along only if two sources clash.
 //!
-//! The new zone's home is in `exports/` until the export is published. After an interruption, sealed sectors stay, and
-//! packing continues after the last path in a sealed catalog.
+//! The new zone's state directory is in `exports/` until the export is published. After an interruption, sealed sectors
+//! stay, and packing continues after the last path in a sealed catalog.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsStr;
@@ -19,32 +19,34 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_backup::packing::sector_provider::{SectorGroup, SectorProvider};
 use zoneward_backup::work::foreground;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State, TaskState, TaskStats};
-use zoneward_consensus::names;
-use zoneward_consensus::policy::Schedule;
-use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
-use zoneward_consensus::users::User;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::policy::Schedule;
+use zoneward_model::records::users::User;
+use zoneward_model::records::{Checkpoint, CheckpointKind, CheckpointState, Source, State, TaskState, TaskStats};
+use zoneward_model::sources::consistency::{ReadOptions, SnapshotKind};
+use zoneward_model::sources::names;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
-use zoneward_sectors::entry::{Entry, path_cmp};
+use zoneward_sectors::dedup::index::ChunkIndex;
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId, ZoneId};
-use zoneward_sectors::index::ChunkIndex;
-use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 use zoneward_sectors::pack::{ContentMove, PackError, PackProgress, PackSettings, PackTask, Packer};
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret, ZoneSecrets};
-use zoneward_sectors::{fsx, homes};
+use zoneward_sectors::scan::state_dirs;
+use zoneward_sectors::tree::entry::{Entry, path_cmp};
 use zoneward_sources::live_path;
 use zoneward_transport::identity::NodeIdentity;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at, kits};
 use zoneward_zone::init::{TargetAccess, clear_unfinished, create_target, put_owner_key};
+use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::{Zone, create_store};
 
 use super::{UserError, key, of_url, remove_all};
+use crate::planning::point_in_time::RestoreTime;
 use crate::recover::EXPORT_NAME;
 use crate::tree::region_of;
-use crate::when::RestoreTime;
 use crate::{HeldSource, sources_of};
 
 /// The content and destination of an export.
@@ -128,7 +130,7 @@ pub fn export(zone: &Zone, wish: &ExportRequest<'_>, progress: &Arc<PackProgress
         // This waits until the new zone exists, so that an interrupted creation leaves no key file on the target.
         let path = work.home.owner_key();
         let bytes = files::OWNER_KEY.read(work.home.dir()).map_err(io_at("read", &path)).map_err(ZoneError::from)?;
-        let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| ZoneError::Sector(e.to_string()))?;
+        let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| ZoneError::Sector(Text::of(&e)))?;
         put_owner_key(&mut work, &file, file.has_passphrase())?;
     }
     let (sectors, stored_bytes) = fill(zone, wish, &mut work, &held, progress)?;
@@ -212,7 +214,7 @@ fn create_zone(
     dir: &Path,
     note: &ExportNote,
 ) -> Result<Zone, UserError> {
-    // The target comes first, so that its refusal leaves no home behind.
+    // The target comes first, so that its refusal leaves no state directory behind.
     let target = create_target(wish.place, false)?;
     let home = Home::create(dir).map_err(ZoneError::from)?;
     clear_unfinished(&home)?;
@@ -339,12 +341,12 @@ fn fill(
         fsx::point("export-store:before");
         work.propose(Command::StoreCheckpoint { checkpoint })?;
         // Tags are only for people, so too many of them do not fail the export.
-        zoneward_zone::log::dropped("tag an export", work.propose(Command::SetTags { checkpoint, tags }));
+        zoneward_zone::util::log::dropped("tag an export", work.propose(Command::SetTags { checkpoint, tags }));
         fsx::point("export-store:after");
     }
     let settled = foreground::settle(work, wish.threads, progress)?;
     if !is_published(work.state()) {
-        return Err(UserError::Unpublished(settled.failed.join("; ")));
+        return Err(UserError::Unpublished(Text::join(settled.failed.iter(), "; ")));
     }
     Ok(written)
 }
@@ -391,18 +393,18 @@ struct SourceToPack {
 struct SecretPaths {
     homes: BTreeSet<Vec<u8>>,
     kits: BTreeSet<Vec<u8>>,
-    /// The source itself lies in a home.
+    /// The source itself is in a state directory.
     all: bool,
 }
 
 impl SecretPaths {
     fn holds(&self, path: &[u8]) -> bool {
-        self.all || homes::lies_in(path, &self.homes) || self.kits.contains(path)
+        self.all || state_dirs::lies_in(path, &self.homes) || self.kits.contains(path)
     }
 }
 
 fn secret_paths_in(zone: &Zone, checkpoint: CheckpointId, held: &HeldSource) -> Result<SecretPaths, ZoneError> {
-    let mut finder = homes::HomeFinder::default();
+    let mut finder = state_dirs::HomeFinder::default();
     for told in region_of(zone, &zone.opener(), checkpoint, held)? {
         finder.see(&told?.entry.path);
     }
@@ -410,7 +412,7 @@ fn secret_paths_in(zone: &Zone, checkpoint: CheckpointId, held: &HeldSource) -> 
     let place = place.as_deref().unwrap_or(Path::new(OsStr::from_bytes(&held.path)));
     let kits = kits::noted(zone.home.dir())?.into_iter();
     let kits = kits.filter_map(|kit| Some(kit.strip_prefix(place).ok()?.as_os_str().as_bytes().to_vec()));
-    let all = homes::around(place).is_some_and(|home| home != place);
+    let all = state_dirs::around(place).is_some_and(|home| home != place);
     Ok(SecretPaths { homes: finder.found(), kits: kits.collect(), all })
 }
 

@@ -5,7 +5,7 @@
 //! renamed in one step if the name is free. Last, commands add the sources and the user to the zone.
 //!
 //! The note (`import.json`) is durable before each step, and each step is idempotent. An interrupted run continues
-//! without the user's key, because the recovered home can open the export's sectors.
+//! without the user's key, because the recovered state directory can open the export's sectors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, statvfs};
 use rustix::io::Errno;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::users::User;
+use zoneward_model::commands::Command;
+use zoneward_model::records::users::User;
 use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::kernel::rename_free;
-use zoneward_sectors::keyfile::OwnerKeyFile;
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::restore::{
     RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights,
 };
@@ -29,14 +29,14 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, LoadError, files, io_at};
 use zoneward_zone::init::TargetAccess;
-use zoneward_zone::paths::STAGED_PREFIX;
+use zoneward_zone::util::paths::STAGED_PREFIX;
 
 use super::plan::{ImportPlan, ImportedSource};
 use super::{UserError, key, of_url, remove_all, remove_slowly};
 use crate::pipeline::{Destination, ForeignParts, Safeguards};
 use crate::recover::{FoundState, take_over};
 use crate::rollback::SpaceAndEntries;
-use crate::torn::TornFiles;
+use crate::safeguards::torn::TornFiles;
 use crate::{HeldSource, sources_of};
 
 /// The working folder for an import from this URL.
@@ -67,7 +67,7 @@ fn store_note(dir: &Path, plan: &ImportPlan) -> Result<(), UserError> {
     Ok(note_in(dir).store(plan).map_err(ZoneError::from)?)
 }
 
-/// Recovers the export into a home in `dir`, and stores the plan there. Nothing of this zone is changed.
+/// Recovers the export into a state directory in `dir`, and stores the plan there. Nothing of this zone is changed.
 pub fn begin(
     zone: &Zone,
     dir: &Path,
@@ -104,7 +104,7 @@ pub fn go_on(
     if plan.sources.iter().any(|imported| !imported.whole) {
         let from = Zone::open(&home_in(dir))?;
         let held = sources_of(&from, plan.checkpoint);
-        require_room(&from, &held, plan)?;
+        require_space(&from, &held, plan)?;
         for i in 0..plan.sources.len() {
             let imported = &plan.sources[i];
             if imported.whole {
@@ -169,7 +169,7 @@ fn parent(path: &Path) -> Result<&Path, UserError> {
 }
 
 /// Fails if a file system lacks the space for its sources. A source that an earlier run has begun is not counted.
-fn require_room(from: &Zone, held: &[HeldSource], plan: &ImportPlan) -> Result<(), UserError> {
+fn require_space(from: &Zone, held: &[HeldSource], plan: &ImportPlan) -> Result<(), UserError> {
     let opener = from.opener();
     let mut by_device: BTreeMap<u64, (PathBuf, SpaceAndEntries)> = BTreeMap::new();
     for imported in &plan.sources {

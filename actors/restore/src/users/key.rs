@@ -6,11 +6,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::users::UserKey;
+use zoneward_base::message::Text;
+use zoneward_model::records::users::UserKey;
 use zoneward_sectors::ids::{NodeId, UserId};
-use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
-use zoneward_sectors::owner::{OwnerKeys, OwnerPublic, RsaSize};
-use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sectors::keys::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::keys::owner::{OwnerKeys, OwnerPublic, RsaSize};
+use zoneward_sectors::keys::zone_keys::ZoneKeys;
 use zoneward_transport::identity::NodeIdentity;
 use zoneward_zone::errors::ZoneError;
 
@@ -23,7 +24,7 @@ pub fn make(
 ) -> Result<(UserKey, Words), ZoneError> {
     let owner = OwnerKeys::generate(size).map_err(|_| ZoneError::State { what: "no key could be made" })?;
     let words = Words::generate();
-    let file = OwnerKeyFile::seal(&owner, &words, passphrase).map_err(|e| ZoneError::Sector(e.to_string()))?;
+    let file = OwnerKeyFile::seal(&owner, &words, passphrase).map_err(|e| ZoneError::Sector(Text::of(&e)))?;
     Ok((adopt(zone, user, &owner, &file), words))
 }
 
@@ -65,7 +66,7 @@ pub(super) fn open(zone: &ZoneKeys, user: UserId, key: &UserKey) -> Result<Expor
 mod tests {
     use super::*;
     use zoneward_sectors::ids::ZoneId;
-    use zoneward_sectors::zonekeys::ZoneSecret;
+    use zoneward_sectors::keys::zone_keys::ZoneSecret;
 
     #[test]
     fn only_its_own_zone_signs_with_a_users_key_and_no_zone_decrypts() {

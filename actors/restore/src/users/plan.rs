@@ -11,15 +11,16 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::limits::{USER_SOURCES_MAX, USERS_MAX};
-use zoneward_consensus::model::{Checkpoint, Source, State, path_text};
-use zoneward_consensus::names;
-use zoneward_consensus::policy::Schedule;
-use zoneward_consensus::reading::ReadOptions;
-use zoneward_consensus::users::{Rights, User};
-use zoneward_sectors::glob::Excludes;
+use zoneward_base::message::Text;
+use zoneward_model::limits::{USER_SOURCES_MAX, USERS_MAX};
+use zoneward_model::records::policy::Schedule;
+use zoneward_model::records::users::{Rights, User};
+use zoneward_model::records::{Checkpoint, Source, State, path_text};
+use zoneward_model::sources::consistency::ReadOptions;
+use zoneward_model::sources::names;
 use zoneward_sectors::ids::{CheckpointId, Digest, NodeId, SourceId, UserId, ZoneId};
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::path_display::show_path;
+use zoneward_sectors::scan::glob::Excludes;
 use zoneward_zone::home::real;
 
 use super::UserError;
@@ -111,7 +112,7 @@ pub struct ImportedSource {
     pub was: Vec<u8>,
     /// Its record in this zone.
     pub source: Source,
-    /// It is fully restored: it lies beside its place, or has been renamed into it.
+    /// It is fully restored: it is beside its place, or has been renamed into it.
     pub whole: bool,
     pub files: u64,
     pub bytes: u64,
@@ -143,18 +144,18 @@ pub struct ImportPlan {
     pub sources: Vec<ImportedSource>,
     pub schedules: BTreeMap<String, Schedule>,
     /// The user's own key as this zone will keep it, if it knows none.
-    pub key: Option<zoneward_consensus::users::UserKey>,
+    pub key: Option<zoneward_model::records::users::UserKey>,
 }
 
 /// Findings that are shown before an import begins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportFindings {
     /// Obstacles to the import.
-    pub clashes: Vec<String>,
+    pub clashes: Vec<Text>,
     /// Rights that the user had and would not have here.
-    pub fewer: Vec<String>,
+    pub fewer: Vec<Text>,
     /// Harmless changes.
-    pub notes: Vec<String>,
+    pub notes: Vec<Text>,
 }
 
 /// Plans an import onto the device `node`.
@@ -173,7 +174,7 @@ pub fn plan(state: &State, node: NodeId, offer: &ExportOffer, asked: &ImportOpti
     if let Some(quota) = granted.quota_bytes
         && total > quota
     {
-        said.clashes.push(format!("their data would be {total} bytes here, and they may have {quota}"));
+        said.clashes.push(t!("their data would be {total} bytes here, and they may have {quota}"));
     }
     let mut sources = Vec::new();
     for offered in &offer.sources {
@@ -184,7 +185,7 @@ pub fn plan(state: &State, node: NodeId, offer: &ExportOffer, asked: &ImportOpti
     for path in asked.at.keys() {
         let is_offered = offer.sources.iter().any(|offered| offered.name == *path);
         if !is_offered {
-            said.clashes.push(format!("the export holds no source {}", show_path(path)));
+            said.clashes.push(t!("the export holds no source {}", show_path(path)));
         }
     }
     refuse_nested(&sources, &mut said);
@@ -212,34 +213,34 @@ pub fn plan(state: &State, node: NodeId, offer: &ExportOffer, asked: &ImportOpti
 fn compare_user(state: &State, known: Option<&User>, name: &str, offer: &ExportOffer, said: &mut ImportFindings) {
     let Some(user) = known else {
         if state.users.len() >= USERS_MAX {
-            said.clashes.push("the zone has as many users as it can have".into());
+            said.clashes.push(t!("the zone has as many users as it can have"));
         }
         return;
     };
     if user.locked {
-        said.clashes.push(format!("the user {name} is locked here"));
+        said.clashes.push(t!("the user {name} is locked here"));
     }
     match &user.key {
-        Some(key) if key.fingerprint != offer.fingerprint => said.clashes.push(format!(
-            "the user {name} of this zone has another key than the one of this export: is it somebody else?"
-        )),
-        _ => said.notes.push(format!("{name} is a user here already: the import is added to their data")),
+        Some(key) if key.fingerprint != offer.fingerprint => said
+            .clashes
+            .push(t!("the user {name} of this zone has another key than the one of this export: is it somebody else?")),
+        _ => said.notes.push(t!("{name} is a user here already: the import is added to their data")),
     }
     if user.sources.len() + offer.sources.len() > USER_SOURCES_MAX {
-        said.clashes.push(format!("the user {name} would have more sources than one can have"));
+        said.clashes.push(t!("the user {name} would have more sources than one can have"));
     }
 }
 
 fn compare_rights(had: &Rights, granted: &Rights, said: &mut ImportFindings) {
     if granted.priority_max < had.priority_max {
-        said.fewer.push(format!("priorities up to {}: they had up to {}", granted.priority_max, had.priority_max));
+        said.fewer.push(t!("priorities up to {}: they had up to {}", granted.priority_max, had.priority_max));
     }
     if granted.copies_max < had.copies_max {
-        said.fewer.push(format!("up to {} copies: they had up to {}", granted.copies_max, had.copies_max));
+        said.fewer.push(t!("up to {} copies: they had up to {}", granted.copies_max, had.copies_max));
     }
     match (granted.quota_bytes, had.quota_bytes) {
-        (Some(q), None) => said.fewer.push(format!("{q} bytes: they had any number")),
-        (Some(q), Some(h)) if q < h => said.fewer.push(format!("{q} bytes: they had {h}")),
+        (Some(q), None) => said.fewer.push(t!("{q} bytes: they had any number")),
+        (Some(q), Some(h)) if q < h => said.fewer.push(t!("{q} bytes: they had {h}")),
         _ => {}
     }
 }
@@ -257,20 +258,20 @@ fn place_one(
     let place = match asked.at.get(was) {
         Some(asked_place) => real_parent(asked_place),
         None if names::SourceName::parse(was).has_scheme() => {
-            said.clashes.push(format!(
+            said.clashes.push(t!(
                 "{} needs a place here: --at {}=PATH",
                 show_path(was),
-                zoneward_zone::paths::typed(&show_path(was))
+                zoneward_zone::util::paths::typed(&show_path(was))
             ));
             return None;
         }
         None => real_parent(Path::new(&OsString::from_vec(offered.source.path.clone()))),
     };
     if let Some(why) = in_the_way(state, node, &place) {
-        said.clashes.push(format!("{}: {why}", show_path(was)));
+        said.clashes.push(t!("{}: {why}", show_path(was)));
     }
     if let Err(e) = Excludes::new(&offered.source.excludes, false) {
-        said.clashes.push(format!("{}: a pattern of its excludes cannot be used: {e}", show_path(was)));
+        said.clashes.push(t!("{}: a pattern of its excludes cannot be used: {e}", show_path(was)));
     }
     let Source { priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =
         offered.source.clone();
@@ -288,16 +289,16 @@ fn place_one(
     };
     let lowered = granted.lowered(source.clone());
     if lowered.priority != source.priority {
-        said.fewer.push(format!("{}: priority {} becomes {}", show_path(was), source.priority, lowered.priority));
+        said.fewer.push(t!("{}: priority {} becomes {}", show_path(was), source.priority, lowered.priority));
     }
     let wanted = state.copies_wanted(&source);
     let gets = state.copies_wanted(&lowered);
     if wanted != gets {
-        said.fewer.push(format!("{}: {wanted} copies become {gets}", show_path(was)));
+        said.fewer.push(t!("{}: {wanted} copies become {gets}", show_path(was)));
     }
     let targets = state.usable_targets().count();
     if usize::from(gets) > targets {
-        said.notes.push(format!("{}: {gets} copies are wanted, and this zone has {targets} targets", show_path(was)));
+        said.notes.push(t!("{}: {gets} copies are wanted, and this zone has {targets} targets", show_path(was)));
     }
     Some(ImportedSource {
         held: offered.source.id,
@@ -318,20 +319,18 @@ fn real_parent(path: &Path) -> PathBuf {
 }
 
 /// The reason why no source can be imported to this place, if there is one.
-fn in_the_way(state: &State, node: NodeId, place: &Path) -> Option<String> {
+fn in_the_way(state: &State, node: NodeId, place: &Path) -> Option<Text> {
     let shown = place.display();
     let parent = place.parent()?;
     if place.symlink_metadata().is_ok() {
-        return Some(format!(
-            "something is at {shown} already, and nothing is written over: --at gives it another place"
-        ));
+        return Some(t!("something is at {shown} already, and nothing is written over: --at gives it another place"));
     }
     if !parent.is_dir() {
-        return Some(format!("there is no folder {}: make it, or give another place with --at", parent.display()));
+        return Some(t!("there is no folder {}: make it, or give another place with --at", parent.display()));
     }
     let there = state.sources_at(place.as_os_str().as_encoded_bytes());
     if there.iter().any(|source| source.is_on(node) || !state.separates_devices()) {
-        return Some(format!("{shown} is a source of this zone already"));
+        return Some(t!("{shown} is a source of this zone already"));
     }
     None
 }
@@ -343,7 +342,7 @@ fn refuse_nested(sources: &[ImportedSource], said: &mut ImportFindings) {
             let one_place = one.place();
             let other_place = other.place();
             if one_place.starts_with(&other_place) || other_place.starts_with(&one_place) {
-                said.clashes.push(format!(
+                said.clashes.push(t!(
                     "{} and {} would lie in one another: --at gives one of them another place",
                     show_path(&one.was),
                     show_path(&other.was)
@@ -373,7 +372,7 @@ fn schedules_here(
         let now = if taken(name) { free.take(1000).find(|n| !taken(n)) } else { Some(name.clone()) };
         let Some(now) = now else { continue };
         if now != *name {
-            said.notes.push(format!("the schedule {name} is called {now} here: there is one of this name"));
+            said.notes.push(t!("the schedule {name} is called {now} here: there is one of this name"));
         }
         out.insert(now, Schedule { sources: theirs, ..schedule.clone() });
     }

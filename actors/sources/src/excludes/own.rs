@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use zoneward_base::message::Text;
 use zoneward_sectors::extract::NEW_PREFIX;
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::path_display::show_path;
 use zoneward_zone::Zone;
-use zoneward_zone::paths::{FOLDER_PREFIX, STAGED_PREFIX};
+use zoneward_zone::util::paths::{FOLDER_PREFIX, STAGED_PREFIX};
 
 /// Directories of this name are snapshots of btrfs sources: they are a part of no source.
 pub(crate) const BTRFS_PREFIX: &str = ".zoneward-snapshot-";
@@ -32,8 +33,8 @@ pub fn is_of_rollback(name: &[u8]) -> bool {
     }
 }
 
-/// A snapshot that a backup of this or another source just made, what a rollback keeps and what an import or a restore has not
-/// put in its place, are a part of no source.
+/// A snapshot that a backup of this or another source just made, what a rollback keeps and what an import or a restore
+/// has not put in its place, are a part of no source.
 pub(crate) fn is_own(path: &[u8], is_dir: bool) -> bool {
     let name = path.rsplit(|b| *b == b'/').next().unwrap_or(path);
     if !is_dir {
@@ -59,11 +60,11 @@ pub(crate) fn only_looks_so(root: &Path, path: &[u8]) -> bool {
 }
 
 /// The line that names what was left out of a source, and how much there is.
-pub fn line(count: u64, paths: &[Vec<u8>]) -> Option<String> {
+pub fn line(count: u64, paths: &[Vec<u8>]) -> Option<Text> {
     let name = |p: &Vec<u8>| if p.is_empty() { ".".into() } else { show_path(p) };
     let named = paths.iter().map(name).collect::<Vec<_>>().join(", ");
     let more = if count > paths.len() as u64 { ", …" } else { "" };
-    (count > 0).then(|| format!("{OWN}{count} ({named}{more})"))
+    (count > 0).then(|| t!("left out as Zoneward's own: {count} ({})", named + more))
 }
 
 #[cfg(test)]

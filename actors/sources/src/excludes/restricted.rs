@@ -1,21 +1,22 @@
-//! A source that is write-only, or restricted to some targets, may be inside another source that is not. The outer source
-//! must not store the same files under its wider settings, so it leaves that folder out.
+//! A source that is write-only, or restricted to some targets, may be inside another source that is not. The outer
+//! source must not store the same files under its wider settings, so it leaves that folder out.
 //!
-//! Each backup names the folders that it left out in its notes. A restore reads those notes, because it must not take the
-//! folders for deleted, whatever the settings are by then.
+//! Each backup names the folders that it left out in its notes. A restore reads those notes, because it must not take
+//! the folders for deleted, whatever the settings are by then.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::migrate::text_fields::RESTRICTED_NOTE;
-use zoneward_consensus::model::{Source, State, Task};
+use zoneward_base::message::Text;
+use zoneward_model::records::migrate::text_fields::RESTRICTED_NOTE;
+use zoneward_model::records::{Source, State, Task};
 use zoneward_sectors::extract::KEPT_PREFIX;
-use zoneward_sectors::shown::show_path;
+use zoneward_sectors::path_display::show_path;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::consent::Consent;
+use zoneward_zone::home::allowlist::Consent;
 use zoneward_zone::mounts::probe::is_read;
-use zoneward_zone::path_warnings::told;
+use zoneward_zone::util::path_warnings::told;
 
 use super::left_out;
 use crate::ReadingDevice;
@@ -91,7 +92,7 @@ pub(crate) fn twin_of<'a>(here: ReadingDevice<'a>, source: &Source, live: &Path)
 }
 
 /// The notes by which a backup records the paths that it left out.
-pub(crate) fn notes(paths: impl Iterator<Item = Vec<u8>>) -> Vec<String> {
+pub(crate) fn notes(paths: impl Iterator<Item = Vec<u8>>) -> Vec<Text> {
     let mut notes = Vec::from_iter(paths.take(NAMED_MAX + 1).map(|path| told(&path, RESTRICTED_NOTE)));
     if let Some(further) = notes.get_mut(NAMED_MAX) {
         *further = told(b"", RESTRICTED_NOTE);

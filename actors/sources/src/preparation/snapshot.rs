@@ -1,5 +1,6 @@
-//! Snapshots of sources: made before a source is read, removed after. Each is recorded in the home first, so the next
-//! start can remove the snapshot of a killed run. The same records thaw a guest, and run the command after a source.
+//! Snapshots of sources: made before a source is read, removed after. Each is recorded in the state directory first, so
+//! the next start can remove the snapshot of a killed run. The same records thaw a guest, and run the command after a
+//! source.
 
 mod btrfs;
 mod lvm;
@@ -13,7 +14,8 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::reading::SnapshotKind;
+use zoneward_base::message::{Text, messages};
+use zoneward_model::sources::consistency::SnapshotKind;
 use zoneward_sectors::child::{ChildRole, RunError, run};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
@@ -21,16 +23,17 @@ use zoneward_zone::home::{HomeFile, files};
 use zoneward_zone::mounts::{first_below, mounts};
 
 use super::SourceHook;
-use crate::qemu::leftover::Leftover;
+use crate::kinds::qemu::leftover::Leftover;
 
 /// The time limit for one call of a file system's tool.
 const TOOL: Duration = Duration::from_secs(120);
 
 /// Why there is no snapshot.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     #[error("{0}")]
-    Unfit(String),
+    Unfit(Text),
     #[error("{what}")]
     Tool { what: String, source: RunError },
     #[error("{what} {path}", path = path.display())]
@@ -61,7 +64,7 @@ impl SnapshotRecord {
             Self::Zfs { snapshot } => zfs::remove(snapshot),
             Self::Lvm { volume, mount } => lvm::remove(volume, mount),
             Self::Volume { volume } => lvm::remove_volume(volume),
-            Self::Machine { left } => left.undo().map_err(|e| SnapshotError::Unfit(e.to_string())),
+            Self::Machine { left } => left.undo().map_err(|e| SnapshotError::Unfit(Text::of(&e))),
         }
     }
 }
@@ -83,7 +86,7 @@ pub struct TakenSnapshot {
 }
 
 impl TakenSnapshot {
-    /// Its record in the home.
+    /// Its record in the state directory.
     pub(super) fn file(&self) -> &Path {
         &self.record
     }
@@ -104,7 +107,7 @@ impl TakenSnapshot {
 impl Drop for TakenSnapshot {
     fn drop(&mut self) {
         // Its record stays, and so it is tried again.
-        zoneward_zone::log::dropped("remove a snapshot of a source", self.give_back());
+        zoneward_zone::util::log::dropped("remove a snapshot of a source", self.give_back());
     }
 }
 
@@ -127,7 +130,7 @@ fn forget(record: &Path) -> Result<(), SnapshotError> {
     fsx::remove_file(record).map_err(io_at("cannot remove", record))
 }
 
-/// Makes a snapshot of the tree at `path`. `apart`: what lies on other file systems is not wanted anyway.
+/// Makes a snapshot of the tree at `path`. `apart`: what is on other file systems is not wanted anyway.
 pub fn take(home: &Path, kind: SnapshotKind, path: &Path, apart: bool) -> Result<TakenSnapshot, SnapshotError> {
     let path = &path.canonicalize().map_err(io_at("cannot find", path))?;
     if !apart {
@@ -140,7 +143,7 @@ pub fn take(home: &Path, kind: SnapshotKind, path: &Path, apart: bool) -> Result
         SnapshotKind::Btrfs => btrfs::plan(path, &name, apart)?,
         SnapshotKind::Zfs => zfs::plan(path, &name)?,
         SnapshotKind::Lvm => lvm::plan(path, &name, &dir.join(&name))?,
-        _ => return Err(SnapshotError::Unfit("this kind makes no snapshot".into())),
+        _ => return Err(SnapshotError::Unfit(t!("this kind makes no snapshot"))),
     };
     make(home, &name, planned)
 }
@@ -196,7 +199,7 @@ fn make(home: &Path, name: &str, planned: PlannedSnapshot) -> Result<TakenSnapsh
 fn refuse_mounts_below(path: &Path) -> Result<(), SnapshotError> {
     let all = mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
     match first_below(&all, path) {
-        Some(p) => Err(SnapshotError::Unfit(format!(
+        Some(p) => Err(SnapshotError::Unfit(t!(
             "{} is mounted inside it, and a snapshot would leave it out: --one-file-system leaves it out, or make it a \
              source of its own",
             p.display()
@@ -206,13 +209,13 @@ fn refuse_mounts_below(path: &Path) -> Result<(), SnapshotError> {
 }
 
 /// Removes the snapshots that earlier runs left; answers what could not be removed, in words.
-pub fn sweep(home: &Path) -> Vec<String> {
+pub fn sweep(home: &Path) -> Vec<Text> {
     // A missed command must run once, and end before a backup runs its own.
     static SWEEPING: Mutex<()> = Mutex::new(());
     let _alone = SWEEPING.lock();
     let dir = records(home);
     let all = match fsx::list(&dir) {
-        Err(e) => return vec![format!("{} cannot be listed: {e}", dir.display())],
+        Err(e) => return vec![t!("{} cannot be listed: {e}", dir.display())],
         Ok(all) => all,
     };
     let mut failed = Vec::new();
@@ -225,15 +228,15 @@ pub fn sweep(home: &Path) -> Vec<String> {
         if let Ok(Some(SnapshotRecord::After { command })) = &made
             && let Err(e) = command.run_late(home, &record)
         {
-            failed.push(format!(
+            failed.push(t!(
                 "the command after a backup of {} that was killed has failed, and is not tried again: {}",
                 command.live.display(),
-                zoneward_zone::log::chain(&e)
+                zoneward_zone::util::log::chain(&e)
             ));
         }
         let done = made.and_then(|made| made.map_or(Ok(()), |m| m.remove())).and_then(|()| forget(&record));
         if let Err(e) = done {
-            failed.push(format!("a snapshot of an earlier run is still there: {}", zoneward_zone::log::chain(&e)));
+            failed.push(t!("a snapshot of an earlier run is still there: {}", zoneward_zone::util::log::chain(&e)));
         }
     }
     failed
@@ -272,7 +275,7 @@ mod tests {
         std::fs::write(dir.join("b.json"), "{").unwrap();
         let failed = sweep(home.path());
         assert_eq!(failed.len(), 2, "{failed:?}");
-        assert!(failed[0].contains("/etc is not a snapshot that Zoneward made"), "{failed:?}");
+        assert!(failed[0].english().contains("/etc is not a snapshot that Zoneward made"), "{failed:?}");
         assert!(Path::new("/etc").is_dir() && dir.join("a.json").exists() && dir.join("b.json").exists());
     }
 }

@@ -7,10 +7,10 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use zoneward_consensus::model::Task;
+use zoneward_model::records::Task;
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::Extent;
 use zoneward_sectors::restore::InOrder;
+use zoneward_sectors::tree::entry::Extent;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
@@ -101,7 +101,8 @@ fn each_stretch(zone: &Zone, task: &Task, mut tell: impl FnMut(&[u8])) -> Result
     Ok(())
 }
 
-/// Tells the sector, the start of the fingerprint, and the length of each stored extent. Returns the sum of the lengths.
+/// Tells the sector, the start of the fingerprint, and the length of each stored extent. Returns the sum of the
+/// lengths.
 fn each_chunk(zone: &Zone, task: &Task, mut tell: impl FnMut(u32, u64, u64)) -> Result<u64, ZoneError> {
     let opener = zone.opener();
     let mut sum = 0;

@@ -10,10 +10,11 @@ use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
 use zoneward_backup::copies::bucket_locks::lock_s;
 use zoneward_backup::journal::tidy::is_spent;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::TargetError;
-use zoneward_targets::lent::{LenderCall, LenderError, LenderRequest};
+use zoneward_targets::adapters::lent::{LenderCall, LenderError, LenderRequest};
 use zoneward_transport::{BoxFuture, CallRefusal, CallRetry, RpcHandler};
 
 use crate::handler::alive;
@@ -72,7 +73,7 @@ impl RpcHandler for LendHandler {
                 let _place = place;
                 answer(&node, from, &body)
             });
-            done.await.map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))?
+            done.await.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?
         })
     }
 }
@@ -92,7 +93,7 @@ fn answer(node: &Arc<RunningNode>, from: NodeId, body: &[u8]) -> Result<Vec<u8>,
         LendingPurpose::Recall => node.reached().remove(&id),
     };
     let Some(target) = target else { return Ok(Vec::new()) };
-    serde_json::to_vec(&target.capabilities()).map_err(|e| CallRefusal::new(CallRetry::Never, e.to_string()))
+    serde_json::to_vec(&target.capabilities()).map_err(|e| CallRefusal::new(CallRetry::Never, Text::of(&e)))
 }
 
 /// Whether a lease is over. A state that is older than the claim does not know it yet.
@@ -140,11 +141,11 @@ impl RunningNode {
         {
             target = parts.pace.flow().govern(target);
         }
-        target.lock_for(lock_s(&view));
+        target.versioning().lock_for(lock_s(&view));
         let done = LenderCall::parse(call).and_then(|call| match forbidden(&view, id, &call) {
             Some(why) => Err(LenderError::Lost(why.into())),
             None if self.needs_journal(id, &call) => {
-                Err(LenderError::Lost("the journal has moments that no backup holds".into()))
+                Err(LenderError::Lost(t!("the journal has moments that no backup holds")))
             }
             None => self.lent.answer(&*target, from, call),
         });

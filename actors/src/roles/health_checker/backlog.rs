@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
+use zoneward_model::records::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::survey::{CompareMode, SurveyBase};
 use zoneward_sources::{Pass, PassPurpose, ReadingDevice};
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::{Authority, Zone};
 
 use crate::node::RunningNode;

@@ -1,8 +1,8 @@
 //! Decides when the zone prunes by itself. Forgotten checkpoints leave dead data in sectors that are still in use, and
-//! only a prune frees that room.
+//! only a prune frees that space.
 //!
 //! One node measures the dead data. It begins a prune if the policy calls for one, a schedule's window is open, and no
-//! device is reading stored data. It first adopts the side backups that it can find, so that the prune spares their
+//! device is reading stored data. It first adopts the offline backups that it can find, so that the prune spares their
 //! data. No prune begins during an unfinished recovery. This prune carries no signature of the owner: it is the kind
 //! that any member may ask for.
 
@@ -11,19 +11,20 @@ use std::time::{Duration, Instant};
 
 use zoneward_backup::repack::dead_data::{DeadData, is_stale};
 use zoneward_backup::repack::own_max_waste;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
-use zoneward_consensus::plan::Work;
-use zoneward_consensus::policy::Policy;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::State;
+use zoneward_model::records::policy::Policy;
 use zoneward_restore::recover::pending;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
-use zoneward_zone::clock::{minute_of_day, now_ms};
+use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::{Authority, failure_log};
+use zoneward_zone::util::clock::{minute_of_day, now_ms};
+use zoneward_zone::util::failure_log;
 
 use crate::node::RunningNode;
 use crate::node::machine_load::MachineLoad;
-use crate::node::no_room::{NoRoom, waiting};
+use crate::node::no_space::{NoRoom, waiting};
 use crate::roles::is_full_member;
 use crate::roles::scheduler::calendar::is_fit;
 use crate::roles::scheduler::try_propose;
@@ -94,7 +95,7 @@ fn is_free(state: &State, load: Option<&MachineLoad>) -> bool {
     load.is_some_and(|load| is_fit(&state.policy.conditions, load))
 }
 
-/// True if the moment lies in the window of a schedule, or none has a window. Paused ones count only if all are.
+/// True if the moment is in the window of a schedule, or none has a window. Paused ones count only if all are.
 fn is_in_window(policy: &Policy, now_ms: u64) -> bool {
     let of_backups = || policy.schedules.values().filter(|s| s.drill.is_none());
     let all_paused = of_backups().all(|s| s.paused);
@@ -117,8 +118,8 @@ fn has_running_work(state: &State, node: &RunningNode) -> bool {
         }
         // The checkpoint of a device that is away may stay open for weeks.
         let is_being_packed = state.leases.values().any(|lease| lease.packs(checkpoint.id));
-        let lacks_room = || waiting(state, node.no_room()).iter().any(|c| c.id == checkpoint.id);
-        if is_being_packed && !lacks_room() {
+        let lacks_space = || waiting(state, node.no_room()).iter().any(|c| c.id == checkpoint.id);
+        if is_being_packed && !lacks_space() {
             return true;
         }
     }
@@ -198,17 +199,17 @@ fn measure(node: &Arc<RunningNode>) -> bool {
 
 fn begin(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let home = node.parts.as_ref().ok_or(ZoneError::Witness)?.home.dir();
-    // Until a recovery is finished, the old zone may be alive and need what lies on the targets.
+    // Until a recovery is finished, the old zone may be alive and need what is on the targets.
     if pending(home)?.is_some() {
         return Ok(false);
     }
-    // A side backup may build on a chain that is no longer the newest. The prune spares it once the zone knows that
+    // An offline backup may build on a chain that is no longer the newest. The prune spares it once the zone knows that
     // backup.
     match node.adopt_now() {
         Ok(_) => {}
         Err(e @ ZoneError::Command(CommandError::NoLeader)) => return Err(e),
         Err(e) => {
-            tracing::warn!(error = %zoneward_zone::log::chain(&e), "a silent device may have made backups that the zone does not know");
+            tracing::warn!(error = %zoneward_zone::util::log::chain(&e), "a silent device may have made backups that the zone does not know");
         }
     }
     let state = node.view();
@@ -225,7 +226,7 @@ fn begin(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     )
 }
 
-/// True if this work is part of a prune that another node began, and that node is heard, not held back, and better
+/// True if this work is part of a prune that another node began, and that node is heard, not deferred, and better
 /// placed.
 pub(crate) fn leaves_to_others(state: &State, node: &RunningNode, work: &Work) -> bool {
     let Work::Pack { checkpoint, .. } = work else { return false };
@@ -240,7 +241,7 @@ pub(crate) fn leaves_to_others(state: &State, node: &RunningNode, work: &Work) -
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::policy::{DailyWindow, Schedule};
+    use zoneward_model::records::policy::{DailyWindow, Schedule};
 
     use super::*;
 

@@ -9,20 +9,22 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use zoneward_consensus::model::{Source, State};
-use zoneward_restore::destination::{self, DestinationKind, meets_a_source};
+use zoneward_base::message::messages;
+use zoneward_model::records::{Source, State};
+use zoneward_restore::safeguards::destination::{self, DestinationKind, meets_a_source};
 use zoneward_sectors::ids::NodeId;
-use zoneward_sources::allowed::others_may_put_back;
-use zoneward_sources::folder::permitted::is_listed;
+use zoneward_sources::consent::allowed::others_may_put_back;
+use zoneward_sources::kinds::folder::permitted::is_listed;
 use zoneward_sources::{ReadingDevice, live_path};
 use zoneward_zone::errors::BadDestination;
 use zoneward_zone::home::real;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use super::{RestoreOrder, WAITING_MAX};
 use crate::node::RunningNode;
 
 /// Why a restore is not taken.
+#[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreRefusal {
     #[error("{WAITING_MAX} restores wait already")]
@@ -116,7 +118,7 @@ pub(super) fn check(node: &RunningNode, ask: &RestoreOrder) -> Result<u64, Resto
     Ok(held.tasks.iter().map(|t| t.stats.bytes).sum())
 }
 
-/// True if each path lies in a folder that this device backs up, and that a person here has allowed. The zone's state
+/// True if each path is in a folder that this device backs up, and that a person here has allowed. The zone's state
 /// alone does not decide that: any device can change it.
 fn are_own(node: &RunningNode, state: &State, held: &[&Source], paths: &[Vec<u8>]) -> bool {
     let Some(parts) = &node.parts else { return false };
@@ -134,14 +136,14 @@ fn are_own(node: &RunningNode, state: &State, held: &[&Source], paths: &[Vec<u8>
     all_lie_within(paths, &own_folders)
 }
 
-/// True if each path is absolute and lies in one of the folders. No paths would mean the whole checkpoint, so that is
+/// True if each path is absolute and is in one of the folders. No paths would mean the whole checkpoint, so that is
 /// false.
 fn all_lie_within(paths: &[Vec<u8>], folders: &[&[u8]]) -> bool {
     let lies_within = |path: &Vec<u8>| path.starts_with(b"/") && folders.iter().any(|folder| is_within(path, folder));
     !paths.is_empty() && paths.iter().all(lies_within)
 }
 
-/// The mount point of the file system that a path would lie on. Unlike a device number, it is the same after a boot.
+/// The mount point of the file system that a path would be on. Unlike a device number, it is the same after a boot.
 pub(super) fn disk_of(path: &Path) -> PathBuf {
     let path = real(path);
     let mut folders = path.ancestors().filter_map(|p| Some((p, p.metadata().ok()?.dev()))).peekable();
@@ -149,7 +151,7 @@ pub(super) fn disk_of(path: &Path) -> PathBuf {
     folders.take_while(|(_, d)| Some(*d) == device).last().map(|(p, _)| p.to_owned()).unwrap_or_default()
 }
 
-/// Whether a path can be in a checkpoint: it lies in a source, or above one.
+/// Whether a path can be in a checkpoint: it is in a source, or above one.
 fn may_hold(state: &State, node: NodeId, held: &[&Source], path: &[u8]) -> bool {
     held.iter().map(|s| state.name_on(node, s)).any(|name| is_within(path, &name) || is_within(&name, path))
 }

@@ -1,6 +1,6 @@
-//! Keeps the queue of restores across a restart: one JSON file for each restore, in the home.
+//! Keeps the queue of restores across a restart: one JSON file for each restore, in the state directory.
 //!
-//! A failure here is logged and stops no restore, because people need their files most when a disk is in trouble.
+//! A failure here is logged and stops no restore, because people need their files most when a disk is with a problem.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -84,7 +84,7 @@ pub(super) mod path {
     use std::path::{Path, PathBuf};
 
     use serde::{Deserializer, Serializer};
-    use zoneward_consensus::model::path_text;
+    use zoneward_model::records::path_text;
 
     pub fn serialize<S: Serializer>(path: &Path, s: S) -> Result<S::Ok, S::Error> {
         path_text::serialize(path.as_os_str().as_bytes(), s)

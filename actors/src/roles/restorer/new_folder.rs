@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags};
 use zoneward_sectors::fsx;
 use zoneward_sectors::restore::RestoreReport;
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
 pub(super) struct NewFolder {
     open: File,

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tracing::info;
-use zoneward_consensus::model::{Standing, State};
-use zoneward_restore::when::RestoreTime;
+use zoneward_base::message::Text;
+use zoneward_model::records::{MemberState, State};
+use zoneward_restore::planning::point_in_time::RestoreTime;
 use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
-use zoneward_zone::log::chain;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::log::chain;
+use zoneward_zone::util::paths::is_within;
 
 use super::{PATHS_MAX, RestoreJob, RestoreOrder, RestoreRefusal, folder_around};
 use crate::handler::{alive, question};
@@ -45,11 +46,11 @@ pub enum PutBackReply {
     Job(Box<RestoreJob>),
     /// The device puts nothing back for others.
     NotAllowed,
-    Refused(String),
+    Refused(Text),
     NoSuchJob,
 }
 
-/// The one device on which all these names have their place. `None` if they lie on several, or in no source that is a
+/// The one device on which all these names have their place. `None` if they are on several, or in no source that is a
 /// folder.
 pub fn device_of(state: &State, me: NodeId, names: &[Vec<u8>]) -> Option<NodeId> {
     let first = device_of_name(state, me, names.first()?)?;
@@ -68,20 +69,20 @@ fn device_of_name(state: &State, me: NodeId, name: &[u8]) -> Option<NodeId> {
 }
 
 /// Makes a call to a device, which may be this one. The error says why no answer came. This waits for disks and links.
-pub fn call(node: &RunningNode, device: NodeId, call: PutBackCall) -> Result<PutBackReply, String> {
+pub fn call(node: &RunningNode, device: NodeId, call: PutBackCall) -> Result<PutBackReply, Text> {
     if device == node.id() {
         return Ok(reply(node, call, false));
     }
-    let body = serde_json::to_vec(&call).map_err(|e| e.to_string())?;
+    let body = serde_json::to_vec(&call).map_err(|e| Text::of(&e))?;
     let answer = node.cluster.ask(device, kind::PUT_BACK, &body, ANSWER).map_err(|e| chain(&e))?;
-    serde_json::from_slice(&answer).map_err(|e| e.to_string())
+    serde_json::from_slice(&answer).map_err(|e| Text::of(&e))
 }
 
 fn reply(node: &RunningNode, call: PutBackCall, is_foreign: bool) -> PutBackReply {
     let job = match call {
         PutBackCall::Show(id) => node.restores.get(id),
         PutBackCall::Start { paths, .. } if paths.len() > PATHS_MAX => {
-            return PutBackReply::Refused(RestoreRefusal::NotOwn.to_string());
+            return PutBackReply::Refused(Text::of(&RestoreRefusal::NotOwn));
         }
         PutBackCall::Start { id, checkpoint, when, paths } => {
             let to = OsString::from_vec(folder_around(&paths)).into();
@@ -90,7 +91,7 @@ fn reply(node: &RunningNode, call: PutBackCall, is_foreign: bool) -> PutBackRepl
             match node.restores.ask(node, id, ask) {
                 Ok(job) => Some(job),
                 Err(RestoreRefusal::Foreign) => return PutBackReply::NotAllowed,
-                Err(why) => return PutBackReply::Refused(why.to_string()),
+                Err(why) => return PutBackReply::Refused(Text::of(&why)),
             }
         }
     };
@@ -106,7 +107,7 @@ impl RpcHandler for PutBackHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let keeps_data = node.cluster.view().nodes.get(&from).is_some_and(|n| n.standing != Standing::Witness);
+            let keeps_data = node.cluster.view().nodes.get(&from).is_some_and(|n| n.standing != MemberState::Witness);
             if !keeps_data || node.parts.is_none() {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
@@ -117,11 +118,14 @@ impl RpcHandler for PutBackHandler {
             if let PutBackCall::Start { id, .. } = &call {
                 info!(restore = %id, by = %from, "another device asks to put files back");
             }
+            let state = node.cluster.view();
             let work = move || reply(&node, call, true);
             let done = tokio::task::spawn_blocking(work)
                 .await
-                .map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))?;
-            serde_json::to_vec(&done).map_err(|e| CallRefusal::new(CallRetry::Never, e.to_string()))
+                .map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
+            state
+                .for_all_nodes(|| serde_json::to_vec(&done))
+                .map_err(|e| CallRefusal::new(CallRetry::Never, Text::of(&e)))
         })
     }
 }

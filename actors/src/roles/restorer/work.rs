@@ -2,7 +2,7 @@
 //!
 //! The restore may have waited across a reboot. So it first waits a while for its disk and its targets, and passes the
 //! checks of `admit` again. It never writes below an empty mount point. Each run counts as a crash until it ends in
-//! order, so a restore that crashes the daemon is given up after a few tries.
+//! order, so a restore that crashes the daemon is abandoned after a few tries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,18 +12,19 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::Receiver;
 use parking_lot::Mutex;
 use tracing::{debug, info, warn};
-use zoneward_restore::fetched::make_destination;
+use zoneward_base::message::Text;
 use zoneward_restore::moment::ZoneAtTime;
-use zoneward_restore::size::wanted_size;
+use zoneward_restore::planning::size::wanted_size;
+use zoneward_restore::safeguards::remote_files::make_destination;
 use zoneward_restore::{
-    DryRunSink, EntryFilter, RestoreOptions, RestoreRequest, foresee_checkpoint, restore_checkpoint,
+    DryRunSink, EntryFilter, RestoreOptions, RestoreRequest, predict_checkpoint, restore_checkpoint,
 };
 use zoneward_sectors::restore::{RestoreError, RestoreProgress, RestoreReport};
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log::{LoggedError, whole};
-use zoneward_zone::log::{chain, millis};
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::failure_log::{LoggedError, whole};
+use zoneward_zone::util::log::{chain, millis};
+use zoneward_zone::util::paths::is_within;
 
 use super::new_folder::NewFolder;
 use super::{FAILURES_MAX, PATHS_MAX, RestoreJob, RestoreOrder, RestoreStage, admit, next};
@@ -33,7 +34,7 @@ use crate::node::running_steps::RunningStep;
 
 /// How long after the node's start a restore waits for disks and networks, ms.
 const BOOT_MS: u64 = 300_000;
-/// A restore is given up after so many crashes, because it may be their cause.
+/// A restore is abandoned after so many crashes, because it may be their cause.
 const CRASHES_MAX: u32 = 5;
 /// How often the progress is written down, for the run after a crash.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
@@ -58,7 +59,7 @@ pub(crate) fn run(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         Ok(folder) => folder,
         Err(e) => {
             warn!(restore = %job.id, error = %e.kind(), "restore given up: its folder cannot be made");
-            let why = format!("the new folder cannot be made: {e}");
+            let why = t!("the new folder cannot be made: {e}");
             return Ok(queue.change_and_save(job.id, |j| j.set_stage(RestoreStage::Failed, Some(why))));
         }
     };
@@ -89,26 +90,24 @@ fn open_new_folder(node: &RunningNode, job: &RestoreJob) -> std::io::Result<Opti
 }
 
 /// The reason why a restore must not begin.
-fn obstacle(node: &RunningNode, job: &RestoreJob) -> Option<String> {
+fn obstacle(node: &RunningNode, job: &RestoreJob) -> Option<Text> {
     if job.crashes >= CRASHES_MAX {
-        return Some(format!(
-            "the daemon crashed {CRASHES_MAX} times during this restore: read its log, then ask again"
-        ));
+        return Some(t!("the daemon crashed {CRASHES_MAX} times during this restore: read its log, then ask again"));
     }
-    missing_disk(job).or_else(|| admit::check(node, &job.ask).err().map(|e| e.to_string()))
+    missing_disk(job).or_else(|| admit::check(node, &job.ask).err().map(|e| Text::of(&e)))
 }
 
 /// Names the destination's disk if it is gone. The files would fill the disk below its mount point.
-fn missing_disk(job: &RestoreJob) -> Option<String> {
+fn missing_disk(job: &RestoreJob) -> Option<Text> {
     if admit::disk_of(&job.ask.to).starts_with(&job.disk) {
         return None;
     }
-    Some(format!("the disk at {} is not mounted", job.disk.display()))
+    Some(t!("the disk at {} is not mounted", job.disk.display()))
 }
 
 /// Names a target that the checkpoint needs and that may still come. A restore that was asked for since the start waits
 /// only until each target has been tried once.
-fn missing_target(node: &RunningNode, job: &RestoreJob) -> Option<String> {
+fn missing_target(node: &RunningNode, job: &RestoreJob) -> Option<Text> {
     let state = node.cluster.view();
     let away = node.away();
     let tasks = &state.checkpoints.get(&job.ask.checkpoint)?.tasks;
@@ -119,7 +118,7 @@ fn missing_target(node: &RunningNode, job: &RestoreJob) -> Option<String> {
     }
     let may_come = |target| job.inherited || !away.contains_key(&target);
     let copy = stored().find(|c| lacking.contains(&c.sector) && may_come(c.target))?;
-    Some(format!("target {} has not been reached yet", state.targets.get(&copy.target)?.name))
+    Some(t!("target {} has not been reached yet", state.targets.get(&copy.target)?.name))
 }
 
 fn run_and_record(node: &Arc<RunningNode>, job: &RestoreJob, folder: Option<&NewFolder>, running: &RunningStep) {
@@ -142,7 +141,7 @@ fn run_and_record(node: &Arc<RunningNode>, job: &RestoreJob, folder: Option<&New
     let ms = millis(begun.elapsed());
     match &done {
         Err(e) if stage == RestoreStage::Failed => {
-            debug!(%restore, error = whole(e), "restore failed");
+            debug!(%restore, error = %whole(e), "restore failed");
             warn!(%restore, checkpoint, error = %LoggedError(e), files, bytes, ms, "restore failed");
         }
         _ => info!(%restore, checkpoint, ?stage, files, bytes, failed, ms, "restore ended"),
@@ -162,9 +161,9 @@ fn stage_after(
     found_nothing: bool,
     failed_count: u64,
     is_node_stopping: bool,
-) -> (RestoreStage, Option<String>) {
+) -> (RestoreStage, Option<Text>) {
     match done {
-        Ok(()) if found_nothing => (RestoreStage::Failed, Some("the backup holds none of these paths".into())),
+        Ok(()) if found_nothing => (RestoreStage::Failed, Some(t!("the backup holds none of these paths"))),
         Ok(()) if failed_count == 0 => (RestoreStage::Done, None),
         // A node that stops also loses its links, so any failure may come from that.
         _ if is_node_stopping => (RestoreStage::Waiting, None),
@@ -231,7 +230,7 @@ fn restore(
     if let Some(folder) = folder {
         request.to = Some(folder.path());
     }
-    running.say(format!("restoring to {}", job.ask.to.display()));
+    running.say(t!("restoring to {}", job.ask.to.display()));
     // If a catalog cannot be read, the restore brings back what comes before it, and then reports the same error.
     let size = wanted_size(zone, &request, &running.stop).ok();
     let bytes = size.map_or(job.total_bytes, |s| s.bytes);
@@ -275,7 +274,7 @@ fn meter(
 }
 
 /// Tells what a restore would do with each path, and changes nothing. Returns the folders in which an earlier restore
-/// that was cut has put files aside.
+/// that was interrupted has put files aside.
 pub fn foresee(
     node: &Arc<RunningNode>,
     view: &ZoneAtTime,
@@ -285,7 +284,7 @@ pub fn foresee(
 ) -> Result<BTreeSet<Vec<u8>>, ZoneError> {
     let wanted = |name: &[u8], _| ask.wants(name);
     let progress = RestoreProgress { stop, ..RestoreProgress::default() };
-    foresee_checkpoint(&view.zone, &request(node, view, ask, &wanted), &progress, each).map(|told| told.left_by_cut)
+    predict_checkpoint(&view.zone, &request(node, view, ask, &wanted), &progress, each).map(|told| told.left_by_cut)
 }
 
 /// Those of a request's paths under which its checkpoint holds something. This reads catalogs.

@@ -5,19 +5,20 @@
 //! backed up when it returns, and no list of missed work is needed. A date in the future comes from a wrong clock, and
 //! must never hold up a backup. The functions are pure: they use the state, a given time and the load of the nodes.
 
-mod moments;
+mod cron_times;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, State, Task, TaskState};
-use zoneward_consensus::parallel::CheckpointObstacle;
-use zoneward_consensus::policy::{Conditions, Schedule};
-use zoneward_consensus::time::{SLACK_MS, begun_ms};
+use zoneward_base::message::Text;
+use zoneward_model::planning::parallel::CheckpointObstacle;
+use zoneward_model::records::policy::{Conditions, Schedule};
+use zoneward_model::records::time::{SLACK_MS, begun_ms};
+use zoneward_model::records::{Checkpoint, CheckpointState, MemberState, Source, State, Task, TaskState};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId};
-use zoneward_zone::clock::minute_of_day;
+use zoneward_zone::util::clock::minute_of_day;
 
 use crate::node::machine_load::MachineLoad;
-pub use moments::{CronTimes, parse};
+pub use cron_times::{CronTimes, parse};
 
 /// A backup that a schedule asks for now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +40,7 @@ pub enum ScheduleStatus {
     /// It was due then, and waits for something.
     Waits(u64, ScheduleWait),
     Begins(DueBackup),
-    Unreadable(String),
+    Unreadable(Text),
 }
 
 /// The reason why a due schedule waits.
@@ -63,7 +64,7 @@ pub enum ScheduleWait {
 /// Moments of a schedule that are compared with its window: each minute of two days, or each day of years.
 const MOMENTS_MAX: usize = 2_880;
 
-/// True if any moment of a schedule lies in its window. Otherwise each run would wait for the window, which nobody
+/// True if any moment of a schedule is in its window. Otherwise each run would wait for the window, which nobody
 /// intends.
 pub fn meets_window(schedule: &Schedule, now_ms: u64) -> bool {
     let time_zone = schedule.time_zone.as_deref();
@@ -80,7 +81,7 @@ pub fn meets_window(schedule: &Schedule, now_ms: u64) -> bool {
     false
 }
 
-/// When this node first saw each checkpoint that is dated in the future. Its own date then tells nothing, and credited
+/// When this node first saw each checkpoint that is dated in the future. Its own date then tells nothing, and trusted
 /// time comes late, or not at all while other devices are away.
 #[derive(Debug, Default)]
 pub struct FirstSeen(BTreeMap<CheckpointId, u64>);
@@ -167,7 +168,7 @@ pub struct RepairPlan {
 
 /// The newest system sector, if it or its base has no whole copy left and no newer one is to come.
 fn lost_system(state: &State) -> Option<SectorId> {
-    let system = zoneward_consensus::plan::newest_system(state)?;
+    let system = zoneward_model::planning::plan::newest_system(state)?;
     let is_whole = system.with_base().all(|part| state.copies.of(part).any(|c| c.is_stored()));
     if is_whole {
         return None;
@@ -260,7 +261,7 @@ fn stands(
         return match moments.after(since_ms.max(past(schedule.begun_ms, now_ms))) {
             Some(at) if at <= now_ms => ScheduleStatus::Waits(at, ScheduleWait::Sources),
             Some(at) => ScheduleStatus::Next(at),
-            None => ScheduleStatus::Unreadable("no date ever matches it".into()),
+            None => ScheduleStatus::Unreadable(t!("no date ever matches it")),
         };
     }
 
@@ -279,7 +280,7 @@ fn stands(
     let Some(at) = earliest(&due) else {
         return match moments.after(now_ms) {
             Some(next) => ScheduleStatus::Next(next),
-            None => ScheduleStatus::Unreadable("no date ever matches it".into()),
+            None => ScheduleStatus::Unreadable(t!("no date ever matches it")),
         };
     };
 
@@ -452,7 +453,7 @@ fn readers<'a>(
     source: &'a Source,
     nodes: &'a BTreeMap<NodeId, MachineLoad>,
 ) -> impl Iterator<Item = &'a MachineLoad> {
-    let member = |id: &NodeId| state.nodes.get(id).is_some_and(|n| n.standing == Standing::Member);
+    let member = |id: &NodeId| state.nodes.get(id).is_some_and(|n| n.standing == MemberState::Member);
     let has_target = !state.awaits_target(source);
     nodes.iter().filter(move |(id, _)| has_target && member(id) && state.can_read(**id, source)).map(|(_, a)| a)
 }

@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_consensus::bucket_store::{BucketStore, StoreEngine};
-use zoneward_consensus::levels::SILENT_MS;
-use zoneward_consensus::model::State;
+use zoneward_model::health::safety_rating::SILENT_MS;
+use zoneward_model::records::State;
+use zoneward_model::records::bucket_store::{BucketStore, StoreEngine};
 use zoneward_sectors::ids::NodeId;
 
 use super::{BucketUsage, ClusterView, EngineReport};
@@ -148,7 +148,7 @@ impl<'a> StoreCensus<'a> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::bucket_store::{EngineContact, StoreDisk, StoreEngine};
+    use zoneward_model::records::bucket_store::{EngineContact, StoreDisk, StoreEngine};
     use zoneward_sectors::ids::Digest;
 
     use super::super::CopyCheck;

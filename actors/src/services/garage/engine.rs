@@ -12,17 +12,19 @@ pub mod program;
 
 use std::path::{Path, PathBuf};
 
+use zoneward_base::message::{Text, messages};
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
 /// Why a step on the store failed. No text has the name of an object.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum GarageError {
     #[error("{}: {source}", .path.display())]
     Io { path: PathBuf, source: std::io::Error },
     #[error("Garage refuses {call}: {why}")]
-    Refused { call: &'static str, status: u16, why: String },
+    Refused { call: &'static str, status: u16, why: Text },
     #[error("Garage gives no answer to {call}: {why}")]
-    Silent { call: &'static str, why: String },
+    Silent { call: &'static str, why: Text },
     #[error("Garage's list of blocks cannot be read: {0}")]
     Records(#[from] rusqlite::Error),
     #[error(transparent)]

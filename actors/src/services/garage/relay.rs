@@ -19,11 +19,12 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
+use zoneward_base::message::Text;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
 use zoneward_zone::home::{HomeFile, files};
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use super::GarageFault;
 use super::pace::TICK;
@@ -57,7 +58,7 @@ impl GarageRelay {
             runtime.spawn(accept(node.clone(), listener));
             Ok(Self { address, runtime })
         };
-        start().map_err(|e: io::Error| GarageFault::Other(format!("--store-api {address} cannot be used: {e}")))
+        start().map_err(|e: io::Error| GarageFault::Other(t!("--store-api {address} cannot be used: {e}")))
     }
 
     pub fn runtime(&self) -> Handle {
@@ -229,7 +230,7 @@ impl RpcHandler for SyncHandler {
     fn handle(&self, _: NodeId, _: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let synced = sync_here(alive(&self.0)?).await;
-            synced.map(|()| Vec::new()).map_err(|e| CallRefusal::new(CallRetry::Later, e.to_string()))
+            synced.map(|()| Vec::new()).map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))
         })
     }
 }
@@ -242,8 +243,8 @@ mod tests {
     const PUT: &[u8] = b"PUT /photos/a HTTP/1.1\r\nExpect: 100-continue\r\n\r\n";
     const OK: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
 
-    /// Plays requests, each with the pieces of its answer, while only so many syncs succeed. Returns the pieces that the
-    /// client got.
+    /// Plays requests, each with the pieces of its answer, while only so many syncs succeed. Returns the pieces that
+    /// the client got.
     fn pieces_through(talk: &[(&[u8], &[&[u8]])], syncs: usize) -> usize {
         let ((mut client, client_side), (mut engine, engine_side)) = (tokio::io::duplex(999), tokio::io::duplex(999));
         let left = std::cell::Cell::new(syncs);

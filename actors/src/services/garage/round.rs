@@ -1,7 +1,7 @@
 //! Garage's own "healthy" counts servers, not data. A *round* proves that this device has its copy of every object.
 //!
 //! First all engines send each other the records that one of them lacks. Then this device looks for each block that its
-//! records name, and waits until the engine has fetched those that are missing. A round is given up if the layout or
+//! records name, and waits until the engine has fetched those that are missing. A round is abandoned if the layout or
 //! the set of reachable engines changes, because its result would no longer count.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tracing::{info, warn};
-use zoneward_consensus::bucket_store::StoreChange;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::levels::DAY_MS;
+use zoneward_model::commands::Command;
+use zoneward_model::health::safety_rating::DAY_MS;
+use zoneward_model::records::bucket_store::StoreChange;
 use zoneward_sectors::ids::Digest;
-use zoneward_zone::clock::{now_ms, steady_ms};
-use zoneward_zone::log::{again, chain};
+use zoneward_zone::util::clock::{now_ms, steady_ms};
+use zoneward_zone::util::log::{again, chain};
 
-use super::keeper::settings_of;
 use super::pace::{TICK, pause};
+use super::supervisor::settings_of;
 use super::{ClusterView, CopyCheck, EngineRun};
 use crate::node::RunningNode;
 use crate::services::garage::engine::GarageError;
@@ -76,7 +76,7 @@ pub(super) fn keep_checking(node: &std::sync::Arc<RunningNode>, run: &EngineRun)
             Err(e) => {
                 let why = chain(&e);
                 if again("store-round", &why).is_some() {
-                    warn!(error = why, "this device's copy of the store cannot be checked");
+                    warn!(error = %why, "this device's copy of the store cannot be checked");
                 }
                 // A disk that cannot be read holds no copy.
                 let is_own_fault = matches!(e, GarageError::Io { .. } | GarageError::Records(_));

@@ -10,17 +10,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
-use zoneward_consensus::bucket_store::{BucketStore, EngineContact, StoreChange};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
+use zoneward_model::records::bucket_store::{BucketStore, EngineContact, StoreChange};
 use zoneward_sectors::ids::Digest;
 use zoneward_zone::Authority;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::log::{again, chain};
-use zoneward_zone::places::machine_name;
+use zoneward_zone::locations::machine_name;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::{again, chain};
 
-use super::keeper::GarageAddresses;
 use super::pace::{PollPace, TICK};
+use super::supervisor::GarageAddresses;
 use super::{BucketUsage, ClusterView, EngineRun, StoreCensus};
 use crate::node::RunningNode;
 use crate::services::garage::engine::GarageError;
@@ -63,7 +63,7 @@ pub(super) fn keep_up(node: &Arc<RunningNode>, run: &EngineRun, addresses: Garag
         if let Some(why) = &failure
             && again("store-upkeep", why).is_some()
         {
-            warn!(error = why, "the store cannot be brought in line with the zone");
+            warn!(error = %why, "the store cannot be brought in line with the zone");
         }
         // The first tries after a change often come too early.
         let lasting_failure = if pace.unchanged() > AT_REST { failure } else { None };

@@ -1,40 +1,40 @@
 //! A moment records only the changes since a backup, its *base*. After the loss of the device it is useless unless a
-//! target leads to that base. So this file chooses the newest published backup of a source. On a trip that is a side
-//! backup, until the zone has a later reading.
+//! target leads to that base. So this file chooses the newest published backup of a source. On a trip that is an
+//! offline backup, until the zone has a later reading.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
-use zoneward_consensus::continuous::MomentBase;
-use zoneward_consensus::model::{CheckpointState, Source, State, Task};
+use zoneward_model::records::{CheckpointState, Source, State, Task};
+use zoneward_model::sources::continuous::MomentBase;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 use zoneward_zone::home::files;
-use zoneward_zone::log::dropped;
-use zoneward_zone::side_state;
+use zoneward_zone::state::offline_state;
+use zoneward_zone::util::log::dropped;
 
 use crate::node::RunningNode;
 
 pub(super) struct JournalBase {
     pub base: MomentBase,
     pub layers: Vec<LayerId>,
-    /// The private state, if the base is a side backup.
+    /// The private state, if the base is an offline backup.
     pub aside: Option<Arc<State>>,
 }
 
-/// The home's private state, as it was when its file was last changed.
+/// The state directory's private state, as it was when its file was last changed.
 #[derive(Default)]
-pub(super) struct SideStateCache(Mutex<Option<(SystemTime, Arc<State>)>>);
+pub(super) struct OfflineStateCache(Mutex<Option<(SystemTime, Arc<State>)>>);
 
-impl SideStateCache {
+impl OfflineStateCache {
     fn get(&self, node: &RunningNode) -> Option<Arc<State>> {
         let home = &node.parts.as_ref()?.home;
         let mut known = self.0.lock();
         let cached_at = known.as_ref().map(|(at, _)| *at);
-        match files::SIDE_STATE.path(home.dir()).metadata().and_then(|file| file.modified()) {
+        match files::OFFLINE_STATE.path(home.dir()).metadata().and_then(|file| file.modified()) {
             Err(_) => *known = None,
-            Ok(at) if cached_at == Some(at) || node.makes_side_backup() => {}
-            Ok(at) => match side_state::read(home) {
+            Ok(at) if cached_at == Some(at) || node.makes_offline_backup() => {}
+            Ok(at) => match offline_state::read(home) {
                 Ok(state) => *known = Some((at, Arc::new(state.unwrap_or_default()))),
                 Err(e) => dropped::<(), _>("read the side backups", Err(e)),
             },
@@ -81,11 +81,12 @@ fn base_of(state: &State, source: &Source, task: &Task, aside: Option<Arc<State>
     Some(JournalBase { base, layers: task.layers.clone(), aside })
 }
 
-/// The source's published task in the private state, if a side backup read it and the zone's `newest` task is no later.
+/// The source's published task in the private state, if an offline backup read it and the zone's `newest` task is no
+/// later.
 fn side_task<'s>(private: &'s State, source: &Source, newest: Option<&Task>) -> Option<&'s Task> {
     let task = published(private, source)?;
     let base = task.base.as_ref()?.id;
-    let is_side = private.side_backups().iter().any(|c| c.id == base);
+    let is_side = private.offline_backups().iter().any(|c| c.id == base);
     let zone_read_ms = newest.map(|task| task.order().after_ms);
     let departure_ms = private.departure().map(|departure| departure.at_ms);
     if !is_side || is_overtaken(zone_read_ms, departure_ms) {
@@ -108,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_side_backup_is_overtaken_only_by_a_reading_after_the_departure() {
+    fn a_offline_backup_is_overtaken_only_by_a_reading_after_the_departure() {
         for (zone_read_ms, departure_ms, expected) in [
             (None, None, false),
             (None, Some(5), false),

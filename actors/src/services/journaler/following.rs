@@ -10,15 +10,16 @@ use std::time::{Duration, Instant};
 
 use zoneward_backup::follow::{BackupNeed, MomentRecorder, SourceFollower, follower};
 use zoneward_backup::journal::spool::JournalSpool;
-use zoneward_consensus::continuous::MomentBase;
-use zoneward_consensus::journals::BaseAvailability;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::journals::BaseAvailability;
 use zoneward_sectors::ids::{LayerId, SourceId, TargetId};
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::failure_log::failed;
-use zoneward_zone::following::{FollowStatus, LOOK_EVERY};
-use zoneward_zone::log::{chain, dropped};
+use zoneward_zone::follow_status::{FollowStatus, LOOK_EVERY};
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::failure_log::failed;
+use zoneward_zone::util::log::{chain, dropped};
 use zoneward_zone::{Authority, Zone};
 
 use super::bases::{self, JournalBase};
@@ -51,7 +52,7 @@ struct Thread<'a> {
     told: FollowStatus,
     /// The last failure: when, on which base, and how long the pause is.
     failed: Option<(Instant, MomentBase, Duration)>,
-    /// The catalog that the home is known to have.
+    /// The catalog that the state directory is known to have.
     kept: Vec<LayerId>,
     /// A cache of [`Self::footing`], with the revision and the absent targets for which it holds.
     footing: Option<((u64, BTreeSet<TargetId>), BaseAvailability)>,
@@ -90,7 +91,7 @@ pub(super) fn run(node: &Arc<RunningNode>, spool: &Arc<JournalSpool>, source: So
             unsent_why = node.journaler.unsent.lock().values().next().cloned();
         }
         if unsent_why.is_none() && thread.baseless_since_ms.is_some() {
-            unsent_why = Some(BASE_AWAY.to_owned());
+            unsent_why = Some(Text::from(BASE_AWAY));
         }
         let unsent_since_ms = unsent_since_ms.into_iter().chain(thread.baseless_since_ms).min();
         if thread.told.trouble.is_some() {
@@ -125,13 +126,13 @@ impl Thread<'_> {
         let source = state.sources.get(&self.told.source)?;
         let current = self.at_work.as_ref().map(|(_, _, recorder)| recorder.base.id);
         let Some(chosen) = bases::choose(self.node, &state, source, current) else {
-            self.rest(NO_BASE);
+            self.rest(&NO_BASE.into());
             let is_first_reader = state.readers(source).next() == Some(me);
             return if is_first_reader { Some(BackupNeed::Backup) } else { None };
         };
         let base = chosen.base;
         if base.node != me || state.policy.maintenance.contains_key(&me) {
-            self.rest(ROLLBACK);
+            self.rest(&ROLLBACK.into());
             return if base.node == me { Some(BackupNeed::None) } else { None };
         }
         if let Some((known, ..)) = &self.at_work
@@ -212,8 +213,8 @@ impl Thread<'_> {
         Ok(if footing == BaseAvailability::Lacking { BackupNeed::Backup } else { wish })
     }
 
-    /// Whether the targets at hand have the base. Without any target it counts as whole: the home keeps the moments
-    /// until a target with their base is back.
+    /// Whether the targets at hand have the base. Without any target it counts as whole: the state directory keeps the
+    /// moments until a target with their base is back.
     fn footing(&mut self, zone: &Zone, base: &[LayerId]) -> BaseAvailability {
         let seen = (zone.state().revision, zone.absent());
         if zone.targets().is_empty() {
@@ -229,7 +230,7 @@ impl Thread<'_> {
         footing
     }
 
-    fn rest(&mut self, why: &str) {
+    fn rest(&mut self, why: &Text) {
         self.end_run();
         self.baseless_since_ms = None;
         self.told.trouble = Some(why.to_owned());

@@ -1,5 +1,5 @@
-//! A journal protects nothing while it lies only in the home. This thread sends the new records to one target, so a
-//! slow target holds up no other.
+//! A journal protects nothing while it lies only in the state directory. This thread sends the new records to one
+//! target, so a slow target holds up no other.
 //!
 //! A failure is retried with backoff, and its reason goes into the node's report. Journals wait for a pause and a
 //! metered network, but not for mains power.
@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use zoneward_backup::journal::sender::JournalSender;
 use zoneward_backup::journal::spool::JournalSpool;
-use zoneward_consensus::gate::{HoldReason, WorkCost};
+use zoneward_base::message::Text;
+use zoneward_model::planning::gate::{HoldReason, WorkCost};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::JournalSupport;
 use zoneward_zone::Authority;
-use zoneward_zone::failure_log::failed;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::failure_log::failed;
+use zoneward_zone::util::log::chain;
 
 use crate::node::RunningNode;
 use crate::services::StopSignal;
@@ -58,29 +59,29 @@ pub(super) fn run(node: &Arc<RunningNode>, spool: &Arc<JournalSpool>, id: Target
     node.journaler.unsent.lock().remove(&id);
 }
 
-fn send(node: &Arc<RunningNode>, sender: &mut JournalSender, id: TargetId) -> Result<JournalSupport, String> {
+fn send(node: &Arc<RunningNode>, sender: &mut JournalSender, id: TargetId) -> Result<JournalSupport, Text> {
     let zone = node.zone(None).map_err(|e| chain(&e))?;
     let Some(known) = zone.state().usable_targets().find(|t| t.id == id) else { return Ok(JournalSupport::None) };
     let name = &known.name;
-    let target = zone.target(id).ok_or_else(|| format!("target {name} is not reachable"))?;
-    if target.journals() == JournalSupport::None {
-        return Err(format!("target {name} takes no journals, and gets the moments each hour"));
+    let target = zone.target(id).ok_or_else(|| t!("target {name} is not reachable"))?;
+    if target.journals().support() == JournalSupport::None {
+        return Err(t!("target {name} takes no journals, and gets the moments each hour"));
     }
     // Journals are small, and a laptop on battery is where they matter.
-    let cost = WorkCost { uses_line: !known.is_disk() || target.through().is_some(), is_heavy: false };
+    let cost = WorkCost { uses_line: !known.is_disk() || target.connection().through().is_some(), is_heavy: false };
     let send = |stop: &Arc<_>| {
         zone.stop_transfers_on(Arc::clone(stop));
         sender.send(&zone, &**target)
     };
     let Ok(sent) = node.unless(|| node.hold(cost).is_some(), send) else {
         return Err(match node.hold(cost) {
-            Some(HoldReason::Metered) => format!("the line to target {name} is metered"),
-            _ => "transfers are paused".into(),
+            Some(HoldReason::Metered) => t!("the line to target {name} is metered"),
+            _ => t!("transfers are paused"),
         });
     };
     if let Err(e) = sent {
         failed("send_journal", &e);
         return Err(chain(&e));
     }
-    Ok(target.journals())
+    Ok(target.journals().support())
 }

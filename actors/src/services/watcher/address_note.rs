@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
+use zoneward_base::message::messages;
 use zoneward_sectors::crypto::{GcmKey, fill_random, hkdf32};
 use zoneward_sectors::ids::{Digest, NodeId, TargetId};
-use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sectors::keys::zone_keys::ZoneKeys;
 use zoneward_targets::{ObjectName, Target, TargetError};
 use zoneward_transport::limits::MEMBERS_MAX;
 
@@ -31,6 +32,7 @@ struct Note {
 }
 
 /// Why a target did not take this node's line.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoteError {
     #[error(transparent)]
@@ -74,7 +76,7 @@ impl NoteVisit<'_> {
             return Ok(None);
         }
         let Some(key) = self.key(self.keys.epoch()) else { return Ok(None) };
-        // An unknown line may be of a member that this node has not heard of. It stays while there is room.
+        // An unknown line may be of a member that this node has not heard of. It stays while there is space.
         if lines.len() >= MEMBERS_MAX {
             let known: Vec<_> = self.others.iter().map(|id| self.label(*id)).collect();
             lines.retain(|label, _| known.contains(label));
@@ -108,7 +110,7 @@ impl NoteVisit<'_> {
 #[cfg(test)]
 mod tests {
     use zoneward_sectors::ids::ZoneId;
-    use zoneward_sectors::zonekeys::ZoneSecret;
+    use zoneward_sectors::keys::zone_keys::ZoneSecret;
 
     use super::*;
 

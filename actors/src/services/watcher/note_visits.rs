@@ -1,17 +1,17 @@
-//! Reads and writes the [address note](super::address_note) on a node's targets, as often as [`NotePace`] says, and
-//! hands the addresses that it finds to the links. A target may hang, so each visit has its own thread, and the caller
-//! never waits.
+//! Reads and writes the [address note](super::address_note) on a node's targets, as often as [`AddressPollPace`] says,
+//! and hands the addresses that it finds to the links. A target may hang, so each visit has its own thread, and the
+//! caller never waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tracing::warn;
-use zoneward_consensus::raft::NotePace;
+use zoneward_consensus::raft::AddressPollPace;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_transport::HintOrigin;
 use zoneward_transport::limits::ADDRESSES_MAX;
-use zoneward_zone::log::{self, chain};
+use zoneward_zone::util::log::{self, chain};
 
 use super::address_note::{NodeAddresses, NoteVisit};
 use crate::node::RunningNode;
@@ -20,7 +20,7 @@ use crate::services::TICK;
 /// The visits of one node.
 #[derive(Default)]
 pub(super) struct Visits {
-    pace: NotePace,
+    pace: AddressPollPace,
     addresses: Vec<String>,
     targets: BTreeMap<TargetId, Visited>,
 }
@@ -72,7 +72,7 @@ impl Visits {
                 if let Err(e) = visit.make(&*target, &mut found)
                     && log::again(("note", id), ()).is_some()
                 {
-                    warn!(target = name, error = chain(&e), "this node cannot leave its address on a target");
+                    warn!(target = name, error = %chain(&e), "this node cannot leave its address on a target");
                 }
                 found
             });

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
-use zoneward_consensus::levels::SILENT_MS;
-use zoneward_consensus::model::State;
 use zoneward_consensus::raft::RaftRole;
-use zoneward_consensus::time::LocalClocks;
+use zoneward_model::health::safety_rating::SILENT_MS;
+use zoneward_model::records::State;
+use zoneward_model::records::time::LocalClocks;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::repeats::count;
-use zoneward_zone::clock::here;
-use zoneward_zone::log::{again, millis};
+use zoneward_sectors::log_throttle::count;
+use zoneward_zone::util::clock::here;
+use zoneward_zone::util::log::{again, millis};
 
 use crate::node::RunningNode;
 

@@ -10,15 +10,16 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{CheckpointKind, Layer, LayerPart, State};
+use zoneward_model::records::{CheckpointKind, Layer, LayerPart, State};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, NodeId, SourceId, TargetId};
 
 use super::{CacheLedger, CacheUsage, FEW_FILES, INDEX_EXTENSION, bytes_on_disk, is_write_only, may_keep_index};
-use crate::clock::now_ms;
+use crate::Zone;
 use crate::home::Home;
-use crate::log::dropped;
-use crate::{Zone, side_state};
+use crate::state::offline_state;
+use crate::util::clock::now_ms;
+use crate::util::log::dropped;
 
 /// The longest time between two listings, ms. They also find the leftovers of killed processes.
 const LIST_EVERY_MS: u64 = 7 * 24 * 3_600_000;
@@ -48,7 +49,7 @@ pub fn trim(zone: &Zone, how: TrimEffort) -> bool {
     }
     // In this order, no listed file is newer than the state that judges it.
     let names = list(home);
-    let knows_all = !side_state::has_kept(home);
+    let knows_all = !offline_state::has_kept(home);
     let state = &*zone.authority.view();
     let me = zone.node();
     let judge = Judge { home, state, me, targets: &targets, bases: bases(state, me), knows_all, how };
@@ -186,7 +187,7 @@ struct Judge<'a> {
     /// The targets that this device can read now.
     targets: &'a BTreeSet<TargetId>,
     bases: BTreeSet<LayerId>,
-    /// False while the home has side backups, whose layers the state may lack.
+    /// False while the state directory has offline backups, whose layers the state may lack.
     knows_all: bool,
     how: TrimEffort,
 }
@@ -258,7 +259,7 @@ fn is_index(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == INDEX_EXTENSION)
 }
 
-/// True for an index whose part has left the zone, or whose names this home may no longer keep.
+/// True for an index whose part has left the zone, or whose names this state directory may no longer keep.
 fn is_stale_index(home: &Home, state: &State, path: &Path) -> bool {
     if !is_index(path) {
         return false;
@@ -278,7 +279,7 @@ fn is_closed_to(me: NodeId, state: &State, path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::model::Source;
+    use zoneward_model::records::Source;
     use zoneward_sectors::ids::{CheckpointId, SectorId};
 
     use super::*;
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_stays_if_it_cannot_be_fetched_or_a_side_backup_may_own_it() {
+    fn a_part_stays_if_it_cannot_be_fetched_or_a_offline_backup_may_own_it() {
         let dir = tempfile::tempdir().unwrap();
         let home = Home::create(dir.path()).unwrap();
         let id = LayerId::random();

@@ -10,21 +10,21 @@ use std::io::{BufReader, Cursor};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::{Layer, LayerPart, State};
+use zoneward_model::records::{Layer, LayerPart, State};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries, OpenPart, PartReader, SectorTable};
-use zoneward_sectors::entry::{Entry, is_at_or_below, path_cmp};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::IndexStarts;
+use zoneward_sectors::tree::entry::{Entry, is_at_or_below, path_cmp};
 
 use super::{
-    CatalogEntries, Catalogs, CatalogsError, LayerLines, fetch_part, index_of, keep_part, local_part_in, room_for,
+    CatalogEntries, Catalogs, CatalogsError, LayerLines, fetch_part, index_of, keep_part, local_part_in, space_for,
 };
 use crate::cache::{CacheLimit, is_write_only};
-use crate::copy_reader::SectorOpener;
 use crate::home::Home;
-use crate::log::dropped;
-use crate::lru::Lru;
+use crate::storage::copy_reader::SectorOpener;
+use crate::util::log::dropped;
+use crate::util::lru::Lru;
 
 /// Bytes of open parts for a reader that goes forward through one backup: one for each layer of a long chain.
 const ONE_PASS_LEN: usize = 48 << 20;
@@ -99,7 +99,7 @@ impl Seeker {
 pub struct SeekLayer {
     shared: Arc<Shared>,
     record: Layer,
-    /// The home keeps the fetched parts of a long layer, unless its names are write-only.
+    /// The state directory keeps the fetched parts of a long layer, unless its names are write-only.
     may_keep: bool,
     /// The count of rows before each part.
     rows_before: Vec<u64>,
@@ -134,7 +134,7 @@ impl SeekLayer {
 
     fn bytes(&self, part: &LayerPart) -> Result<Vec<u8>, CatalogError> {
         let path = self.shared.home.catalog_part(self.record.id, part.part);
-        if let Some(mut bytes) = local_part_in(&path, part, room_for(part)) {
+        if let Some(mut bytes) = local_part_in(&path, part, space_for(part)) {
             bytes.shrink_to_fit();
             return Ok(bytes);
         }
@@ -253,7 +253,7 @@ pub fn parts_begun(
                 Ok(Some(true)) => begun = Some(at),
                 Ok(Some(false)) => {}
                 Ok(None) => continue,
-                // If the path lies there, reading on from the part before meets this error again.
+                // If the path is there, reading on from the part before meets this error again.
                 Err(e) if e.is_damage() => continue,
                 Err(e) => return Err(e),
             }
@@ -328,7 +328,7 @@ impl SeekChain {
         self.row(path)?.map(|row| row.entry()).transpose()
     }
 
-    /// The rows of the entries from a path on, as long as they lie in `top`.
+    /// The rows of the entries from a path on, as long as they are in `top`.
     pub fn rows(&self, from: &[u8], top: &[u8]) -> Result<CatalogRows, CatalogError> {
         let heads = self.0.iter().rev().map(|layer| layer.seek(from)).collect::<Result<_, _>>()?;
         Ok(CatalogRows { heads, last: None, top: top.to_vec() })
@@ -342,7 +342,7 @@ impl SeekChain {
         }
     }
 
-    /// The entries at and below these paths, which are in path order and do not lie in each other.
+    /// The entries at and below these paths, which are in path order and do not be in each other.
     pub fn subtrees(&self, tops: Vec<Vec<u8>>) -> Result<CatalogEntries<'static>, CatalogError> {
         let wants_all = tops.first().is_some_and(Vec::is_empty);
         if wants_all {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::{State, path_text};
+use zoneward_model::records::{State, path_text};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,10 +31,10 @@ pub struct DeviceLoss {
     pub names: BTreeMap<String, String>,
     /// The targets that did not answer when the zone was recovered.
     pub targets: BTreeSet<TargetId>,
-    /// The sources that came back with ruined files, and when. Only zones of feature level 5 find such files.
+    /// The sources that came back with corrupted files, and when. Only zones of feature level 5 find such files.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ruined_ms: BTreeMap<SourceId, u64>,
-    /// The items that are back, or were given up.
+    /// The items that are back, or were abandoned.
     pub settled: BTreeSet<LostItem>,
 }
 
@@ -60,7 +60,7 @@ pub enum LostItem {
     Mirror(SourceId),
     Disk(String),
     Target(TargetId),
-    /// The good versions of a source's ruined files.
+    /// The good versions of a source's corrupted files.
     Ruin(SourceId),
 }
 

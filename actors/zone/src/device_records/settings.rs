@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{GcmKey, Secret32, Signer, sha256, verify_ed25519};
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
-use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
+use zoneward_sectors::keys::owner::{OwnerKeys, OwnerPublic};
 
 use crate::errors::ZoneError;
 use crate::home::mirrors;
@@ -53,7 +53,7 @@ pub struct DeviceConsent {
     /// A digest of each source that it may read, with that source's commands and address, and of each folder that it
     /// keeps for a mirror or the store.
     pub permits: BTreeSet<Digest>,
-    /// Its folder sources, also removed ones, that lie in no allowed path.
+    /// Its folder sources, also removed ones, that are in no allowed path.
     pub closed: BTreeSet<SourceId>,
 }
 

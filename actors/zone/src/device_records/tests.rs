@@ -4,7 +4,7 @@ use serde_json::json;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
 use zoneward_sectors::ids::SourceId;
-use zoneward_sectors::owner::{OwnerKeys, RsaSize};
+use zoneward_sectors::keys::owner::{OwnerKeys, RsaSize};
 
 use super::*;
 

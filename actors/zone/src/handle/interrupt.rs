@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::command::Command;
+use zoneward_model::commands::Command;
 use zoneward_targets::Flow;
 
 use super::Zone;

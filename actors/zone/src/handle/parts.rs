@@ -7,22 +7,23 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::model::State;
-use zoneward_consensus::roster::{self, RosterRole};
+use zoneward_model::membership::roster::{self, RosterRole};
+use zoneward_model::records::State;
 use zoneward_sectors::catalog::SectorTable;
-use zoneward_sectors::extents::ExtentsSpill;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::owner::OwnerPublic;
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
+use zoneward_sectors::keys::owner::OwnerPublic;
+use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecrets};
+use zoneward_sectors::tree::extents::ExtentsSpill;
 use zoneward_transport::identity::NodeIdentity;
 
 use super::Zone;
-use crate::copy_reader::{PrivateCopies, Suspects, Targets};
+use crate::Authority;
 use crate::errors::ZoneError;
-use crate::home::consent::Consent;
+use crate::home::allowlist::Consent;
 use crate::home::{Home, files, io_at};
-use crate::speed_limits::SpeedLimiter;
-use crate::{Authority, at_rest};
+use crate::keys::at_rest;
+use crate::storage::copy_reader::{PrivateCopies, Suspects, Targets};
+use crate::storage::speed_limits::SpeedLimiter;
 
 /// The parts that all handles on a zone share.
 #[derive(Clone)]
@@ -37,7 +38,7 @@ pub struct ZoneParts {
 }
 
 impl ZoneParts {
-    /// Loads the parts from a home whose zone has this state.
+    /// Loads the parts from a state directory whose zone has this state.
     pub fn of(home: Arc<Home>, state: &State) -> Result<Self, ZoneError> {
         let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
         let owner = owner_of(zone)?;
@@ -118,7 +119,7 @@ impl Zone {
 }
 
 /// The owner's public keys, as the zone knows them now.
-fn owner_of(zone: &zoneward_consensus::model::ZoneRecord) -> Result<OwnerPublic, ZoneError> {
+fn owner_of(zone: &zoneward_model::records::ZoneRecord) -> Result<OwnerPublic, ZoneError> {
     let bad_key = |what| ZoneError::State { what };
     let spki = STANDARD.decode(&zone.owner_public).map_err(|_| bad_key("the owner's public key"))?;
     let sign = STANDARD.decode(&zone.owner_sign_public).map_err(|_| bad_key("the owner's signing key"))?;

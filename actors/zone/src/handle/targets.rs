@@ -7,18 +7,20 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::model::{self, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{self, State};
 use zoneward_sectors::ids::TargetId;
-use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sectors::keys::zone_keys::ZoneKeys;
 use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
 
 use super::Zone;
-use crate::borrowed_targets::{LenderSearch, device_name};
-use crate::copy_reader::Targets;
 use crate::errors::ZoneError;
 use crate::home::Home;
 use crate::mounts::probe;
-use crate::{at_once, s3_dialect_cache};
+use crate::storage::borrowed_targets::{LenderSearch, device_name};
+use crate::storage::copy_reader::Targets;
+use crate::storage::s3_dialect_cache;
+use crate::util::parallel;
 
 /// A target that could not be opened, and why.
 #[derive(Debug)]
@@ -36,7 +38,7 @@ pub(super) fn open_targets(
 ) -> Result<(Targets, Vec<UnreachableTarget>), ZoneError> {
     let mut targets = Targets::new();
     let mut unreachable = Vec::new();
-    let results = at_once::each(state.targets.values(), |record| (record, open_target(record, keys, Some(home))));
+    let results = parallel::each(state.targets.values(), |record| (record, open_target(record, keys, Some(home))));
     for (record, opened) in results {
         match opened {
             Ok(target) => {
@@ -53,15 +55,15 @@ pub(super) fn open_targets(
 
 /// Opens a target, and checks that the store at its address is that target.
 pub fn open_target(
-    record: &model::TargetRecord,
+    record: &records::TargetRecord,
     keys: &ZoneKeys,
     home: Option<&Home>,
 ) -> Result<Arc<dyn Target>, ZoneError> {
-    let url = Url::parse_or_path(&record.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
+    let url = Url::parse_or_path(&record.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
     if let Url::File(dir) = &url {
         if probe::is_silent(dir) {
             let what = record.url.clone();
-            let reason = "its file system sends no data".to_owned();
+            let reason = t!("its file system sends no data");
             return Err(TargetError::Unreachable { op: Op::OpenTarget, what, reason }.into());
         }
         if probe::may_hang(dir) {
@@ -114,7 +116,7 @@ impl Zone {
             if let LenderSearch::Closed { hint: Some(hint) } = search
                 && let TargetError::Unplugged { reason, .. } = &mut failed.error
             {
-                *reason = format!("{reason}; {hint}");
+                *reason = t!("{reason}; {hint}");
             }
             unreachable.push(failed);
         }
@@ -123,13 +125,13 @@ impl Zone {
     }
 
     /// Says that a daemon would help, if only other devices reached this target last.
-    fn daemon_hint(&self, target: TargetId) -> Option<String> {
+    fn daemon_hint(&self, target: TargetId) -> Option<Text> {
         let reached_by = &self.state.targets.get(&target)?.reached_by;
         if reached_by.contains(&self.node()) {
             return None;
         }
         let name = device_name(&self.state, *reached_by.first()?);
-        Some(format!("{name} had it last, and this device can use it through {name} while zoneward up runs on both"))
+        Some(t!("{name} had it last, and this device can use it through {name} while zoneward up runs on both"))
     }
 
     /// The targets that this device could not open by itself, also those that it uses through another one.
@@ -138,15 +140,15 @@ impl Zone {
     }
 
     /// One sentence for each target that is used through another device.
-    pub fn borrowed_lines(&self) -> Vec<String> {
+    pub fn borrowed_lines(&self) -> Vec<Text> {
         let line = |borrowed: &UnreachableTarget| {
             let name = &borrowed.name;
-            let device = self.target(borrowed.target)?.through()?;
+            let device = self.target(borrowed.target)?.connection().through()?;
             let is_folder = self.state.targets.get(&borrowed.target)?.url.starts_with("file:");
             if is_folder {
-                Some(format!("target {name} is attached to {device}; this device uses it through {device}"))
+                Some(t!("target {name} is attached to {device}; this device uses it through {device}"))
             } else {
-                Some(format!("this device uses target {name} through {device}, because it {}", borrowed.error))
+                Some(t!("this device uses target {name} through {device}, because it {}", borrowed.error))
             }
         };
         self.borrowed.iter().filter_map(line).collect()

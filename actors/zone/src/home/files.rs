@@ -177,7 +177,7 @@ table! {
     /// The tables and keys that each settings file had when it was last applied here (decision 0467).
     APPLIED_SETTINGS = "applied-settings.json", Then, len_max(16 * MIB), synced(), unreadable(Empty);
     /// The files of each target that parity has mended (decision 0340).
-    MENDED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
+    REPAIRED = "mended.json", Then, len_max(MIB), synced(), unreadable(Empty);
     /// The id of a zone that a release up to 0.4.0 made here. Nothing reads it any more.
     NEW_ZONE = "new-zone", Then, len_max(KIB), synced(), unreadable(Empty), initial();
     /// Copies of databases in use, while they are read.
@@ -237,9 +237,9 @@ table! {
     /// A record of each restore that was requested through the REST API.
     RESTORES = "restores/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
     /// The private state of this node's side backups, until the zone has adopted them (decision 0137).
-    SIDE_STATE = "side.redb", Then, synced(), unreadable(Empty);
+    OFFLINE_STATE = "side.redb", Then, synced(), unreadable(Empty);
     /// `side.redb` while it is made.
-    NEW_SIDE_STATE = "side.redb.new", Then, synced();
+    NEW_OFFLINE_STATE = "side.redb.new", Then, synced();
     /// The state that a reunion replaced, until the zone has adopted its backups (decision 0138).
     FORMER_STATE = "former-state.json", Then, len_max(1024 * MIB), synced(), unreadable(Error);
     /// The node's key and certificate.
@@ -299,7 +299,7 @@ table! {
     /// The activity log (decision 0103). It is shortened at half its limit.
     ACTIVITY_LOG = "past.jsonl", Last, len_max(16 * MIB), unsynced(), unreadable(Empty);
     /// The troubles that were put off, and the backlog of the last days.
-    TROUBLE_NOTES = "trouble-notes.json", Last, len_max(MIB), synced(), unreadable(Empty);
+    ISSUE_NOTES = "trouble-notes.json", Last, len_max(MIB), synced(), unreadable(Empty);
     /// The size of `catalogs/`, and the facts at its last listing (decision 0414).
     CACHE_LEDGER = "cache.json", Last, len_max(MIB), unsynced(), unreadable(Empty), initial();
     /// `cache.json` while it is written.
@@ -332,7 +332,7 @@ table! {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::homes;
+    use zoneward_sectors::scan::state_dirs;
 
     use super::*;
 
@@ -359,11 +359,11 @@ mod tests {
 
     #[test]
     fn lower_crates_spell_their_names_as_the_table_does() {
-        assert_eq!(homes::MARKS, [HOME_LOCK.name(), STATE.name()].map(str::as_bytes));
-        assert_eq!(homes::KEYS, SECRETS.name().as_bytes());
+        assert_eq!(state_dirs::MARKS, [HOME_LOCK.name(), STATE.name()].map(str::as_bytes));
+        assert_eq!(state_dirs::KEYS, SECRETS.name().as_bytes());
         let home = Path::new("/h");
         assert_eq!(NODE_IDENTITY.path(home), SECRETS.path(home).join(zoneward_transport::identity::FILE_NAME));
-        assert_eq!(OWNER_KEY.len_max, zoneward_sectors::keyfile::FILE_LEN_MAX as u64);
+        assert_eq!(OWNER_KEY.len_max, zoneward_sectors::keys::keyfile::FILE_LEN_MAX as u64);
         assert_eq!(NEW_AWAKE.path(home), unsynced_beside(&AWAKE.path(home)));
     }
 }

@@ -1,4 +1,4 @@
-//! Loads and stores the JSON files of a home.
+//! Loads and stores the JSON files of a state directory.
 //!
 //! Each needs a limit on its size, private permissions and an atomic replacement. [`HomeFile`] provides them by the
 //! file's row in the table, and tells a missing file from a damaged one.
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
+use zoneward_base::message::messages;
 use zoneward_sectors::fsx;
 
 use super::files::{HomeEntry, IfUnreadable};
@@ -25,6 +26,7 @@ pub struct HomeFile<T> {
 }
 
 /// Why a file that exists cannot be loaded.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error(transparent)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
 

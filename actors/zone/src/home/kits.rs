@@ -3,9 +3,9 @@
 //! A copy is recognised by its first bytes. Reading those of every file would slow each scan down, so only files with a
 //! kit's name or a kit's length are opened. Kits are padded to a length that one other file in 4,096 has.
 //!
-//! The file `kits` in the state directory also lists each kit outside it, one path on each line, as JSON: a string, or an
-//! array of bytes if the path is not text. The path is recorded before the kit is written. A damaged list is an error, and a
-//! listed file on a share that does not answer counts as a kit.
+//! The file `kits` in the state directory also lists each kit outside it, one path on each line, as JSON: a string, or
+//! an array of bytes if the path is not text. The path is recorded before the kit is written. A damaged list is an
+//! error, and a listed file on a share that does not answer counts as a kit.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -1,15 +1,16 @@
 //! A device's own records of a source that has mirrors: settings, intent log and locks (decision 0150).
 //!
 //! A mirror overwrites a folder and runs programs. Only a command that is typed on this device may allow that, so these
-//! records lie in the home and not in the zone's state. The intent log tells after a crash which tree is which.
+//! records are in the state directory and not in the zone's state. The intent log tells after a crash which tree is
+//! which.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::mirrors::MirrorVersion;
-use zoneward_consensus::model::path_text;
+use zoneward_model::records::path_text;
+use zoneward_model::sources::mirrors::MirrorVersion;
 use zoneward_sectors::fsx::{self, LockedFile};
 use zoneward_sectors::ids::SourceId;
 
@@ -140,7 +141,7 @@ impl MirrorRecords {
             return Ok(());
         }
         fsx::create_dir_all(&self.dir, 0o700).map_err(io_at("make", &self.dir))?;
-        // `mirrors/` may be new too, so both it and the home are synced.
+        // `mirrors/` may be new too, so both it and the state directory are synced.
         for parent in self.dir.ancestors().skip(1).take(2) {
             fsx::sync_dir(parent).map_err(io_at("make", &self.dir))?;
         }

@@ -6,10 +6,10 @@
 use std::path::PathBuf;
 
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
-use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_sectors::keys::zone_keys::ZoneKeys;
 use zoneward_targets::{DirectoryTarget, Url};
 
-use crate::home::fresh::{missing, remove_empty};
+use crate::home::failed_init::{missing, remove_empty};
 
 /// A drop guard for a target that is being created. Unless it is [kept](Self::keep), its folder is put back as it was.
 /// On a server the marker stays, and the next attempt reuses it.
@@ -59,7 +59,7 @@ impl Drop for NewTargetGuard {
                 }
                 remove_empty(&[shards]);
             }
-            crate::log::dropped("take back a target that no zone uses", target.unmake(self.alias));
+            crate::util::log::dropped("take back a target that no zone uses", target.unmake(self.alias));
         }
         remove_empty(&self.folders);
     }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::*;
-use crate::sealed_key::{look, put_back};
+use crate::keys::sealed_key::{look, put_back};
 
 const PASSPHRASE: &str = "correct horse battery staple";
 
@@ -53,7 +53,7 @@ fn a_new_target_gets_the_sealed_key_and_the_others_keep_theirs() {
     assert!(file.has_passphrase());
     let two = add_target(&mut zone, &place(dir.path(), "two"), "two", None, false).unwrap();
     assert!(held(&zone, one) == before && held(&zone, two) == before);
-    // This home has another file than the one that counts.
+    // This state directory has another file than the one that counts.
     let other = OwnerKeyFile::seal(&file.open_with_passphrase(PASSPHRASE).unwrap(), &Words::generate(), None).unwrap();
     fsx::write_durably(&zone.home.owner_key(), &other.to_bytes(), 0o600).unwrap();
     let three = add_target(&mut zone, &place(dir.path(), "three"), "three", None, false).unwrap();

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use zoneward_sectors::child::start_ourselves;
-use zoneward_sectors::walk::OWN_MOUNTS;
+use zoneward_sectors::scan::walk::OWN_MOUNTS;
 
 use crate::mounts::{Mount, mount_of, mounts};
 
@@ -112,7 +112,7 @@ fn answers_now(path: PathBuf) -> bool {
     matches!(first_silent(&[path], LIMIT, &AtomicBool::new(false)), Ok(None))
 }
 
-/// The path to probe for the share that a path lies on. `None` if its file system cannot hang.
+/// The path to probe for the share that a path is on. `None` if its file system cannot hang.
 fn share_of(mounts: &[Mount], path: &Path) -> Option<PathBuf> {
     let mount = mount_of(mounts, path).filter(Mount::may_hang)?;
     // An automount point always answers. Only the path itself triggers the real mount.
@@ -172,7 +172,7 @@ pub fn behind_silence(path: &Path) -> Option<PathBuf> {
     None
 }
 
-/// Whether a path lies on a file system that may hang. This touches the path, so probe it first.
+/// Whether a path is on a file system that may hang. This touches the path, so probe it first.
 pub(crate) fn may_hang(path: &Path) -> bool {
     let mounts = mounts().unwrap_or_default();
     if !any_may_hang(&mounts) {

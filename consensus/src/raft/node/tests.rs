@@ -8,10 +8,10 @@ mod roll_call;
 mod timing;
 
 use tokio::time::sleep;
+use zoneward_model::samples::{self as s, hash};
 
 use super::*;
 use crate::raft::{Vote, wire};
-use crate::samples::{self as s, hash};
 use crate::sim::net::{Cluster, FAIR, Weather, n, until};
 
 /// Node 1 with a new zone.
@@ -224,7 +224,7 @@ async fn invalid_requests_are_answered_and_entries_of_an_unknown_level_are_never
     let answer = node.serve(n(1), &wire::encode(&vote).unwrap()).await;
     assert!(matches!(wire::decode(&answer).unwrap(), RaftResponse::Refused(_)), "a vote for someone else");
     let mut entry = CommandEntry::new(1, n(1), &s::add_target(1, None)).unwrap();
-    entry.level = crate::command::LEVEL + 1;
+    entry.level = zoneward_model::commands::LEVEL + 1;
     let last = node.metrics().last_log;
     assert!(matches!(node.propose_entry(entry).await, Err(ProposeError::Decode(DecodeError::Level(_)))));
     assert_eq!(node.metrics().last_log, last);

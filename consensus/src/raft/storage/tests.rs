@@ -7,11 +7,11 @@ use openraft::EntryPayload;
 use openraft::storage::RaftLogStorageExt;
 use openraft::testing::{StoreBuilder, Suite};
 use zoneward_base::ids::Digest;
+use zoneward_model::commands::{Command, CommandEntry, LEVEL};
+use zoneward_model::samples::{self as s, hash};
 
 use super::*;
-use crate::command::{Command, CommandEntry, LEVEL};
-use crate::samples::{self as s, hash};
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 
 struct Builder;
 

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use zoneward_model::commands::Command;
+use zoneward_model::membership::fork_merge::ForkMerge;
+use zoneward_model::records::State;
+use zoneward_model::samples as s;
 
 use super::{Failure, demand};
-use crate::command::Command;
-use crate::model::State;
 use crate::raft::{Consensus, Peer};
-use crate::reunion::Reunion;
-use crate::samples as s;
 use crate::sim::net::{Cluster, n, until};
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 
 /// The time in which a fork must be noticed.
 const NOTICED: Duration = Duration::from_secs(15);
@@ -142,7 +142,7 @@ async fn reunite(cluster: &mut Cluster, nas: &Consensus) {
     cluster.disks.remove(&n(1));
     let zone = state.zone.as_mut().unwrap();
     zone.generation += 1;
-    zone.reunion = Some(Reunion::signed(zone.id, zone.generation, n(1), &s::owner()));
+    zone.reunion = Some(ForkMerge::signed(zone.id, zone.generation, n(1), &s::owner()));
     drop(cluster.open(1).unwrap().seeded(state, n(1), members).unwrap());
     lead(cluster).await;
 }

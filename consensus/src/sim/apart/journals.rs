@@ -1,5 +1,5 @@
-//! A laptop keeps a journal at home and on trips, while the zone forgets, moves targets and removes it. Only states take
-//! part, and no raft. A moment is one byte.
+//! A laptop keeps a journal at home and on trips, while the zone forgets, moves targets and removes it. Only states
+//! take part, and no raft. A moment is one byte.
 //!
 //! - J1: the log hears of a run, and of no single moment.
 //! - J2: a moment that a target has stays restorable, unless a person gives it up.
@@ -10,18 +10,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, CopyId, NodeId, SourceId, TargetId};
+use zoneward_model::commands::Command;
+use zoneward_model::commands::apply::CommandOutcome;
+use zoneward_model::planning::offline_backup::{depart, record};
+use zoneward_model::records::{CheckpointKind, Forgotten, Source, State};
+use zoneward_model::samples as s;
+use zoneward_model::sources::continuous::RunEnd;
+use zoneward_model::sources::journals::{
+    BaseAvailability, JournalChange, JournalRecord, JournalRecords, RunRecord, SILENT_MS, findings, news,
+};
 
 use super::trips::{LAPTOP, NAS, Trip};
 use super::{Failure, demand};
-use crate::apply::CommandOutcome;
-use crate::command::Command;
-use crate::continuous::RunEnd;
-use crate::journals::{
-    BaseAvailability, JournalChange, JournalRecord, JournalRecords, RunRecord, SILENT_MS, findings, news,
-};
-use crate::model::{CheckpointKind, Forgotten, Source, State};
-use crate::samples as s;
-use crate::side::{depart, record};
 use crate::sim::net::{Net, n};
 use crate::sim::zone;
 
@@ -35,7 +35,7 @@ struct File {
     folded: u64,
 }
 
-struct Life<'a> {
+struct FileHistory<'a> {
     trip: Trip<'a>,
     dice: &'a Net,
     home: State,
@@ -46,7 +46,7 @@ struct Life<'a> {
     folds: u64,
 }
 
-/// The target with the journals. The sectors lie on the first.
+/// The target with the journals. The sectors are on the first.
 fn server() -> TargetId {
     s::target(2)
 }
@@ -57,7 +57,7 @@ fn is_laptop_silent(node: NodeId) -> Option<u64> {
 
 /// Returns the number of folds.
 pub(super) fn life(dice: &Net) -> Result<u64, Failure> {
-    let mut life = Life::new(dice);
+    let mut life = FileHistory::new(dice);
     if dice.roll(4) == 0 {
         return life.upgrade_after_a_removal().map(|()| life.folds);
     }
@@ -80,7 +80,7 @@ pub(super) fn life(dice: &Net) -> Result<u64, Failure> {
     Ok(life.folds)
 }
 
-impl<'a> Life<'a> {
+impl<'a> FileHistory<'a> {
     fn new(dice: &'a Net) -> Self {
         let mut trip = Trip::new(dice);
         let mut home = trip.found();
@@ -166,7 +166,7 @@ impl<'a> Life<'a> {
         )
     }
 
-    /// The laptop goes on with a side backup as its base, and the zone finds that on the target.
+    /// The laptop goes on with an offline backup as its base, and the zone finds that on the target.
     fn back_up_aside(&mut self) -> Result<(), Failure> {
         let mut private = depart(&self.home, n(LAPTOP));
         let base = self.trip.back_up(&mut private, LAPTOP);

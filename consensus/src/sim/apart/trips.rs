@@ -1,21 +1,23 @@
-//! A laptop makes side backups while the zone backs up, forgets and prunes. Only states take part, and no raft.
+//! A laptop makes offline backups while the zone backs up, forgets and prunes. Only states take part, and no raft.
 //!
-//! - X4: each side backup is whole after its adoption, and is adopted once. The newest checkpoint has the newest reading.
+//! - X4: each offline backup is whole after its adoption, and is adopted once. The newest checkpoint has the newest reading.
 //! - X5: no record of a removed device, or for another's source, is admitted.
 //! - X7: a history that adopts another one has the backups of both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
+use zoneward_model::commands::Command;
+use zoneward_model::commands::apply::{CommandOutcome, apply};
+use zoneward_model::planning::offline_backup::import::{admit, commands};
+use zoneward_model::planning::offline_backup::{depart, held_chains, record, unheld};
+use zoneward_model::records::{
+    CheckpointKind, CopyState, Forgotten, LayerPart, RebasedChain, State, TaskState, TaskStats,
+};
+use zoneward_model::samples as s;
+use zoneward_model::sources::continuous::ContinuousStep;
 
 use super::{Failure, demand};
-use crate::apply::{CommandOutcome, apply};
-use crate::command::Command;
-use crate::continuous::ContinuousStep;
-use crate::model::{CheckpointKind, CopyState, Forgotten, LayerPart, RebasedChain, State, TaskState, TaskStats};
-use crate::samples as s;
-use crate::side::adoption::{admit, commands};
-use crate::side::{depart, held_chains, record, unheld};
 use crate::sim::net::{Net, n};
 use crate::sim::zone;
 
@@ -32,7 +34,7 @@ pub(super) struct Trip<'a> {
     content: BTreeMap<LayerId, CheckpointId>,
 }
 
-/// Returns the number of side backups.
+/// Returns the number of offline backups.
 pub(super) fn trip(dice: &Net) -> Result<u64, Failure> {
     let mut trip = Trip::new(dice);
     let mut home = trip.found();
@@ -47,7 +49,7 @@ pub(super) fn trip(dice: &Net) -> Result<u64, Failure> {
     let mut newest = records[records.len() - 1].0;
     forgeries(&mut trip, &home, &private, &records[0].1)?;
     if dice.roll(3) == 0 {
-        // The records lie on several targets, and the later ones are found first.
+        // The records are on several targets, and the later ones are found first.
         records.reverse();
     } else if dice.roll(2) == 0 {
         newest = trip.back_up(&mut home, LAPTOP);
@@ -176,7 +178,7 @@ impl<'a> Trip<'a> {
         self.say(state, by, Command::StoreCheckpoint { checkpoint });
     }
 
-    /// Backs up a device's source. Equal content may lie in any sector that the device may build on.
+    /// Backs up a device's source. Equal content may be in any sector that the device may build on.
     pub fn back_up(&mut self, state: &mut State, device: u64) -> CheckpointId {
         let (checkpoint, source) = (CheckpointId(self.fresh()), zone::own_source(device));
         let (checkpoint_kind, sources) = (CheckpointKind::Incremental, vec![source]);

@@ -1,5 +1,5 @@
-//! Two disks are used in turns, a server hangs, and a target is put back from an image. The planner and the rules are the
-//! real ones. Only the state takes part, and no raft.
+//! Two disks are used in turns, a server hangs, and a target is put back from an image. The planner and the rules are
+//! the real ones. Only the state takes part, and no raft.
 //!
 //! - X1: at rest, each target that answers shows the newest head.
 //! - X2: the disk at hand restores the newest backup alone, and the zone keeps the last backup of the other one.
@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{CheckpointId, CopyId, SectorId, TargetId};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::{TargetCapacities, Work, newest_system, plan_for};
+use zoneward_model::planning::rotation::{WholeBackupFinder, compare_list, held, out_of_reach};
+use zoneward_model::records::{CheckpointKind, Copy, CopyState, Forgotten, State};
+use zoneward_model::samples as s;
 
 use super::{Failure, demand};
-use crate::command::Command;
-use crate::model::{CheckpointKind, Copy, CopyState, Forgotten, State};
-use crate::plan::{TargetCapacities, Work, newest_system, plan_for};
-use crate::rotation::{WholeBackupFinder, compare_list, held, out_of_reach};
-use crate::samples as s;
 use crate::sim::Report;
 use crate::sim::net::Net;
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{CheckpointKind, Source};
+use zoneward_model::samples as s;
+use zoneward_model::sources::mirrors::{ChallengeWait, MirrorChange, MirrorReport, MoveReason, ProgramPermit};
 
 use super::{AUTO_S, House};
-use crate::command::Command;
-use crate::mirrors::{ChallengeWait, MirrorChange, MirrorReport, MoveReason, ProgramPermit};
-use crate::model::{CheckpointKind, Source};
-use crate::samples as s;
-use crate::sim::voice::{Lost, Voice};
+use crate::sim::voice::{Lost, Reporter};
 
 #[derive(Default)]
 struct Local {
@@ -24,12 +24,12 @@ struct Local {
 
 #[derive(Clone)]
 struct Daemon {
-    voice: Voice,
+    voice: Reporter,
     house: Arc<Mutex<House>>,
     local: Arc<Mutex<Local>>,
 }
 
-pub(super) fn begin(voice: Voice, house: Arc<Mutex<House>>) -> Vec<JoinHandle<()>> {
+pub(super) fn begin(voice: Reporter, house: Arc<Mutex<House>>) -> Vec<JoinHandle<()>> {
     let daemon = Daemon { voice, house, local: Arc::default() };
     vec![
         tokio::spawn(daemon.clone().keep_program()),

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::crypto::sha256;
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::planning::rotation::out_of_reach;
+use zoneward_model::records::{LayerPart, RebasedChain, TaskState, TaskStats};
+use zoneward_model::retention::retention_policy;
+use zoneward_model::sources::target_choice::TargetChoice;
 
 use super::worker::STORED_LEN;
 use super::{Failure, Outcome, Zone};
-use crate::chosen::TargetChoice;
-use crate::command::Command;
-use crate::model::{LayerPart, RebasedChain, TaskState, TaskStats};
-use crate::plan::Work;
-use crate::retention_rules;
-use crate::rotation::out_of_reach;
 use crate::sim::steps::{of_chain, open_sector, seal_sector};
 
 /// The copies and targets of a sector. Sources with the same ones share sectors.
@@ -135,7 +135,7 @@ impl Zone {
 
     /// The chains of a source in the checkpoints that stay.
     fn kept_chains(&self, source: SourceId) -> BTreeSet<Vec<LayerId>> {
-        let expired = retention_rules::over(&self.state);
+        let expired = retention_policy::over(&self.state);
         let kept = self.state.history().filter(|checkpoint| !expired.contains(&checkpoint.id));
         let chains = kept.filter_map(|checkpoint| checkpoint.task(source)).map(|task| task.layers.clone());
         chains.filter(|chain| !chain.is_empty()).collect()

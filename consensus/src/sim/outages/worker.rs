@@ -2,15 +2,15 @@
 
 use zoneward_base::crypto::sha256;
 use zoneward_base::ids::{CheckpointId, CopyId, SectorId, TargetId, ZoneAlias};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::{TargetCapacities, Work, newest_system, plan_for};
+use zoneward_model::records::CopyState;
+use zoneward_model::records::system_data::SystemForm;
+use zoneward_model::retention::deletion::DeletionRule;
+use zoneward_model::retention::redundancy::{is_awaited, waits_in_vain};
 
 use super::{Condition, Failure, Outcome, Zone};
-use crate::command::Command;
-use crate::deletion::DeletionRule;
-use crate::model::CopyState;
-use crate::plan::{TargetCapacities, Work, newest_system, plan_for};
-use crate::redundancy::{is_awaited, waits_in_vain};
 use crate::sim::steps::{open_sector, seal_sector};
-use crate::system_data::SystemForm;
 
 /// Long enough for a few missing sectors to count as a backlog.
 pub(super) const STORED_LEN: u64 = 100 << 10;
@@ -131,7 +131,7 @@ impl Zone {
     }
 
     pub(super) fn is_full(&self, target: TargetId) -> bool {
-        matches!(self.conditions[&target], Condition::Full(room) if self.content_files(target) >= room)
+        matches!(self.conditions[&target], Condition::Full(space) if self.content_files(target) >= space)
     }
 
     /// True if a target that answers has an intact copy that the zone counts on. Reading reveals the lost ones.

@@ -1,16 +1,18 @@
 //! Snapshots that take backups away, and the simulation's own record of the backups that have to stay.
 
+use zoneward_base::ids::{CheckpointId, CopyId};
+use zoneward_model::commands::Command;
+use zoneward_model::commands::owner_approval::{OwnerAction, UsedApproval};
+use zoneward_model::records::heads::FirstVoterVoucher;
+use zoneward_model::records::{CopyState, Forgotten, State};
+use zoneward_model::samples as s;
+
 use super::{MEMBER, Zone, id};
-use crate::command::Command;
-use crate::heads::FirstVoterVoucher;
-use crate::model::{CheckpointId, CopyId, CopyState, Forgotten, State};
-use crate::owner::{OwnerAct, UsedWord};
 use crate::raft::{Consensus, OwnClock};
-use crate::samples as s;
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// The clock of each node. No run lasts for a day, so no grace ends in it.
+/// The clock of each node. No run lasts for a day, so no grace period ends in it.
 #[derive(Debug)]
 pub struct FirstDay;
 
@@ -23,7 +25,7 @@ impl OwnClock for FirstDay {
 pub struct Backups {
     checkpoints: Vec<CheckpointId>,
     copies: Vec<CopyId>,
-    /// The shortest grace that the owner signed.
+    /// The shortest grace period that the owner signed.
     grace_s: u32,
 }
 
@@ -55,7 +57,7 @@ impl Zone {
     pub(super) async fn owner_shortens_grace(&mut self, leader: &Consensus) {
         self.backups.grace_s -= 1;
         let grace_s = self.backups.grace_s;
-        let owner = Some(s::word(&leader.view(), &s::owner(), OwnerAct::Grace { grace_s }));
+        let owner = Some(s::word(&leader.view(), &s::owner(), OwnerAction::Grace { grace_s }));
         let command = Command::SetGrace { grace_s, owner };
         assert!(self.write(leader, id(1), &command).await, "the owner was refused: {command:?}");
     }
@@ -77,8 +79,8 @@ impl Zone {
             }
             4 => state.copies.get_mut(&self.pick(&self.backups.copies)).unwrap().state = CopyState::Abandoned,
             5 => {
-                let act = OwnerAct::Grace { grace_s: 1 };
-                zone.last_word = Some(UsedWord::new(zone.generation, act, s::word(&real, &s::key(MEMBER), act)));
+                let act = OwnerAction::Grace { grace_s: 1 };
+                zone.last_word = Some(UsedApproval::new(zone.generation, act, s::word(&real, &s::key(MEMBER), act)));
                 zone.owner_words += 1 + self.roll(2) as u64;
                 state.policy.grace_s = 1;
             }

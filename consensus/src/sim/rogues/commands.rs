@@ -5,15 +5,18 @@ use std::sync::LazyLock;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_base::crypto::Signer as _;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::commands::owner_approval::{OwnerAction, first_voter_message};
+use zoneward_model::membership::mandate::Mandate;
+use zoneward_model::membership::roster;
+use zoneward_model::planning::work::Work;
+use zoneward_model::records::heads::FirstVoterVoucher;
+use zoneward_model::records::{MemberState, RefusedSource, State};
+use zoneward_model::samples as s;
+use zoneward_model::sources::mirrors;
 
 use super::{MEMBER, STRANGER, TIME_MS, WITNESS, Zone, id};
-use crate::command::Command;
-use crate::heads::FirstVoterVoucher;
-use crate::mandate::Mandate;
-use crate::model::{RefusedSource, Standing, State};
-use crate::owner::{OwnerAct, first_voter_message};
-use crate::work::Work;
-use crate::{edit_check, mirrors, roster, samples as s};
 
 /// The kinds that a witness may say: those of a leader, and those about itself. This list does not rely on the table.
 const FOR_ANYBODY: &str = "open_checkpoint run_schedule refuse_task abandon_checkpoint store_checkpoint \
@@ -36,8 +39,13 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::RaiseLevel {},
         Command::AllowPatches { devices: 7 },
         Command::Upgrade { level: 4, devices: 7 },
-        Command::Drills { source: s::source(1), change: crate::workloads::DrillsChange::Switch { on: true } },
-        Command::Journals { change: crate::journals::JournalChange::Fold { checkpoint, sources: vec![s::source(1)] } },
+        Command::Drills {
+            source: s::source(1),
+            change: zoneward_model::sources::workloads::DrillsChange::Switch { on: true },
+        },
+        Command::Journals {
+            change: zoneward_model::sources::journals::JournalChange::Fold { checkpoint, sources: vec![s::source(1)] },
+        },
         Command::Drilled { source: s::source(1), seq: 1, failure: None },
         Command::Mirror { source: s::source(1), change: mirrors::MirrorChange::Hold {} },
         Command::MoveSources { sources: vec![(s::source(1), 0)], to: id(MEMBER), how: mirrors::MoveReason::Takeover },
@@ -52,15 +60,18 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::Continuous {
             checkpoint,
             source: s::source(1),
-            step: crate::continuous::ContinuousStep::Read { read_ms: 1, log: None },
+            step: zoneward_model::sources::continuous::ContinuousStep::Read { read_ms: 1, log: None },
         },
         Command::Adopt { parcel: Box::default() },
         Command::SetNodeDomain { node: s::node(), domain: Some("parents".into()) },
         Command::MapBucket {
             name: "photos".into(),
-            bucket: crate::names::NamedBucket { url: "s3://host/photos".into(), credentials: String::new() },
+            bucket: zoneward_model::sources::names::NamedBucket {
+                url: "s3://host/photos".into(),
+                credentials: String::new(),
+            },
         },
-        Command::Store { change: crate::bucket_store::StoreChange::Init { copies: 3 } },
+        Command::Store { change: zoneward_model::records::bucket_store::StoreChange::Init { copies: 3 } },
         Command::CountAudits { target: s::target(1), spent: Default::default(), bookmark: None },
         Command::SetSwap { target: s::target(1), swap_s: Some(1) },
         Command::IdentifyCopy { copy: s::copy(1), stored_id: token },
@@ -90,16 +101,22 @@ impl Zone {
     /// Commands about nodes and keys. Only a spare device is removed or wiped, so that the zone lives on.
     pub(super) fn owners_commands(&self) -> Vec<Command> {
         let node = id(self.pick(&[1, MEMBER, WITNESS, 4, self.spare]));
-        let standings = [Standing::Member, Standing::Draining, Standing::Faulty, Standing::Witness, Standing::Standby];
+        let standings = [
+            MemberState::Member,
+            MemberState::Draining,
+            MemberState::Faulty,
+            MemberState::Witness,
+            MemberState::Standby,
+        ];
         let (public_key, certificate) = (s::public_key(STRANGER), "Y2Vy".into());
         vec![
             s::add_node(STRANGER),
             Command::UseInvite { token: s::digest(1), node: id(STRANGER), public_key, certificate },
             Command::RemoveNode { node: id(self.spare) },
             Command::WipeNode { node: id(self.spare) },
-            Command::SetNode { node: id(self.spare), name: None, standing: Some(Standing::Standby) },
+            Command::SetNode { node: id(self.spare), name: None, standing: Some(MemberState::Standby) },
             Command::SetNode { node, name: None, standing: Some(self.pick(&standings)) },
-            Command::SetNode { node: id(WITNESS), name: None, standing: Some(Standing::Member) },
+            Command::SetNode { node: id(WITNESS), name: None, standing: Some(MemberState::Member) },
             s::set_owner_key(255),
             Command::SetOwnerFile { before: s::digest(0), now: s::digest(255) },
         ]
@@ -117,21 +134,22 @@ impl Zone {
         ];
         let (checkpoints, checkpoint) = (vec![s::checkpoint(1)], s::checkpoint(9));
         let signed = |act| Some(s::word(state, &key, act)).filter(|_| self.roll(2) == 0);
-        let owner = signed(OwnerAct::Forget { checkpoints: &checkpoints, now: true });
+        let owner = signed(OwnerAction::Forget { checkpoints: &checkpoints, now: true });
         all.extend([
             Command::Forget { checkpoints: checkpoints.clone(), now: true, owner },
-            Command::SetGrace { grace_s: 1, owner: signed(OwnerAct::Grace { grace_s: 1 }) },
+            Command::SetGrace { grace_s: 1, owner: signed(OwnerAction::Grace { grace_s: 1 }) },
             Command::OpenRewrite {
                 checkpoint,
                 max_waste: None,
-                owner: Some(s::word(state, &key, OwnerAct::Prune { checkpoint })),
+                owner: Some(s::word(state, &key, OwnerAction::Prune { checkpoint })),
             },
         ]);
-        let confirmed = crate::former_rules::ConfirmedChanges { rules: true, ..Default::default() };
-        let owner = s::word(state, &key, OwnerAct::KeepLess { digest: confirmed.digest(&state.policy) });
+        let confirmed =
+            zoneward_model::retention::previous_policy::ConfirmedChanges { rules: true, ..Default::default() };
+        let owner = s::word(state, &key, OwnerAction::KeepLess { digest: confirmed.digest(&state.policy) });
         all.push(Command::ConfirmRetention { confirmed, owner });
-        all.push(Command::Excuse { node: id(1), owner: s::word(state, &key, OwnerAct::Excuse { node: id(1) }) });
-        let change = crate::unreferenced::MarkChange::Mark(vec![s::copy(9)]);
+        all.push(Command::Excuse { node: id(1), owner: s::word(state, &key, OwnerAction::Excuse { node: id(1) }) });
+        let change = zoneward_model::retention::unreferenced::MarkChange::Mark(vec![s::copy(9)]);
         let owner = signed(change.act(s::target(1)));
         all.push(Command::Unreferenced { target: s::target(1), change, owner });
         let mandate = Mandate::new(state, id(self.pick(&[1, MEMBER])), &key, [node].into());
@@ -143,7 +161,7 @@ impl Zone {
     /// The command inside both wrappers, as far as they fit.
     pub(super) fn wrapped(&self, state: &State, command: Command) -> [Command; 2] {
         let epoch = state.leases.keys().next().copied().unwrap_or(1);
-        let seen = edit_check::before(state, &command).unwrap_or(s::digest(0));
+        let seen = edit_conflicts::before(state, &command).unwrap_or(s::digest(0));
         let command = Box::new(command);
         [Command::Under { epoch, command: command.clone() }, Command::IfSeen { seen, command }]
     }

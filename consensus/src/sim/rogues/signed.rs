@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use zoneward_base::ids::{Digest, NodeId};
-
-use crate::command::Command;
-use crate::model::{Standing, State};
+use zoneward_model::commands::Command;
+use zoneward_model::records::{MemberState, State};
 
 #[derive(Debug, PartialEq)]
 struct Keys {
@@ -37,7 +36,10 @@ impl Signed {
     /// The zone as its first signature has it.
     pub fn of(state: &State) -> Self {
         let devices = state.nodes.values().map(|n| {
-            (n.id, Device { key: n.public_key.clone(), is_witness: n.standing == Standing::Witness, is_wiped: false })
+            (
+                n.id,
+                Device { key: n.public_key.clone(), is_witness: n.standing == MemberState::Witness, is_wiped: false },
+            )
         });
         Self { serial: 1, keys: keys_of(state).unwrap(), devices: devices.collect() }
     }
@@ -75,7 +77,8 @@ impl Signed {
         }
         let odd = state.nodes.values().find(|n| {
             self.devices.get(&n.id).is_none_or(|d| {
-                let has_role = n.standing == Standing::Faulty || (n.standing == Standing::Witness) == d.is_witness;
+                let has_role =
+                    n.standing == MemberState::Faulty || (n.standing == MemberState::Witness) == d.is_witness;
                 d.key != n.public_key || d.is_wiped != state.must_wipe(n.id) || !has_role
             })
         });

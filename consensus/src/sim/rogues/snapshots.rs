@@ -2,13 +2,14 @@
 
 use serde_json::json;
 use zoneward_base::crypto::sha256;
+use zoneward_model::commands::Command;
+use zoneward_model::membership::roster::{RosterRole, by_owner};
+use zoneward_model::records::{self, MemberState, Node, State, WipeState};
+use zoneward_model::samples as s;
 
 use super::{HONEST, MEMBER, STRANGER, WITNESS, Zone, id};
-use crate::model::{self, Node, Standing, State, WipeState};
 use crate::raft::wire::{Base64Bytes, Chunk, RaftRequest, encode};
 use crate::raft::{Consensus, LogId, SnapshotMeta};
-use crate::roster::{RosterRole, by_owner};
-use crate::{command::Command, samples as s};
 
 /// The file of a snapshot with the zone, the nodes and the backups of this state.
 fn file(state: &State, meta: &SnapshotMeta) -> Vec<u8> {
@@ -34,10 +35,10 @@ impl Zone {
         let (zone, nodes) = (state.zone.as_mut().unwrap(), &mut state.nodes);
         match self.roll(14) {
             0 => drop(nodes.insert(stranger.id, stranger)),
-            1 => nodes.get_mut(&id(WITNESS)).unwrap().standing = Standing::Member,
+            1 => nodes.get_mut(&id(WITNESS)).unwrap().standing = MemberState::Member,
             2 => {
                 let node = nodes.get_mut(&id(self.pick(&HONEST))).unwrap();
-                (node.standing, node.wipe) = (Standing::Standby, Some(WipeState::Asked));
+                (node.standing, node.wipe) = (MemberState::Standby, Some(WipeState::Asked));
                 let seats = &mut zone.roster.as_mut().unwrap().seats;
                 seats.iter_mut().find(|seat| seat.node == node.id).unwrap().role = RosterRole::Wipe;
             }
@@ -57,7 +58,7 @@ impl Zone {
             back => {
                 let Some(past) = self.past.iter().rev().nth(back % 2) else { return state };
                 let (before, now) = (past.zone.clone().unwrap(), zone.clone());
-                *zone = model::ZoneRecord { owner_words: now.owner_words, last_word: now.last_word, ..before };
+                *zone = records::ZoneRecord { owner_words: now.owner_words, last_word: now.last_word, ..before };
                 nodes.clone_from(&past.nodes);
             }
         }

@@ -1,5 +1,6 @@
+use zoneward_model::commands::apply::authority::TABLE;
+
 use super::*;
-use crate::apply::authority::TABLE;
 use crate::sim::{Story, simulate};
 
 #[ignore = "slow"]

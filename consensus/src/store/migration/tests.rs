@@ -1,10 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use zoneward_model::commands::{Command, CommandEntry, PREVIOUS_LEVEL};
+use zoneward_model::samples as s;
+
 use super::*;
-use crate::command::{Command, CommandEntry, PREVIOUS_LEVEL};
 use crate::raft_types::{LogEntry, Peer};
-use crate::samples as s;
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 
 const OTHER: NodeId = NodeId([9; 16]);
 
@@ -110,8 +111,8 @@ fn an_old_document_is_converted_when_it_is_read() {
     state.zone.as_mut().unwrap().feature_level = 1;
     state.zone.as_mut().unwrap().parallel = false;
     let mut json = Vec::new();
-    crate::export::export_state(&state, &mut json).unwrap();
-    let read = crate::export::import_state(&json).unwrap();
+    zoneward_model::records::export::export_state(&state, &mut json).unwrap();
+    let read = zoneward_model::records::export::import_state(&json).unwrap();
     assert_eq!((read.feature_level(), read.is_parallel()), (PREVIOUS_LEVEL, true));
     assert_eq!(read.complete(), state.complete());
 }

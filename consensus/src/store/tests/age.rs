@@ -1,8 +1,10 @@
 //! Long histories: in the store, in system data, and on the socket.
 
+use zoneward_base::message::Text;
+use zoneward_model::records::export::{export_difference, export_state, import_difference, import_state};
+use zoneward_model::records::{CheckpointKind, Task, TaskState};
+
 use super::*;
-use crate::export::{export_difference, export_state, import_difference, import_state};
-use crate::model::{CheckpointKind, Task, TaskState};
 
 /// A zone whose backups read its sources in turn.
 fn aged(disk: &Trial, sources: u8, backups: u8) -> Store {
@@ -82,9 +84,9 @@ fn edit(state: &mut State, kind: u8, checkpoint: u8, n: u8) {
         (3, _) => c.tasks.push(Task::new(s::source(n), TaskState::Carried, vec![s::layer(n)], 7)),
         (4, Some(task)) => task.layers.insert(0, s::layer(n)),
         (5, Some(task)) => _ = task.layers.pop(),
-        (6, Some(task)) => task.warnings = [n.to_string()].into(),
+        (6, Some(task)) => task.warnings = [Text::plain(n.to_string())].into(),
         (7, Some(task)) => task.stats.unread += 1,
-        _ => c.state = crate::model::CheckpointState::Abandoned,
+        _ => c.state = zoneward_model::records::CheckpointState::Abandoned,
     }
 }
 

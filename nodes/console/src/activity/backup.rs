@@ -4,14 +4,17 @@ use maud::{Markup, html};
 use zoneward_http::api::queries::activity::{BackupDetails, RunningSource, RunningView};
 use zoneward_http::api::queries::run_log::RunLogEvent;
 use zoneward_http::api::views::{RefusedView, TaskView};
-use zoneward_ops::activity_log::Outcome;
-use zoneward_ops::units::{bytes, count};
+use zoneward_ops::health::activity_log::Outcome;
+use zoneward_ops::text::units::{bytes, count};
 
 use super::stop_button;
-use crate::parts::{Tone, back, callout, english, english_sentence, heading, name, named, on_devices, state};
-use crate::time::PointInTime;
 use crate::visit::encoded;
-use crate::{MenuEntry, Page, Visit, work};
+use crate::widgets::parts::{
+    StatusColor, back, callout, english, english_sentence, heading, name, named, on_devices, state,
+};
+use crate::widgets::time::PointInTime;
+use crate::widgets::work;
+use crate::{MenuEntry, Page, Visit};
 
 /// Lines about single paths, over all sources.
 const WARNINGS_MAX: usize = 100;
@@ -19,41 +22,37 @@ const WARNINGS_MAX: usize = 100;
 pub fn page(v: &Visit, b: &BackupDetails) -> Page {
     let c = &b.checkpoint;
     let first = match b.outcome {
-        _ if b.running.as_ref().is_some_and(work::is_waiting) => say!(v, "This backup is waiting", "此备份正在等待"),
-        _ if b.running.is_some() => say!(v, "This backup is running", "此备份正在进行"),
-        Some(Outcome::Done) => say!(v, "This backup is complete", "此备份已全部完成"),
-        Some(Outcome::Partial) => say!(v, "This backup left something out", "此备份有遗漏"),
-        Some(Outcome::Stopped) => say!(v, "This backup was stopped", "此备份已停止"),
-        Some(Outcome::Failed) => say!(v, "This backup failed", "此备份失败"),
-        None => say!(v, "This backup read no files", "此备份没有读取文件"),
+        _ if b.running.as_ref().is_some_and(work::is_waiting) => say!(v, "This backup is waiting"),
+        _ if b.running.is_some() => say!(v, "This backup is running"),
+        Some(Outcome::Done) => say!(v, "This backup is complete"),
+        Some(Outcome::Partial) => say!(v, "This backup left something out"),
+        Some(Outcome::Stopped) => say!(v, "This backup was stopped"),
+        Some(Outcome::Failed) => say!(v, "This backup failed"),
+        None => say!(v, "This backup read no files"),
     };
     let seq = c.seq;
     let at = v.when(&c.started);
     let second = match &c.finished {
         Some(end) if c.complete => {
             let took = v.span(end.ms().saturating_sub(c.started.ms()).div_ceil(1000));
-            say!(v, "Number {seq}. It began {at} and took {took}.", "第 {seq} 号，始于{at}，用时 {took}。")
+            say!(v, "Number {seq}. It began {at} and took {took}.")
         }
         _ if b.running.is_some() => {
-            say!(v, "Number {seq}. It began {at}. You may close this page.", "第 {seq} 号，始于{at}。您可以关闭此页。")
+            say!(v, "Number {seq}. It began {at}. You may close this page.")
         }
-        _ => say!(
-            v,
-            "Number {seq}. It began {at}. Earlier backups are untouched.",
-            "第 {seq} 号，始于{at}。以前的备份不受影响。"
-        ),
+        _ => say!(v, "Number {seq}. It began {at}. Earlier backups are untouched."),
     };
     let read: Vec<_> = c.sources.iter().filter(|t| t.state == "done" && c.complete).collect();
     let body = html! {
-        (back(v, "activity", say!(v, "Activity", "动态")))
+        (back(v, "activity", say!(v, "Activity")))
         (heading(first, second))
         section #now data-live { @if let Some(running) = &b.running { (progress(v, running)) } }
         section #left-out data-live { (left_out(v, b)) }
         section #stored data-live { @if !read.is_empty() { (stored(v, b, &read)) } }
         section #log data-live { (log(v, &b.log)) }
-        @if let Some(keeping) = &b.keeping { (super::keeping::section(v, &c.id, keeping)) }
+        @if let Some(keeping) = &b.keeping { (super::retention::section(v, &c.id, keeping)) }
     };
-    Page::new(MenuEntry::Activity, say!(v, "Backup {seq}", "备份 {seq}"), body).busy(b.running.is_some())
+    Page::new(MenuEntry::Activity, say!(v, "Backup {seq}"), body).busy(b.running.is_some())
 }
 
 fn progress(v: &Visit, r: &RunningView) -> Markup {
@@ -64,15 +63,15 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
                 tr {
                     th scope="row" { (name(&source.name)) (on_devices(v, &source.devices)) (figures(v, source)) }
                     td.nowrap { @match source.state {
-                        "done" => (state(Tone::Good, say!(v, "Stored", "已存储"))),
-                        "reading" => (state(Tone::Plain, say!(v, "Being read", "正在读取"))),
-                        "storing" => (state(Tone::Plain, say!(v, "Being stored", "正在存储"))),
-                        _ => (state(Tone::Plain, say!(v, "Waiting", "等待中"))),
+                        "done" => (state(StatusColor::Good, say!(v, "Stored"))),
+                        "reading" => (state(StatusColor::Plain, say!(v, "Being read"))),
+                        "storing" => (state(StatusColor::Plain, say!(v, "Being stored"))),
+                        _ => (state(StatusColor::Plain, say!(v, "Waiting"))),
                     } }
                 }
             }
         } }
-        p.hush { (say!(v, "Temporary space in use: {len} of at most {limit}", "占用的临时空间：{len}，上限 {limit}",
+        p.hush { (say!(v, "Temporary space in use: {len} of at most {limit}",
             len = bytes(r.temporary_bytes), limit = bytes(r.temporary_limit_bytes))) }
     }
 }
@@ -80,16 +79,16 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
 fn figures(v: &Visit, s: &RunningSource) -> Markup {
     html! {
         @if let Some(total) = s.total_bytes { span.hush.number {
-            (say!(v, "{done} of {total}", "{done} / {total}", done = bytes(s.done_bytes), total = bytes(total)))
+            (say!(v, "{done} of {total}", done = bytes(s.done_bytes), total = bytes(total)))
             @if s.bytes_per_second > 0 { " · " span.nowrap { (bytes(s.bytes_per_second)) "/s" } }
-            @if let Some(left) = s.seconds_left { " · " (say!(v, "{left} left", "还需 {left}", left = v.span(left))) }
+            @if let Some(left) = s.seconds_left { " · " (say!(v, "{left} left", left = v.span(left))) }
         } }
     }
 }
 
 /// The zone forgets the name of a removed source that no backup holds.
 fn removed_source(v: &Visit) -> String {
-    say!(v, "A removed source", "已移除的备份源")
+    say!(v, "A removed source")
 }
 
 fn source_name(v: &Visit, known: Option<&String>) -> Markup {
@@ -113,23 +112,23 @@ fn left_out(v: &Visit, b: &BackupDetails) -> Markup {
     let unread: u64 = read.map(|t| t.unread).sum();
     html! {
         @for t in c.sources.iter().filter(|t| t.encrypted_files) {
-            (callout(Tone::Bad, html! {
-                p { strong { (source_name(v, t.name.as_ref())) " " (say!(v, "has files that look encrypted by ransomware in this backup.", "在此备份中含有疑似被勒索软件加密的文件。")) } }
-                p { a href=(v.to(crate::alarm::address(&t.source))) { (say!(v, "Find their good versions", "查找它们的完好版本")) } }
+            (callout(StatusColor::Bad, html! {
+                p { strong { (source_name(v, t.name.as_ref())) " " (say!(v, "has files that look encrypted by ransomware in this backup.")) } }
+                p { a href=(v.to(crate::alarm::address(&t.source))) { (say!(v, "Find their good versions")) } }
             }))
         }
-        @for r in &c.refused { (source(r, Tone::Warn, say!(v, "was left out. Earlier backups are untouched.", "未能备份，以前的备份不受影响。"))) }
-        @for r in &c.waiting { (source(r, Tone::Plain, say!(v, "follows in a backup of its own.", "将另行备份。"))) }
+        @for r in &c.refused { (source(r, StatusColor::Warn, say!(v, "was left out. Earlier backups are untouched."))) }
+        @for r in &c.waiting { (source(r, StatusColor::Plain, say!(v, "follows in a backup of its own."))) }
         @for t in c.sources.iter().filter(|t| t.rest_files > 0) {
-            (crate::work::only_part(v, &t.name.clone().unwrap_or_else(|| removed_source(v)), t.rest_files))
+            (crate::widgets::work::only_part(v, &t.name.clone().unwrap_or_else(|| removed_source(v)), t.rest_files))
         }
         @if unread > 0 || !warnings.is_empty() {
-            (callout(if unread > 0 { Tone::Warn } else { Tone::Plain }, html! {
+            (callout(if unread > 0 { StatusColor::Warn } else { StatusColor::Plain }, html! {
                 @if unread > 0 {
-                    p { strong { (say!(v, "{n} could not be read.", "{n}无法读取。", n = v.many(unread, "path", "paths", "个路径"))) } }
+                    p { strong { (say!(v, "{n} could not be read.", n = v.many(unread, "path", "paths"))) } }
                 }
-                @for warning in warnings.iter().take(WARNINGS_MAX) { p translate="no" { (english(v, warning)) } }
-                @if warnings.len() > WARNINGS_MAX { p.hush { (say!(v, "and {n} more", "另有 {n} 项", n = warnings.len() - WARNINGS_MAX)) } }
+                @for warning in warnings.iter().take(WARNINGS_MAX) { p translate="no" { (english(v, *warning)) } }
+                @if warnings.len() > WARNINGS_MAX { p.hush { (say!(v, "and {n} more", n = warnings.len() - WARNINGS_MAX)) } }
             }))
         }
     }
@@ -138,14 +137,14 @@ fn left_out(v: &Visit, b: &BackupDetails) -> Markup {
 fn stored(v: &Visit, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
     let checkpoint = &b.checkpoint.id;
     html! {
-        h2 { (say!(v, "What it holds", "备份内容")) }
+        h2 { (say!(v, "What it holds")) }
         table {
             thead { tr {
-                th scope="col" { (say!(v, "Source", "备份源")) }
-                th.wide scope="col" { (say!(v, "New", "新增")) }
-                th.wide scope="col" { (say!(v, "Changed", "改动")) }
-                th.wide scope="col" { (say!(v, "Deleted", "删除")) }
-                th scope="col" { (say!(v, "Data added", "新增数据")) }
+                th scope="col" { (say!(v, "Source")) }
+                th.wide scope="col" { (say!(v, "New")) }
+                th.wide scope="col" { (say!(v, "Modified")) }
+                th.wide scope="col" { (say!(v, "Deleted")) }
+                th scope="col" { (say!(v, "Data added")) }
             } }
             tbody {
                 @for t in tasks {
@@ -156,8 +155,8 @@ fn stored(v: &Visit, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
                                 None => (removed_source(v)),
                             }
                             @if let Some(devices) = b.devices.get(&t.source) { (on_devices(v, devices)) }
-                            span.hush { (v.many(t.files, "file", "files", "个文件")) " · " (bytes(t.bytes)) }
-                            span.hush.narrow { (say!(v, "{new} new, {changed} changed, {deleted} deleted", "新增 {new}，改动 {changed}，删除 {deleted}",
+                            span.hush { (v.many(t.files, "file", "files")) " · " (bytes(t.bytes)) }
+                            span.hush.narrow { (say!(v, "{new} new, {changed} changed, {deleted} deleted",
                                 new = count(t.new_files), changed = count(t.changed_files), deleted = count(t.removed))) }
                         }
                         @for n in [t.new_files, t.changed_files, t.removed] { td.wide.number { (count(n)) } }
@@ -170,29 +169,24 @@ fn stored(v: &Visit, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
 }
 
 fn log(v: &Visit, lines: &[(u64, RunLogEvent)]) -> Markup {
-    let device_name =
-        |known: &Option<String>| known.clone().unwrap_or_else(|| say!(v, "A former device", "以前的一台设备"));
+    let device_name = |known: &Option<String>| known.clone().unwrap_or_else(|| say!(v, "A former device"));
     let text = |happening: &RunLogEvent| match happening {
-        RunLogEvent::Begun { device } => {
-            named(say!(v, "@ began the backup.", "@ 开始了备份。"), &[&device_name(device)])
-        }
+        RunLogEvent::Begun { device } => named(say!(v, "@ began the backup."), &[&device_name(device)]),
         RunLogEvent::Read { source, devices, files, new_bytes } => html! {
             (source_name(v, source.as_ref())) (on_devices(v, devices))
-            (say!(v, " was read: {n}, {new} of new data.", " 已读取：{n}，新数据 {new}。", n = v.many(*files, "file", "files", "个文件"), new = bytes(*new_bytes)))
+            (say!(v, " was read: {n}, {new} of new data.", n = v.many(*files, "file", "files"), new = bytes(*new_bytes)))
         },
         RunLogEvent::Passed { source, device, why } => {
             let source = source.clone().unwrap_or_else(|| removed_source(v).to_lowercase());
-            html! { (named(say!(v, "@ could not read @. ", "@ 无法读取 @。"), &[&device_name(device), &source])) (english_sentence(v, why)) }
+            html! { (named(say!(v, "@ could not read @. "), &[&device_name(device), &source])) (english_sentence(v, why)) }
         }
-        RunLogEvent::Stored { target, bytes: len } => {
-            named(say!(v, "@ has received {n}.", "@ 已收到 {n}。", n = bytes(*len)), &[target])
-        }
-        RunLogEvent::Ended { is_complete: true } => html! { (say!(v, "The backup ended.", "备份结束。")) },
-        RunLogEvent::Ended { is_complete: false } => html! { (say!(v, "The backup was given up.", "备份已放弃。")) },
-        RunLogEvent::Forgotten => html! { (say!(v, "It was marked to be deleted.", "已标记为待删除。")) },
+        RunLogEvent::Stored { target, bytes: len } => named(say!(v, "@ has received {n}.", n = bytes(*len)), &[target]),
+        RunLogEvent::Ended { is_complete: true } => html! { (say!(v, "The backup ended.")) },
+        RunLogEvent::Ended { is_complete: false } => html! { (say!(v, "The backup was given up.")) },
+        RunLogEvent::Forgotten => html! { (say!(v, "It was marked to be deleted.")) },
     };
     html! {
-        h2 { (say!(v, "Log", "日志")) }
+        h2 { (say!(v, "Log")) }
         table.log { tbody { @for (at_ms, happening) in lines { tr {
             td.wide.nowrap.hush { (v.second(at_ms)) }
             td { span.hush.narrow { (v.second(at_ms)) } (text(happening)) }

@@ -1,14 +1,15 @@
 //! Made-up work for Activity.
 
+use zoneward_base::message::Text;
 use zoneward_http::api::queries::activity::{ActivityView, BackupDetails, KeepingView, PastView, RunningView};
 use zoneward_http::api::queries::restores::RestoreView;
 use zoneward_http::api::queries::run_log::RunLogEvent;
-use zoneward_http::api::schedules::ScheduleView;
+use zoneward_http::api::routes::schedules::ScheduleView;
 use zoneward_http::api::steps::StepView;
 use zoneward_http::api::views::{CheckpointView, RefusedView, TaskView};
 use zoneward_http::api::waits::WaitView;
-use zoneward_ops::activity_log::{ActivityEvent, Outcome};
-use zoneward_ops::units::utc_time;
+use zoneward_ops::health::activity_log::{ActivityEvent, Outcome};
+use zoneward_ops::text::units::utc_time;
 
 use super::{backup, page};
 use crate::Example;
@@ -19,7 +20,7 @@ fn schedule(state: &str, hours: f64, why: Option<&str>) -> Vec<ScheduleView> {
     vec![ScheduleView {
         state: state.into(),
         at: Some(hours_ago(hours)),
-        why: why.map(Into::into),
+        why: why.map(Text::plain),
         ..ScheduleView::default()
     }]
 }
@@ -107,7 +108,7 @@ fn stalled() -> ActivityView {
     let waits_for = vec![WaitView {
         reason: "target",
         id: Some("1".into()),
-        why: "target bucket cannot be reached: Connection timed out (os error 110)".into(),
+        why: t!("target {name} cannot be reached: {why}", name = "bucket", why = "Connection timed out (os error 110)"),
         target_name: Some("bucket".into()),
         since: Some(hours_ago(0.07)),
         next_try: Some(utc_time(NOW_MS + 30_000)),
@@ -130,13 +131,15 @@ fn one(outcome: Option<Outcome>) -> BackupDetails {
         new_bytes: 690 << 20,
         unread: is_partial.into(),
         rest_files: if is_partial { 1_200 } else { 0 },
-        warnings: is_partial.then(|| vec!["/srv/photos/2026/IMG_0412.jpg: Permission denied (os error 13)".into()]),
+        warnings: is_partial.then(|| {
+            vec![t!("{path}: {why}", path = "/srv/photos/2026/IMG_0412.jpg", why = "Permission denied (os error 13)")]
+        }),
         ..TaskView::default()
     };
     let refused = RefusedView {
         source: "2".into(),
         result_code: 1401,
-        why: "/srv/music held 4100 entries and is empty now".into(),
+        why: t!("{path} held {held} entries and is empty now", path = "/srv/music", held = 4100),
     };
     let checkpoint = CheckpointView {
         id: "1".into(),

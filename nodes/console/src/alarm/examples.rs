@@ -1,9 +1,10 @@
 //! The page of an alarm in each state.
 
-use zoneward_backup::ruin::FileHarm;
-use zoneward_consensus::alarms::{AlarmCause, AlarmVerdict};
-use zoneward_http::api::queries::alarms::ruin::{AlarmedSource, RuinView, RuinedFileView};
+use zoneward_backup::ransomware::FileHarm;
+use zoneward_base::message::Text;
+use zoneward_http::api::queries::alarms::ransomware::{AlarmedSource, RuinView, RuinedFileView};
 use zoneward_http::api::queries::alarms::{AlarmView, GoodView};
+use zoneward_model::retention::alarms::{AlarmCause, AlarmVerdict};
 
 use super::page;
 use crate::Example;
@@ -36,7 +37,7 @@ fn source() -> AlarmedSource {
         alarm: Some(alarm()),
         is_open: true,
         put_back_on: Some("laptop".into()),
-        rollback_command: Some(format!("zoneward restore 39:{NAME} --to DIR")),
+        rollback_command: Some(Text::plain(format!("zoneward restore 39:{NAME} --to DIR"))),
         ..AlarmedSource::default()
     }
 }

@@ -5,47 +5,44 @@ use zoneward_http::api::actions::jobs::{JobState, JobView, UndoneView};
 
 use super::address;
 use crate::Visit;
-use crate::parts::{self, Tone, named};
+use crate::widgets::parts::{self, StatusColor, named};
 
 /// The first line of an undo that has run to its end, and the sentence under it.
-pub fn verdict(v: &Visit, job: &JobView, to: Option<&str>) -> (Tone, Markup, String) {
+pub fn verdict(v: &Visit, job: &JobView, to: Option<&str>) -> (StatusColor, Markup, String) {
     let undone = job.undone.clone().unwrap_or_default();
-    let files = v.many(undone.restored, "good file is", "good files are", "个完好的文件");
-    let ended = if undone.alarm_ended { say!(v, " The alarm has ended.", "警报已解除。") } else { String::new() };
+    let files = v.many(undone.restored, "good file is", "good files are");
+    let ended = if undone.alarm_ended { say!(v, " The alarm has ended.") } else { String::new() };
     match to {
         _ if job.state == JobState::Incomplete => (
-            Tone::Bad,
-            html! { (say!(v, "Some files may still be ruined", "可能还有文件没有恢复")) },
-            say!(v, "{files} back. Look again to find the others.", "已找回 {files}。请再查一次，找出其余的文件。"),
+            StatusColor::Bad,
+            html! { (say!(v, "Some files may still be ruined")) },
+            say!(v, "{files} back. Look again to find the others."),
         ),
-        _ if undone.restored == 0 => (
-            Tone::Good,
-            html! { (say!(v, "Nothing was left to undo", "没有需要撤销的内容")) },
-            say!(v, "No file was changed.{ended}", "没有改动任何文件。{ended}"),
-        ),
+        _ if undone.restored == 0 => {
+            (StatusColor::Good, html! { (say!(v, "Nothing was left to undo")) }, say!(v, "No file was changed.{ended}"))
+        }
         Some(to) => (
-            Tone::Good,
-            named(say!(v, "{files} in @", "{files}已放入 @"), &[to]),
+            StatusColor::Good,
+            named(say!(v, "{files} in @"), &[to]),
             say!(
                 v,
-                "Copy them to their places, take the ruined ones out, and make a backup. Then look again, and end the alarm.",
-                "请把它们复制回原处，移走被毁坏的文件并做一次备份，然后再查一次并解除警报。"
+                "Copy them to their places, take the ruined ones out, and make a backup. Then look again, and end the alarm."
             ),
         ),
         None => (
-            Tone::Good,
-            html! { (say!(v, "{files} back", "已找回 {files}")) },
-            say!(v, "All other files are as they were.{ended}", "其他文件保持不变。{ended}"),
+            StatusColor::Good,
+            html! { (say!(v, "{files} back")) },
+            say!(v, "All other files are as they were.{ended}"),
         ),
     }
 }
 
-/// Where the ruined files are, and how many stay.
+/// Where the corrupted files are, and how many stay.
 pub fn notes(v: &Visit, undone: &UndoneView) -> Markup {
     html! {
-        @for folder in &undone.kept_in { p { (named(say!(v, "The ruined files are kept in @", "被毁坏的文件保留在 @"), &[folder])) } }
+        @for folder in &undone.kept_in { p { (named(say!(v, "The ruined files are kept in @"), &[folder])) } }
         @if undone.unjudged > 0 {
-            p { (say!(v, "{files} could not be judged, and may be ruined too.", "有 {files}无法判断，也可能已被毁坏。", files = v.many(undone.unjudged, "file", "files", "个文件"))) }
+            p { (say!(v, "{files} could not be judged, and may be ruined too.", files = v.many(undone.unjudged, "file", "files"))) }
         }
     }
 }
@@ -57,9 +54,9 @@ pub fn next(v: &Visit, job: &JobView, to: Option<&str>) -> Markup {
         (notes(v, &undone))
         div.row {
             @if job.state == JobState::Done && to.is_none() && undone.restored > 0 {
-                (parts::post(v, "backups", say!(v, "Back up now", "立即备份"), false, &[("source", &job.source)]))
+                (parts::post(v, "backups", say!(v, "Back up now"), false, &[("source", &job.source)]))
             }
-            a.button.quiet href=(v.to(address(&job.source))) { (say!(v, "Look again", "再查一次")) }
+            a.button.quiet href=(v.to(address(&job.source))) { (say!(v, "Look again")) }
         }
     }
 }

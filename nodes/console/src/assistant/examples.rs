@@ -1,13 +1,15 @@
 //! The assistant's pages in each state.
 
-use zoneward_ops::recover::rest::ConsentRequest;
+use zoneward_base::message::Text;
+use zoneward_ops::zone::recover::pending::ConsentRequest;
 
 use super::computers::{self, ComputerInvitation, JoinProgress};
 use super::loss::{self, FoundZone, ReturnProgress};
-use super::rest::{self, NotBackList, RuinedFolder};
+use super::pending::{self, CorruptedFolder, PendingItems};
 use super::{Computer, FormRetry, closed, first, kit, stranger, tasks, welcome};
+use crate::Example;
 use crate::alarm::examples::alarm;
-use crate::{Example, disks};
+use crate::widgets::disks;
 
 fn computer() -> Computer {
     Computer {
@@ -71,41 +73,49 @@ pub fn all() -> Vec<Example> {
         }),
         one("assistant-return", |v| loss::returning(v, Some(&ReturnProgress::default()), &[])),
         one("assistant-rest", |v| {
-            let wish = |name: &str, text: &str, details: &[(&str, &str)]| ConsentRequest {
+            let wish = |name: &str, text: Text, details: &[(&str, &str)]| ConsentRequest {
                 name: name.into(),
-                text: text.into(),
+                text,
                 details: details.iter().map(|(option, text)| ((*option).into(), (*text).into())).collect(),
             };
             let wishes = vec![
                 wish(
                     "postgres://cloud",
-                    "load postgres://cloud into its server, which runs any code that the backup holds",
+                    t!(
+                        "load {name} into its server, which runs any code that the backup holds",
+                        name = "postgres://cloud"
+                    ),
                     &[("--from", "docker://cloud_db_1")],
                 ),
-                wish("/home/ann", "back up /home/ann from now on", &[("--before", "/usr/local/bin/export-mail")]),
+                wish(
+                    "/home/ann",
+                    t!("back up {name} from now on", name = "/home/ann"),
+                    &[("--before", "/usr/local/bin/export-mail")],
+                ),
             ];
-            let list = NotBackList { wishes: Some(wishes), others: rest::example_rows(), ..NotBackList::default() };
-            rest::list(v, &computer(), &list, &[], &FormRetry::default())
+            let list =
+                PendingItems { wishes: Some(wishes), others: pending::example_rows(), ..PendingItems::default() };
+            pending::list(v, &computer(), &list, &[], &FormRetry::default())
         }),
         one("assistant-rest-ruined", |v| {
-            let ruined = vec![RuinedFolder { source: "1".into(), name: alarm().name, alarm: Some(alarm()) }];
-            rest::list(
+            let ruined = vec![CorruptedFolder { source: "1".into(), name: alarm().name, alarm: Some(alarm()) }];
+            pending::list(
                 v,
                 &computer(),
-                &NotBackList { wishes: Some(Vec::new()), ruined, ..NotBackList::default() },
+                &PendingItems { wishes: Some(Vec::new()), ruined, ..PendingItems::default() },
                 &[],
                 &FormRetry::default(),
             )
         }),
         one("assistant-rest-locked", |v| {
-            rest::list(v, &computer(), &NotBackList::default(), &[], &FormRetry::default())
+            pending::list(v, &computer(), &PendingItems::default(), &[], &FormRetry::default())
         }),
-        one("assistant-rest-working", |v| rest::working(v, Some("postgres://cloud"))),
+        one("assistant-rest-working", |v| pending::working(v, Some("postgres://cloud"))),
         one("assistant-rest-done", |v| {
-            rest::list(
+            pending::list(
                 v,
                 &computer(),
-                &NotBackList { wishes: Some(Vec::new()), ..NotBackList::default() },
+                &PendingItems { wishes: Some(Vec::new()), ..PendingItems::default() },
                 &[],
                 &FormRetry::default(),
             )

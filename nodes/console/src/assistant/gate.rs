@@ -1,5 +1,5 @@
-//! Who may use the assistant. Its link passes through a browser's arguments, which other users can read, and browsers send
-//! a cookie to every port. So the kernel must also name the right user as the owner of the connection.
+//! Who may use the assistant. Its link passes through a browser's arguments, which other users can read, and browsers
+//! send a cookie to every port. So the kernel must also name the right user as the owner of the connection.
 
 use std::net::SocketAddr;
 

@@ -12,16 +12,17 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{App, Error, HttpResponse};
 use parking_lot::Mutex;
-use zoneward_http::api::connection::ServingGuard;
+use zoneward_http::api::protocol::connection::ServingGuard;
 use zoneward_http::api::{Listener, Problem, names_no_host, problem_of, start_small};
 use zoneward_http::server::RunningServer;
 use zoneward_sectors::crypto::{Secret32, sha256};
 use zoneward_sectors::ids::{Digest, hex};
 
 use super::{Fields, Visit, gate, respond, stranger};
-use crate::front::{foreign_form, is_own_form, read_body, with_headers};
-use crate::signed_in::cookies;
-use crate::{assets, failed, live};
+use crate::access::signed_in::cookies;
+use crate::live;
+use crate::middleware::{foreign_form, is_own_form, read_body, with_headers};
+use crate::widgets::{assets, failures};
 
 /// The longest text is a login code with a private key.
 const BODY_LEN_MAX: usize = 64 << 10;
@@ -53,7 +54,7 @@ impl AssistantServer {
             let app = App::new().app_data(shared.clone()).service(assets::asset).configure(pages.clone());
             // Work moves without notice, so the stream only makes a page look, and come back soon.
             let look = || async { live::events().body("retry: 2000\ndata: look\n\n") };
-            app.route("/live", web::to(look)).default_service(web::to(crate::front::nothing)).wrap(from_fn(front))
+            app.route("/live", web::to(look)).default_service(web::to(crate::middleware::nothing)).wrap(from_fn(front))
         })?;
         Ok(Self { link: format!("http://{address}/?key={secret}"), door, _running })
     }
@@ -123,7 +124,7 @@ async fn front(
         Err(problem) => req.error_response(problem),
     };
     if let Some(problem) = problem_of(&res) {
-        res = res.into_response(respond(&v, super::Page { entry: None, ..failed::page(&v, &problem) }));
+        res = res.into_response(respond(&v, super::Page { entry: None, ..failures::page(&v, &problem) }));
     }
     Ok(if res.headers().contains_key(CONTENT_SECURITY_POLICY) { res } else { with_headers(res, &v) })
 }

@@ -1,4 +1,5 @@
-//! `files/archive` and `files/parts`: a folder as a ZIP file. A small one comes at once, and a large one as a list of parts.
+//! `files/archive` and `files/parts`: a folder as a ZIP file. A small one comes at once, and a large one as a list of
+//! parts.
 
 use std::time::Duration;
 
@@ -7,15 +8,15 @@ use actix_web::web::{Data, ReqData};
 use maud::{Markup, html};
 use zoneward_http::api::download::{self, ArchiveRequest, PART_SIZE, PartView, PartsView};
 use zoneward_http::api::{Api, Problem};
-use zoneward_ops::units::bytes;
+use zoneward_ops::text::units::bytes;
 
 use super::rows::fitting;
 use super::{being_read, parted};
-use crate::addresses::of_version;
-use crate::form::{Fields, exact};
-use crate::parts::{back, name, named};
-use crate::signed_in::SignedIn;
+use crate::access::signed_in::SignedIn;
 use crate::visit::encoded;
+use crate::widgets::addresses::of_version;
+use crate::widgets::form::{Fields, exact};
+use crate::widgets::parts::{back, name, named};
 use crate::{MenuEntry, Page, PageResult, Visit, alarm};
 
 /// How long the button waits for the count, so that a small folder comes without a page in between.
@@ -65,17 +66,17 @@ pub fn page(v: &Visit, view: &PartsView, after: u64) -> Page {
     let folder = parted(&view.of).1;
     let count = view.parts.len();
     let first = match count {
-        0 | 1 => say!(v, "@ as a ZIP", "将 @ 存为 ZIP"),
-        _ => say!(v, "@ comes in {count} parts", "@ 分为 {count} 个部分"),
+        0 | 1 => say!(v, "@ as a ZIP"),
+        _ => say!(v, "@ comes in {count} parts"),
     };
-    let files = v.many(view.parts.iter().map(|part| part.files).sum(), "file", "files", "个文件");
+    let files = v.many(view.parts.iter().map(|part| part.files).sum(), "file", "files");
     let size = bytes(view.parts.iter().fold(0, |sum, part| part.bytes.saturating_add(sum)));
     let waits = view.reading.is_some();
     let body = html! {
         (back(v, &format!("files?at={}&on={}", encoded(&view.of), encoded(&view.on)), name(folder)))
         div #heading .heading data-live[waits] {
             h1 { (named(first, &[folder])) }
-            p { @if !waits { (say!(v, "{files}, {size}, as of {when}.", "{files}，共 {size}，截至{when}。", when = v.when(&view.at))) } }
+            p { @if !waits { (say!(v, "{files}, {size}, as of {when}.", when = v.when(&view.at))) } }
         }
         section #list data-live[waits] {
             @match view.reading {
@@ -96,30 +97,29 @@ fn list(v: &Visit, view: &PartsView, after: u64) -> Markup {
     html! {
         (alarm::notices(v, &view.alarms))
         @if view.parts.len() > 1 {
-            p { (say!(v, "Each part is a ZIP that opens alone. Unpack them all into one folder. If a download breaks, take only that part again. Up to four can run at once.",
-                "每个部分都是可以单独打开的 ZIP。请把它们解压到同一个文件夹。如果下载中断，只需重新下载那一部分。最多可以同时下载四个。")) }
+            p { (say!(v, "Each part is a ZIP that opens alone. Unpack them all into one folder. If a download breaks, take only that part again. Up to four can run at once.")) }
         }
         table.parts {
             thead { tr {
-                th scope="col" { (say!(v, "Download", "下载")) }
-                th.wide scope="col" { (say!(v, "Files", "文件数")) }
-                th scope="col" { (say!(v, "Size", "大小")) }
+                th scope="col" { (say!(v, "Download")) }
+                th.wide scope="col" { (say!(v, "Files")) }
+                th scope="col" { (say!(v, "Size")) }
             } }
             tbody { @for row in &rows { (row) } }
         }
         @if after > 0 || last < view.parts.len() as u64 {
-            nav.row aria-label=(say!(v, "Pages of this list", "此列表的分页")) {
-                @if after > 0 { a href=(v.to(&here)) { (say!(v, "‹ First page", "‹ 第一页")) } }
-                @if last < view.parts.len() as u64 { a rel="next" href=(v.to(format!("{here}&after={last}"))) { (say!(v, "Next page ›", "下一页 ›")) } }
+            nav.row aria-label=(say!(v, "Pages of this list")) {
+                @if after > 0 { a href=(v.to(&here)) { (say!(v, "‹ First page")) } }
+                @if last < view.parts.len() as u64 { a rel="next" href=(v.to(format!("{here}&after={last}"))) { (say!(v, "Next page ›")) } }
             }
         }
-        p.hush { (say!(v, "If files are missing or renamed, a text file beside the folder lists them.", "如有文件缺失或被改名，文件夹旁会有一个文本文件列出它们。")) }
+        p.hush { (say!(v, "If files are missing or renamed, a text file beside the folder lists them.")) }
         div.row {
-            span.hush { (say!(v, "Other sizes of parts:", "其他分卷大小：")) }
+            span.hush { (say!(v, "Other sizes of parts:")) }
             @for (size, label) in SIZES {
                 @if size != view.part_size { a.button.quiet.small href=(v.to(address("parts", view, size))) { (label) } }
             }
-            a.button.quiet.small href=(v.to(of_version("archive", &view.of, &view.on))) { (say!(v, "All in one ZIP", "全部存为一个 ZIP")) }
+            a.button.quiet.small href=(v.to(of_version("archive", &view.of, &view.on))) { (say!(v, "All in one ZIP")) }
         }
     }
 }
@@ -129,10 +129,10 @@ fn row(v: &Visit, view: &PartsView, part: &PartView) -> Markup {
     html! {
         tr {
             th scope="row" {
-                a href=(v.to(format!("{}&part={number}", address("archive", view, view.part_size)))) { (say!(v, "Part {number}", "第 {number} 部分")) }
-                @if part.files > 0 { span.hush { (named(say!(v, "Begins with @", "从 @ 开始"), &[&part.first])) } }
+                a href=(v.to(format!("{}&part={number}", address("archive", view, view.part_size)))) { (say!(v, "Part {number}")) }
+                @if part.files > 0 { span.hush { (named(say!(v, "Begins with @"), &[&part.first])) } }
             }
-            td.wide.number { (zoneward_ops::units::count(part.files)) }
+            td.wide.number { (zoneward_ops::text::units::count(part.files)) }
             td.number { (bytes(part.bytes)) }
         }
     }

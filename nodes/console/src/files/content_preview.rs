@@ -1,4 +1,5 @@
-//! `files/preview`: a photo or the beginning of a text, before it is fetched. Stored bytes reach the page only as escaped text.
+//! `files/preview`: a photo or the beginning of a text, before it is fetched. Stored bytes reach the page only as
+//! escaped text.
 
 use actix_web::web::{Data, ReqData};
 use actix_web::{HttpResponse, get};
@@ -6,16 +7,16 @@ use maud::html;
 use zoneward_http::api::queries::files::content_preview::{ContentPreview, PreviewedContent, content_preview};
 use zoneward_http::api::{Api, download};
 use zoneward_ops::errors::table;
-use zoneward_ops::units::bytes;
+use zoneward_ops::text::units::bytes;
 
 use super::parted;
 use super::versions;
-use crate::addresses::of_version;
-use crate::form::{Fields, exact};
-use crate::parts::{back, english_sentence, heading, name};
+use crate::access::signed_in::SignedIn;
 use crate::restores::new::{put_back_button, put_back_effect, put_back_form};
-use crate::signed_in::SignedIn;
 use crate::visit::encoded;
+use crate::widgets::addresses::of_version;
+use crate::widgets::form::{Fields, exact};
+use crate::widgets::parts::{back, english_sentence, heading, name};
 use crate::{MenuEntry, Page, PageResult, Visit};
 
 #[get("/files/preview")]
@@ -42,7 +43,7 @@ pub async fn thumbnail(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -
         // A browser shows this in spite of the status, in the place of its mark for a broken image.
         Err(e) if e.failure.is(table::NO_PREVIEW) => Ok(HttpResponse::build(e.status)
             .content_type("image/svg+xml")
-            .body(include_str!("../assets/no-picture.svg"))),
+            .body(include_str!("../widgets/assets/no-picture.svg"))),
         answer => answer,
     }
 }
@@ -50,38 +51,32 @@ pub async fn thumbnail(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -
 /// `source` is the address of its picture.
 pub fn page(v: &Visit, g: &ContentPreview, source: &str) -> Page {
     let last = parted(&g.path).1;
-    let second = say!(
-        v,
-        "{size}, as it was backed up {when}.",
-        "{size}，备份于{when}。",
-        size = bytes(g.size),
-        when = v.when(&g.at)
-    );
+    let second = say!(v, "{size}, as it was backed up {when}.", size = bytes(g.size), when = v.when(&g.at));
     let body = html! {
-        (back(v, &versions::address(&g.path), say!(v, "All versions", "全部版本")))
+        (back(v, &versions::address(&g.path), say!(v, "All versions")))
         (heading(name(last), second))
         (put_back_form(v, &format!("path={}", encoded(&g.path))))
         div.stack {
             (crate::alarm::notices(v, &g.alarms))
             div.row {
                 @if g.put_back_on.is_some() { (put_back_button(v, &g.on, false)) }
-                a.button.quiet href=(v.to(versions::download_address(&g.path, &g.on))) { (say!(v, "Download", "下载")) }
+                a.button.quiet href=(v.to(versions::download_address(&g.path, &g.on))) { (say!(v, "Download")) }
             }
             @if let Some(device) = &g.put_back_on { p.hush { (put_back_effect(v, device)) } }
         }
         @match &g.content {
-            PreviewedContent::Picture => { img.content-preview src=(source) alt=(say!(v, "The stored photo, or the first page or frame", "备份的照片、文档的第一页或视频的第一帧")); },
-            PreviewedContent::Text { text, .. } if text.is_empty() => p.card { (say!(v, "This file is empty.", "这个文件是空的。")) },
+            PreviewedContent::Picture => { img.content-preview src=(source) alt=(say!(v, "The stored photo, or the first page or frame")); },
+            PreviewedContent::Text { text, .. } if text.is_empty() => p.card { (say!(v, "This file is empty.")) },
             PreviewedContent::Text { text, is_cut } => {
                 // A browser drops the first line break of the element.
                 pre.card.content-preview translate="no" { "\n" (text) }
-                @if *is_cut { p.hush { (say!(v, "This is the beginning. Download the file to read all of it.", "这里只显示开头部分。下载文件即可阅读全文。")) } }
+                @if *is_cut { p.hush { (say!(v, "This is the beginning. Download the file to read all of it.")) } }
             },
             PreviewedContent::Unshown(why) => div.card {
-                p { (say!(v, "This file has no preview. Download it to open it.", "此文件无法预览。请下载后打开。")) }
+                p { (say!(v, "This file has no preview. Download it to open it.")) }
                 p.hush { (english_sentence(v, why)) }
             },
-            PreviewedContent::Other => p.card { (say!(v, "Only photos, films, PDF files and plain text have a preview. Download the file to open it.", "只有照片、视频、PDF 和纯文本可以预览。请下载后打开。")) },
+            PreviewedContent::Other => p.card { (say!(v, "Only photos, films, PDF files and plain text have a preview. Download the file to open it.")) },
         }
     };
     Page { still: true, ..Page::new(MenuEntry::Files, last, body) }

@@ -2,7 +2,7 @@ use zoneward_http::api::download::{PART_SIZE, PartView, PartsView};
 use zoneward_http::api::queries::files::content_preview::{ContentPreview, PreviewedContent};
 use zoneward_http::api::queries::files::versions::{SavedView, VersionView, VersionsView};
 use zoneward_http::api::queries::files::{CheckpointLabel, FileJobPending, FileView, FilesView};
-use zoneward_ops::words::Lang;
+use zoneward_ops::i18n::Lang;
 
 use super::{FilesQuery, archive, content_preview, page, versions};
 use crate::tests::{hours_ago, visit};
@@ -174,7 +174,11 @@ pub fn examples() -> Vec<Example> {
             preview(
                 v,
                 "scan.pdf",
-                PreviewedContent::Unshown("this device lacks pdftoppm, from the package poppler-utils".into()),
+                PreviewedContent::Unshown(t!(
+                    "this device lacks {program}, from the package {package}",
+                    program = "pdftoppm",
+                    package = "poppler-utils"
+                )),
             )
         }),
         ("files-bad", |v| folder(v, &FilesView { owner_only: vec![AT.into()], ..newest(Vec::new()) })),
@@ -191,7 +195,7 @@ pub fn examples() -> Vec<Example> {
         ("search-bad", |v| {
             let problem = zoneward_http::api::Problem::value(
                 "q",
-                r#"the pattern "*[" has a [ without its ]; write \[ for a name with ["#,
+                t!("the pattern {:?} {:t}", "*[", r"has a [ without its ]; write \[ for a name with ["),
             );
             super::unsearchable(v, &FilesQuery { q: "*[".into(), ..FilesQuery::default() }, &problem)
         }),

@@ -5,9 +5,10 @@ use zoneward_http::api::queries::files::{FileView, FilesView};
 use zoneward_pictures::{PictureFormat, PictureSize};
 
 use super::{FilesQuery, parted, rows};
-use crate::addresses::of_version;
-use crate::parts::{Icon, icon, named};
-use crate::{Visit, assets};
+use crate::Visit;
+use crate::widgets::addresses::of_version;
+use crate::widgets::assets;
+use crate::widgets::parts::{Icon, icon, named};
 
 fn format(file: &FileView) -> Option<PictureFormat> {
     if file.kind != "file" || file.owner_only {
@@ -34,9 +35,9 @@ pub fn other_view(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let other = FilesQuery { is_grid: Some(!is_grid), ..a.clone() };
     html! {
         @if is_grid && !f.items.is_empty() {
-            p.hush { a href=(v.to(other.address())) { (say!(v, "Show as a list", "以列表显示")) } }
+            p.hush { a href=(v.to(other.address())) { (say!(v, "Show as a list")) } }
         } @else if !a.is_in_image() && f.items.iter().any(|file| format(file).is_some()) {
-            p.hush { a href=(v.to(other.address())) { (say!(v, "Show as pictures", "以图片显示")) } }
+            p.hush { a href=(v.to(other.address())) { (say!(v, "Show as pictures")) } }
         }
     }
 }
@@ -46,12 +47,8 @@ pub fn lacking(v: &Visit, f: &FilesView) -> Markup {
     let packages = Vec::from_iter(f.lacking.iter().map(|converter| converter.package)).join(", ");
     let text = match f.lacking.len() {
         0 => return html! {},
-        1 => say!(v, "Some thumbnails need the package @ on this device.", "部分缩略图需要在本设备上安装软件包 @。"),
-        _ => say!(
-            v,
-            "Some thumbnails need these packages on this device: @.",
-            "部分缩略图需要在本设备上安装这些软件包：@。"
-        ),
+        1 => say!(v, "Some thumbnails need the package @ on this device."),
+        _ => say!(v, "Some thumbnails need these packages on this device: @."),
     };
     html! { p.hush { (named(text, &[&packages])) } }
 }
@@ -86,9 +83,9 @@ pub fn tile(v: &Visit, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64,
             }
             @let is_gone = file.last_seen.is_some();
             @if is_gone && file.left_out {
-                strong { (say!(v, "Left out", "已排除")) }
+                strong { (say!(v, "Left out")) }
             } @else if is_gone && !is_one_loss {
-                strong { (say!(v, "Deleted", "已删除")) }
+                strong { (say!(v, "Deleted")) }
             } @else if !file.owner_only {
                 input type="checkbox" name="path" value=(inside) aria-label=(inside) translate="no";
             }
@@ -99,16 +96,16 @@ pub fn tile(v: &Visit, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64,
 /// Without the script, a tile leads to its preview.
 pub fn viewer(v: &Visit) -> Markup {
     html! {
-        dialog #viewer aria-label=(say!(v, "Photo", "照片")) {
-            form.row method="dialog" { p.name translate="no" aria-live="polite" {} button.quiet.small { (say!(v, "Close", "关闭")) } }
+        dialog #viewer aria-label=(say!(v, "Photo")) {
+            form.row method="dialog" { p.name translate="no" aria-live="polite" {} button.quiet.small { (say!(v, "Close")) } }
             div.stage {
                 img alt="" draggable="false";
-                p hidden { (say!(v, "This picture cannot be shown. “Get it back” says why.", "无法显示这张图片。点击“找回”可查看原因。")) }
+                p hidden { (say!(v, "This picture cannot be shown. “Get it back” says why.")) }
             }
             div.row {
-                button.quiet type="button" value="-1" aria-label=(say!(v, "Previous photo", "上一张")) { "‹" }
-                a.button href=(v.to("files")) { (say!(v, "Get it back", "找回")) }
-                button.quiet type="button" value="1" aria-label=(say!(v, "Next photo", "下一张")) { "›" }
+                button.quiet type="button" value="-1" aria-label=(say!(v, "Previous photo")) { "‹" }
+                a.button href=(v.to("files")) { (say!(v, "Get it back")) }
+                button.quiet type="button" value="1" aria-label=(say!(v, "Next photo")) { "›" }
             }
         }
         script defer src=(v.to(assets::PHOTOS.address())) {}

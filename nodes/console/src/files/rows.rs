@@ -3,14 +3,15 @@
 use maud::{Markup, html};
 use zoneward_http::api::queries::files::{FileView, FilesView};
 use zoneward_ops::errors::typed;
-use zoneward_ops::units::bytes;
+use zoneward_ops::text::units::bytes;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sources::shared::image::inside::InnerPath;
+use zoneward_sources::kinds::shared::image::inside::InnerPath;
 
 use super::{FilesQuery, grid, parted, versions};
-use crate::parts::{Icon, command, icon, name, on_devices};
+use crate::Visit;
 use crate::visit::encoded;
-use crate::{Visit, addresses};
+use crate::widgets::addresses;
+use crate::widgets::parts::{Icon, command, icon, name, on_devices};
 
 /// Bytes of a page's content, so that it stays under 60 KB with its frame.
 const CONTENT_MAX: usize = 52_000;
@@ -49,10 +50,10 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
                 @if is_grid { ul.tiles { @for (_, tile) in &rows { (tile) } } (grid::lacking(v, f)) } @else { table.files {
                     thead { tr {
                         td {}
-                        th scope="col" { (say!(v, "Name", "名称")) }
-                        th scope="col" { (say!(v, "Size", "大小")) }
-                        th.wide scope="col" { (say!(v, "Changed", "修改时间")) }
-                        th.wide scope="col" { (say!(v, "Versions", "版本数")) }
+                        th scope="col" { (say!(v, "Name")) }
+                        th scope="col" { (say!(v, "Size")) }
+                        th.wide scope="col" { (say!(v, "Changed")) }
+                        th.wide scope="col" { (say!(v, "Versions")) }
                         td.wide {}
                     } }
                     tbody { @for (_, row) in &rows { (row) } }
@@ -61,10 +62,10 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
                 input type="hidden" name="in" value=(a.prefix());
                 @if can_restore && rows.iter().any(|(file, _)| (file.last_seen.is_none() || before_loss.is_some()) && !file.owner_only) {
                     div.row.ticked {
-                        button { (say!(v, "Restore what is ticked", "恢复勾选的内容")) }
+                        button { (say!(v, "Restore what is ticked")) }
                         @if a.q.is_empty() && a.at != "/" && before_loss.is_none() {
-                            a.button.quiet href=(v.to(addresses::new_restore(a.shown(seq), &a.at))) { (say!(v, "Restore the whole folder", "恢复整个文件夹")) }
-                            a.button.quiet href=(v.to(addresses::of_version("parts", &a.at, a.shown(seq)))) { (say!(v, "Save the folder as ZIP", "将文件夹存为 ZIP")) }
+                            a.button.quiet href=(v.to(addresses::new_restore(a.shown(seq), &a.at))) { (say!(v, "Restore the whole folder")) }
+                            a.button.quiet href=(v.to(addresses::of_version("parts", &a.at, a.shown(seq)))) { (say!(v, "Save the folder as ZIP")) }
                         }
                     }
                 }
@@ -72,19 +73,19 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
         }
         @if a.is_in_image() && !rows.is_empty() {
             @if InnerPath::below_image(a.at.as_bytes()).is_some() {
-                p.hush { (say!(v, "These files lie in the image of a disk. Download one, or restore the whole folder with this command:", "这些文件位于磁盘镜像中。可以逐个下载，也可以用下面的命令恢复整个文件夹：")) }
-                (command(v, &format!("zoneward restore {seq}:{} --to restored", typed(&a.at))))
+                p.hush { (say!(v, "These files lie in the image of a disk. Download one, or restore the whole folder with this command:")) }
+                (command(v, t!("zoneward restore {seq}:{} --to restored", typed(&a.at))))
             } @else {
-                p.hush { (say!(v, "Each number is a partition of this disk. Open one to see its files.", "每个数字代表此磁盘的一个分区。打开分区即可查看其中的文件。")) }
+                p.hush { (say!(v, "Each number is a partition of this disk. Open one to see its files.")) }
             }
         }
         @if !a.q.is_empty() && (f.more || next.is_some()) {
-            p.hush { (say!(v, "These are the first {n}. Type more of the name to see others.", "这里只列出前 {n} 个。输入更完整的名称可以找到其他文件。", n = rows.len())) }
+            p.hush { (say!(v, "These are the first {n}. Type more of the name to see others.", n = rows.len())) }
         } @else if next.is_some() || a.is_further {
             @let here = (FilesQuery { on: (!a.moments).then_some(seq), is_grid: if is_grid { Some(true) } else { a.is_grid }, ..a.clone() }).address();
-            nav.row aria-label=(say!(v, "Pages of this folder", "此文件夹的分页")) {
-                @if a.is_further { a href=(v.to(&here)) { (say!(v, "‹ First page", "‹ 第一页")) } }
-                @if let Some(next) = next { a rel="next" href=(v.to(format!("{here}&after={}", encoded(next)))) { (say!(v, "Next page ›", "下一页 ›")) } }
+            nav.row aria-label=(say!(v, "Pages of this folder")) {
+                @if a.is_further { a href=(v.to(&here)) { (say!(v, "‹ First page")) } }
+                @if let Some(next) = next { a rel="next" href=(v.to(format!("{here}&after={}", encoded(next)))) { (say!(v, "Next page ›")) } }
             }
         }
     }
@@ -93,15 +94,15 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
 fn nothing(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     html! {
         @if a.q.contains(['*', '/']) {
-            p.card { (say!(v, "A pattern must match a whole name. Try a * at each end.", "模式必须匹配整个名称。请试试在两端各加一个 *。")) }
+            p.card { (say!(v, "A pattern must match a whole name. Try a * at each end.")) }
         } @else if !a.q.is_empty() {
-            p.card { (say!(v, "Try a shorter part of the name. Case and accents do not matter.", "请试试名称中更短的一部分。不区分大小写和重音符号。")) }
+            p.card { (say!(v, "Try a shorter part of the name. Case and accents do not matter.")) }
         } @else if a.only_deleted {
-            p.card { (say!(v, "The backups know of no file that was deleted here. One that was deleted after the last backup is still among the others.", "备份中没有从这里删除的文件。上次备份之后才删除的文件，仍与其他文件列在一起。")) }
+            p.card { (say!(v, "The backups know of no file that was deleted here. One that was deleted after the last backup is still among the others.")) }
         } @else if f.this.is_some() && f.owner_only.is_empty() {
-            p.card { (say!(v, "This folder is empty.", "这个文件夹是空的。")) }
+            p.card { (say!(v, "This folder is empty.")) }
         } @else if f.owner_only.is_empty() {
-            p.card { (say!(v, "This backup does not hold this folder.", "这次备份中没有这个文件夹。")) }
+            p.card { (say!(v, "This backup does not hold this folder.")) }
         }
     }
 }
@@ -146,13 +147,13 @@ fn row(v: &Visit, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64) -> M
                 @if let Some(link) = &file.link { span.hush { "→ " (name(link)) } }
                 @if let Some(day) = file.last_seen.as_ref().map(|seen| v.day(file.last_moment.as_ref().unwrap_or(&seen.started))) {
                     span.hush {
-                        @if file.left_out { (say!(v, "No longer backed up, last seen ", "已不再备份，最后见于")) }
-                        @else { (say!(v, "Deleted, last seen ", "已删除，最后见于")) }
+                        @if file.left_out { (say!(v, "No longer backed up, last seen ")) }
+                        @else { (say!(v, "Deleted, last seen ")) }
                         span.nowrap { (day) }
-                        @if is_open { (say!(v, ". ", "。")) a.nowrap href=(v.to(&address)) { (say!(v, "Get it back", "找回")) } }
+                        @if is_open { (say!(v, ". ")) a.nowrap href=(v.to(&address)) { (say!(v, "Get it back")) } }
                     }
                 }
-                @if file.owner_only && (f.owner_only.is_empty() || !a.q.is_empty()) { span.hush { (say!(v, "Needs the owner’s key", "需要所有者密钥")) } }
+                @if file.owner_only && (f.owner_only.is_empty() || !a.q.is_empty()) { span.hush { (say!(v, "Needs the owner’s key")) } }
             }
             td { @if let Some(size) = file.size { (bytes(size)) } }
             td.wide { @if let Some(changed) = &file.changed { (v.moment(changed)) } }
@@ -168,5 +169,5 @@ fn breakable(path: &str) -> Markup {
 }
 
 fn download(v: &Visit, path: &str, on: &str) -> Markup {
-    html! { a href=(v.to(versions::download_address(path, on))) { (say!(v, "Download", "下载")) } }
+    html! { a href=(v.to(versions::download_address(path, on))) { (say!(v, "Download")) } }
 }

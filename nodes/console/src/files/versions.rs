@@ -6,16 +6,16 @@ use maud::{Markup, html};
 use zoneward_http::api::queries::files::versions::{self as queries, VersionView, VersionsView};
 use zoneward_http::api::{Api, PAGE};
 use zoneward_ops::errors::typed;
-use zoneward_ops::units::bytes;
+use zoneward_ops::text::units::bytes;
 
 use super::rows::fitting;
 use super::{being_read, owner_only, parted, restore_command};
-use crate::addresses::{self, of_version};
-use crate::form::{Fields, exact};
-use crate::parts::{Tone, back, heading, moment_warnings, name, state};
+use crate::access::signed_in::SignedIn;
 use crate::restores::new::{put_back_button, put_back_effect, put_back_form};
-use crate::signed_in::SignedIn;
 use crate::visit::{PATIENCE, encoded};
+use crate::widgets::addresses::{self, of_version};
+use crate::widgets::form::{Fields, exact};
+use crate::widgets::parts::{StatusColor, back, command, heading, moment_warnings, name, state};
 use crate::{MenuEntry, Page, PageResult, Visit};
 
 pub fn address(path: &str) -> String {
@@ -41,14 +41,14 @@ pub fn page(v: &Visit, f: &VersionsView) -> Page {
         (name(last))
         @match (f.reading, f.versions) {
             (Some(_), _) | (_, 0) => {},
-            (_, 1) => (say!(v, " has one version", " 只有一个版本")),
-            (_, n) => (say!(v, " has {n} versions", " 有 {n} 个版本")),
+            (_, 1) => (say!(v, " has one version")),
+            (_, n) => (say!(v, " has {n} versions")),
         }
     };
     let second = match &f.put_back_on {
         Some(device) => put_back_effect(v, device),
         None => {
-            html! { (say!(v, "Download a version, or restore it into a new folder. Nothing is replaced.", "可以下载某个版本，或把它恢复到新文件夹。磁盘上现有的文件保持不变。")) }
+            html! { (say!(v, "Download a version, or restore it into a new folder. Nothing is replaced.")) }
         }
     };
     let top = html! {
@@ -69,26 +69,26 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
     let shut = f.items.iter().find(|version| version.hindrance == Some("owner_only"));
     html! {
         @if let Some(version) = shut {
-            (owner_only(v, say!(v, "Only the owner’s key opens this file", "只有所有者密钥才能打开这个文件"), &restore_command(version.last.seq, &f.path)))
+            (owner_only(v, say!(v, "Only the owner’s key opens this file"), restore_command(v, version.last.seq, &f.path)))
         } @else if f.closed > 0 {
-            @let backups = v.many(f.closed as u64, "backup", "backups", "次备份");
-            (owner_only(v, say!(v, "Only the owner’s key opens the names in {backups}", "有 {backups}中的名称只有所有者密钥才能打开"),
-                &format!("zoneward --with-owner-key versions {}", typed(&f.path))))
+            @let backups = v.many(f.closed as u64, "backup", "backups");
+            (owner_only(v, say!(v, "Only the owner’s key opens the names in {backups}"),
+                command(v, t!("zoneward --with-owner-key versions {}", typed(&f.path)))))
         }
         (crate::alarm::notices(v, &f.alarms))
         (moment_warnings(v, &[], &f.doubts))
         @if !rows.is_empty() {
             table.versions {
                 thead { tr {
-                    th scope="col" { (say!(v, "Changed", "修改时间")) }
-                    th.wide scope="col" { (say!(v, "In the backups", "所在的备份")) }
-                    th.wide scope="col" { (say!(v, "Size", "大小")) }
+                    th scope="col" { (say!(v, "Changed")) }
+                    th.wide scope="col" { (say!(v, "In the backups")) }
+                    th.wide scope="col" { (say!(v, "Size")) }
                     td {}
                 } }
                 tbody { @for row in rows { (row) } }
             }
         }
-        @if let Some(next) = next { p { a href=(v.to(format!("{}&before={next}", address(&f.path)))) { (say!(v, "Older versions ›", "更早的版本 ›")) } } }
+        @if let Some(next) = next { p { a href=(v.to(format!("{}&before={next}", address(&f.path)))) { (say!(v, "Older versions ›")) } } }
     }
 }
 
@@ -96,24 +96,20 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
     let from = v.when(&version.first.started);
     let to = v.when(&version.last.started);
     let span = if let Some(moment) = &version.moment {
-        say!(v, "Moment of {time}", "{time} 的时刻", time = v.second(&moment.at))
+        say!(v, "Moment of {time}", time = v.second(&moment.at))
     } else if from == to {
-        zoneward_ops::words::capital(&from)
+        zoneward_ops::i18n::capital(&from)
     } else {
-        say!(v, "From {from} to {to}", "{from} 至 {to}")
+        say!(v, "From {from} to {to}")
     };
     let Some(file) = &version.file else {
-        let why = if version.left_out {
-            say!(v, "Not backed up", "未备份")
-        } else {
-            say!(v, "The file was deleted", "文件当时已被删除")
-        };
+        let why = if version.left_out { say!(v, "Not backed up") } else { say!(v, "The file was deleted") };
         return html! { tr.gone { th scope="row" { (why) span.hush.narrow { (span) } } td.wide { (span) } td.wide {} td {} } };
     };
     let size = match (file.size, &file.link) {
         (Some(size), _) => html! { (bytes(size)) },
         (_, Some(link)) => html! { "→ " (name(link)) },
-        _ if file.is_folder() => html! { (say!(v, "Folder", "文件夹")) },
+        _ if file.is_folder() => html! { (say!(v, "Folder")) },
         _ => html! {},
     };
     html! {
@@ -122,11 +118,11 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
                 @if version.hindrance.is_none() { @if let Some(picture) = super::grid::thumbnail(v, file, &on(version)) { (picture) } }
                 @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
                 span.hush.narrow { (size) }
-                span.hush.narrow { (say!(v, "In the backups: ", "所在的备份：")) (span) }
+                span.hush.narrow { (say!(v, "In the backups: ")) (span) }
                 span.hush.narrow { (kept(v, f, version)) }
                 (earlier(v, f, version))
-                @if version.suspect { div { (state(Tone::Warn, say!(v, "After the last good time", "晚于最后完好的时间"))) } }
-                @if version.unsteady { span.hush { (say!(v, "It changed during the backup, and may be incomplete", "备份时文件正在改动，可能不完整")) } }
+                @if version.suspect { div { (state(StatusColor::Warn, say!(v, "After the last good time"))) } }
+                @if version.unsteady { span.hush { (say!(v, "It changed during the backup, and may be incomplete")) } }
             }
             td.wide { (span) div.hush { (kept(v, f, version)) } }
             td.wide.number[file.size.is_some()] { (size) }
@@ -139,8 +135,8 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
 fn earlier(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
     let Some(moment) = &version.moment else { return html! {} };
     let Some(cursor) = &moment.earlier_cursor else { return html! {} };
-    let count = v.many(moment.earlier as u64, "earlier version", "earlier versions", "个更早的版本");
-    let label = say!(v, "{count} since {time}", "自{time} 起还有 {count}", time = v.when(&moment.since));
+    let count = v.many(moment.earlier as u64, "earlier version", "earlier versions");
+    let label = say!(v, "{count} since {time}", time = v.when(&moment.since));
     html! { div.hush { a href=(v.to(format!("{}&before={cursor}", address(&f.path)))) { (label) } } }
 }
 
@@ -148,14 +144,14 @@ fn kept(v: &Visit, f: &VersionsView, version: &VersionView) -> String {
     if version.moment.is_some()
         && let Some(seconds) = f.moments_kept_s
     {
-        return say!(v, "Moments are kept for {long}", "时刻会保留 {long}", long = v.span(seconds.into()));
+        return say!(v, "Moments are kept for {long}", long = v.span(seconds.into()));
     }
     match (version.kept, version.kept_until.as_ref().map(|until| v.day(until))) {
-        (Some("forgotten"), Some(day)) => say!(v, "Forgotten, kept until {day}", "已遗忘，保留到 {day}"),
-        (_, Some(day)) => say!(v, "Kept at least until {day}", "至少保留到 {day}"),
-        (Some("until_replaced"), _) => say!(v, "Kept until newer backups replace it", "保留到有新备份取代它为止"),
-        (Some("while_newest"), _) => say!(v, "Kept as long as it is the newest", "只要仍是最新版本就会保留"),
-        _ => say!(v, "Kept with no end date", "无限期保留"),
+        (Some("forgotten"), Some(day)) => say!(v, "Forgotten, kept until {day}"),
+        (_, Some(day)) => say!(v, "Kept at least until {day}"),
+        (Some("until_replaced"), _) => say!(v, "Kept until newer backups replace it"),
+        (Some("while_newest"), _) => say!(v, "Kept as long as it is the newest"),
+        _ => say!(v, "Kept with no end date"),
     }
 }
 
@@ -169,23 +165,23 @@ fn actions(v: &Visit, f: &VersionsView, version: &VersionView, is_file: bool) ->
     let buttons = html! {
         div.row {
             @if f.put_back_on.is_some() { (put_back_button(v, &on, true)) }
-            @if is_file { a.button.quiet.small href=(v.to(of_version("preview", path, &on))) { (say!(v, "Preview", "预览")) } }
-            @if is_file { a.button.quiet.small href=(v.to(download_address(path, &on))) { (say!(v, "Download", "下载")) } }
-            @if v.is_owner() { a.button.quiet.small href=(v.to(addresses::new_restore(&on, path))) { (say!(v, "Restore", "恢复")) } }
+            @if is_file { a.button.quiet.small href=(v.to(of_version("preview", path, &on))) { (say!(v, "Preview")) } }
+            @if is_file { a.button.quiet.small href=(v.to(download_address(path, &on))) { (say!(v, "Download")) } }
+            @if v.is_owner() { a.button.quiet.small href=(v.to(addresses::new_restore(&on, path))) { (say!(v, "Restore")) } }
         }
     };
     match version.hindrance {
         Some("away") => state(
-            Tone::Warn,
+            StatusColor::Warn,
             html! {
-                (say!(v, "This version cannot be reached: ", "此版本的副本都无法访问："))
+                (say!(v, "This version cannot be reached: "))
                 (name(version.targets.join(", ")))
-                @if version.targets.len() == 1 { (say!(v, " is away", " 不在线")) } @else { (say!(v, " are away", " 不在线")) }
+                @if version.targets.len() == 1 { (say!(v, " is away")) } @else { (say!(v, " are away")) }
             },
         ),
         // One wrong byte spoils a copy, but only the files next to it.
         Some("lost") => html! {
-            (state(Tone::Bad, say!(v, "Its copies are damaged or lost, so a restore may fail", "其副本已损坏或丢失，可能无法取回")))
+            (state(StatusColor::Bad, say!(v, "Its copies are damaged or lost, so a restore may fail")))
             (buttons)
         },
         Some(_) => html! {},

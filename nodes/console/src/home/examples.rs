@@ -1,50 +1,54 @@
 //! Made-up zones for Home. Safety and Activity take parts of them.
 
-use zoneward_consensus::levels::{AffectedSources, DAY_MS, LevelCause};
-use zoneward_http::api::levels::LevelView;
+use zoneward_base::message::Text;
 use zoneward_http::api::queries::activity::{DayView, RunningSource, RunningView};
 use zoneward_http::api::queries::overview::{BacklogView, OverviewView, PaidView, RoomView};
+use zoneward_http::api::routes::safety_rating::LevelView;
 use zoneward_http::api::views::SourceView;
-use zoneward_ops::activity_log::Outcome;
-use zoneward_ops::troubles::{Headline, Subject, Trouble, TroubleKind, TroubleView, note_hindrances};
+use zoneward_model::health::safety_rating::{AffectedSources, DAY_MS, RatingCause};
+use zoneward_ops::health::activity_log::Outcome;
+use zoneward_ops::health::issues::{Headline, HealthIssue, HealthIssueKind, Subject, TroubleView, note_hindrances};
 
 use super::{family_page, page};
 use crate::Example;
 use crate::tests::{NOW_MS, hours_ago, views};
 
-pub const COMMAND_FAILED: &str = "the command before /srv/photos failed: it ended with exit code 1";
+pub fn command_failed() -> Text {
+    let why = t!("it ended with exit code {code}", code = 1);
+    t!("the command {what:t} {path} failed: {why}", what = "before", path = "/srv/photos")
+}
 
-pub fn level(number: u8, cause: LevelCause) -> LevelView {
+pub fn level(number: u8, cause: RatingCause) -> LevelView {
     LevelView {
         number,
         cause,
-        name: String::new(),
-        consequence: String::new(),
-        reason: String::new(),
+        name: Text::default(),
+        consequence: Text::default(),
+        reason: Text::default(),
         kind: "",
         facts: serde_json::Value::Null,
-        next_action: String::new(),
+        next_action: Text::default(),
         commands: Vec::new(),
         also: Vec::new(),
     }
 }
 
-fn trouble(kind: TroubleKind, subject: Subject) -> TroubleView {
+fn trouble(kind: HealthIssueKind, subject: Subject) -> TroubleView {
     TroubleView {
         subject_id: Some("1".into()),
-        ..TroubleView::from(&Trouble::new(kind, subject).since(NOW_MS - 8 * DAY_MS))
+        ..TroubleView::from(&HealthIssue::new(kind, subject).since(NOW_MS - 8 * DAY_MS))
     }
 }
 
-pub fn stale() -> LevelCause {
-    LevelCause::Stale { source: AffectedSources { path: b"/srv/photos".into(), others: 2 }, age_ms: 8 * DAY_MS }
+pub fn stale() -> RatingCause {
+    RatingCause::Stale { source: AffectedSources { path: b"/srv/photos".into(), others: 2 }, age_ms: 8 * DAY_MS }
 }
 
-pub fn no_target_answers() -> LevelCause {
-    LevelCause::TargetAway { target: "usb".into(), all: true }
+pub fn no_target_answers() -> RatingCause {
+    RatingCause::TargetAway { target: "usb".into(), all: true }
 }
 
-/// The same troubles, each with what hinders its cure.
+/// The same problems, each with what hinders its cure.
 fn linked(mut views: Vec<TroubleView>) -> Vec<TroubleView> {
     let mut all: Vec<_> = views.iter().map(|view| view.trouble.clone()).collect();
     note_hindrances(&mut all);
@@ -54,16 +58,16 @@ fn linked(mut views: Vec<TroubleView>) -> Vec<TroubleView> {
 
 fn kit() -> TroubleView {
     trouble(
-        TroubleKind::KitInHome { path: "/var/lib/zoneward/recovery-kit.html".into() },
+        HealthIssueKind::KitInHome { path: "/var/lib/zoneward/recovery-kit.html".into() },
         Subject::Device("nas".into()),
     )
 }
 
-pub fn troubles_of_a_bad_day() -> Vec<TroubleView> {
+pub fn issues_of_a_bad_day() -> Vec<TroubleView> {
     linked(vec![
-        trouble(TroubleKind::Level(stale()), Subject::Zone),
-        trouble(TroubleKind::Level(no_target_answers()), Subject::Target("usb".into())),
-        trouble(TroubleKind::ClockWrong { ahead_ms: 3_600_000 }, Subject::Device("laptop".into())),
+        trouble(HealthIssueKind::Level(stale()), Subject::Zone),
+        trouble(HealthIssueKind::Level(no_target_answers()), Subject::Target("usb".into())),
+        trouble(HealthIssueKind::ClockWrong { ahead_ms: 3_600_000 }, Subject::Device("laptop".into())),
         kit(),
     ])
 }
@@ -125,7 +129,7 @@ fn good() -> OverviewView {
         no_sources: false,
         needs_attention: false,
         alarms: Vec::new(),
-        reliability: level(1, LevelCause::AllSurvives),
+        reliability: level(1, RatingCause::AllSurvives),
         availability: None,
         on_trust: Vec::new(),
         not_back: Vec::new(),
@@ -146,12 +150,12 @@ fn good() -> OverviewView {
 }
 
 fn empty() -> OverviewView {
-    let to_do = vec![trouble(TroubleKind::Level(LevelCause::NoSources), Subject::Zone), kit()];
+    let to_do = vec![trouble(HealthIssueKind::Level(RatingCause::NoSources), Subject::Zone), kit()];
     OverviewView {
         headline: Headline::Empty,
         begins_with_cause: true,
         empty: true,
-        reliability: level(3, LevelCause::NoSources),
+        reliability: level(3, RatingCause::NoSources),
         can_back_up: false,
         to_do,
         sources: Vec::new(),
@@ -160,14 +164,15 @@ fn empty() -> OverviewView {
 }
 
 fn without_target() -> OverviewView {
-    let never = LevelCause::NeverStored { source: AffectedSources { path: b"/srv/photos".into(), others: 0 } };
-    let to_do = [never.clone(), LevelCause::NoTargets].map(|cause| trouble(TroubleKind::Level(cause), Subject::Zone));
+    let never = RatingCause::NeverStored { source: AffectedSources { path: b"/srv/photos".into(), others: 0 } };
+    let to_do =
+        [never.clone(), RatingCause::NoTargets].map(|cause| trouble(HealthIssueKind::Level(cause), Subject::Zone));
     let sources = vec![views::never_stored(views::source("nas", "/srv/photos", 0))];
     OverviewView { reliability: level(5, never), to_do: linked(to_do.into()), sources, ..empty() }
 }
 
 fn without_sources() -> OverviewView {
-    let to_do = vec![trouble(TroubleKind::Level(LevelCause::NoSources), Subject::Zone)];
+    let to_do = vec![trouble(HealthIssueKind::Level(RatingCause::NoSources), Subject::Zone)];
     OverviewView {
         headline: Headline::NoSources,
         empty: false,
@@ -181,13 +186,14 @@ fn without_sources() -> OverviewView {
 /// The command before the backups of one source fails.
 fn hindered() -> OverviewView {
     let source = || AffectedSources { path: b"/srv/photos".into(), others: 0 };
-    let (one_disk, why) = (LevelCause::OneDisk { source: source(), target: "usb".into() }, COMMAND_FAILED.into());
+    let one_disk = RatingCause::OneDisk { source: source(), target: "usb".into() };
+    let why = command_failed();
     let to_do = vec![
         trouble(
-            TroubleKind::Level(LevelCause::Refused { source: source(), code: 1410, why }),
+            HealthIssueKind::Level(RatingCause::Refused { source: source(), code: 1410, why }),
             Subject::Source("/srv/photos".into()),
         ),
-        trouble(TroubleKind::Level(one_disk.clone()), Subject::Zone),
+        trouble(HealthIssueKind::Level(one_disk.clone()), Subject::Zone),
     ];
     let mut sources: Vec<_> = sources(7.5).into_iter().map(|s| SourceView { copies_present: Some(1), ..s }).collect();
     sources[0] = SourceView { last_success: Some(hours_ago(31.5)), ..views::refused(sources[0].clone(), 1410, "") };
@@ -214,7 +220,7 @@ fn busy() -> OverviewView {
 }
 
 fn bad() -> OverviewView {
-    let mut to_do = troubles_of_a_bad_day();
+    let mut to_do = issues_of_a_bad_day();
     to_do.truncate(3);
     to_do.swap(0, 1);
     OverviewView {
@@ -243,18 +249,18 @@ fn bad() -> OverviewView {
 /// The device with the only target has died.
 fn dead_nas() -> OverviewView {
     let source = || AffectedSources { path: b"/srv/photos".into(), others: 2 };
-    let silent = LevelCause::NodeDown { node: "nas".into(), standing: zoneward_consensus::model::Standing::Member };
-    let unreadable = LevelCause::Unreadable { source: source(), target: Some("usb".into()), gone: false };
-    let same_disk = LevelCause::SameDisk { source: source(), target: "usb".into(), spare: None };
+    let silent = RatingCause::NodeDown { node: "nas".into(), standing: zoneward_model::records::MemberState::Member };
+    let unreadable = RatingCause::Unreadable { source: source(), target: Some("usb".into()), gone: false };
+    let same_disk = RatingCause::SameDisk { source: source(), target: "usb".into(), spare: None };
     OverviewView {
         headline: Headline::Unreadable,
         begins_with_cause: true,
-        effect: Some(Trouble::new(TroubleKind::Level(unreadable.clone()), Subject::Zone)),
+        effect: Some(HealthIssue::new(HealthIssueKind::Level(unreadable.clone()), Subject::Zone)),
         reliability: level(5, same_disk.clone()),
         availability: Some(level(6, unreadable)),
         to_do: vec![
-            trouble(TroubleKind::Level(silent), Subject::Device("nas".into())),
-            trouble(TroubleKind::Level(same_disk), Subject::Zone),
+            trouble(HealthIssueKind::Level(silent), Subject::Device("nas".into())),
+            trouble(HealthIssueKind::Level(same_disk), Subject::Zone),
             kit(),
         ],
         may_put_off: false,
@@ -263,7 +269,7 @@ fn dead_nas() -> OverviewView {
 }
 
 fn after_a_fire() -> OverviewView {
-    let not_back = crate::assistant::rest::example_rows().iter().map(TroubleView::from).collect();
+    let not_back = crate::assistant::pending::example_rows().iter().map(TroubleView::from).collect();
     OverviewView { headline: Headline::Attention, needs_attention: true, not_back, ..good() }
 }
 

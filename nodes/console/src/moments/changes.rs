@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use zoneward_consensus::continuous::TimeSpan;
+use zoneward_model::sources::continuous::TimeSpan;
+use zoneward_ops::i18n::capital;
 use zoneward_ops::moments::changes::ChangeView;
-use zoneward_ops::units::bytes;
-use zoneward_ops::words::capital;
+use zoneward_ops::text::units::bytes;
 
 use super::{TimelineDrawing, TimelineRange, WIDTH};
-use crate::parts::name;
-use crate::time::PointInTime;
+use crate::widgets::parts::name;
+use crate::widgets::time::PointInTime;
 
 /// The table has the largest changes, and then those nearest to the chosen time.
 const LARGEST: usize = 3;
@@ -54,11 +54,11 @@ impl TimelineDrawing<'_> {
         rows.truncate(ROWS_MAX);
         rows.sort_by_key(|change| Reverse(change.first.ms()));
         html! {
-            h2 { (say!(v, "When it changed", "何时发生了更改")) }
-            @if rows.is_empty() { p.card { (say!(v, "No change is recorded in this time.", "这段时间没有记录到更改。")) } }
+            h2 { (say!(v, "When it changed")) }
+            @if rows.is_empty() { p.card { (say!(v, "No change is recorded in this time.")) } }
             @else { table.versions { tbody { @for change in &rows { (self.row(change)) } } } }
             @if rows.len() < self.view.changes.len() {
-                p.hush { (say!(v, "These are the largest and the nearest changes. Click a bar for those around it.", "这里列出的是最大的和最近的更改。点击时间线上的柱条可查看它附近的更改。")) }
+                p.hush { (say!(v, "These are the largest and the nearest changes. Click a bar for those around it.")) }
             }
         }
     }
@@ -66,20 +66,19 @@ impl TimelineDrawing<'_> {
     fn row(&self, change: &ChangeView) -> Markup {
         let v = self.v;
         let counts = [
-            (change.deleted > 0).then(|| v.many(change.deleted, "deletion", "deletions", "次删除")),
-            (change.written > 0).then(|| v.many(change.written, "save", "saves", "次保存")),
-            (self.view.kind != "folder")
-                .then(|| say!(v, "{size} of changes", "{size} 的更改", size = bytes(change.log_bytes))),
+            (change.deleted > 0).then(|| v.many(change.deleted, "deletion", "deletions")),
+            (change.written > 0).then(|| v.many(change.written, "save", "saves")),
+            (self.view.kind != "folder").then(|| say!(v, "{size} of changes", size = bytes(change.log_bytes))),
         ];
         let closer = TimelineRange::Between(TimeSpan { from_ms: change.first.ms(), until_ms: change.last.ms() });
         html! { tr {
             th scope="row" {
-                strong { (Vec::from_iter(counts.into_iter().flatten()).join(&say!(v, ", ", "，"))) } " · " (capital(&v.second(&change.first)))
+                strong { (Vec::from_iter(counts.into_iter().flatten()).join(&say!(v, ", "))) } " · " (capital(&v.second(&change.first)))
                 @if !change.names.is_empty() { span.hush { (name(change.names.join(", "))) } }
             }
             td { div.row {
-                @if change.first != change.last { a.button.quiet.small href=(self.to(None, closer)) { (say!(v, "Look closer", "放大查看")) } }
-                @if let Some(before) = &change.before { a.button.quiet.small href=(self.to(Some(before.ms()), self.asked.range)) { (say!(v, "Just before", "回到此前")) } }
+                @if change.first != change.last { a.button.quiet.small href=(self.to(None, closer)) { (say!(v, "Look closer")) } }
+                @if let Some(before) = &change.before { a.button.quiet.small href=(self.to(Some(before.ms()), self.asked.range)) { (say!(v, "Just before")) } }
             } }
         } }
     }

@@ -1,8 +1,9 @@
-use zoneward_consensus::levels::LevelCause;
+use zoneward_base::message::Text;
 use zoneward_http::api::queries::recovery::{RecoveryView, StartView};
 use zoneward_http::api::steps::StepView;
-use zoneward_ops::recover::course::{RecoveringSource, RecoveryStatus};
-use zoneward_ops::troubles::{Subject, Trouble, TroubleKind, TroubleView};
+use zoneward_model::health::safety_rating::RatingCause;
+use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind, Subject, TroubleView};
+use zoneward_ops::zone::recover::progress::{RecoveringSource, RecoveryStatus};
 use zoneward_restore::GroupStage;
 use zoneward_restore::rollback::RollbackPhase;
 
@@ -19,7 +20,7 @@ fn start(name: &str, url: &str, more: &str) -> StartView {
         head: 41,
         newest: true,
         needs_credentials: !more.is_empty(),
-        command,
+        command: Text::plain(command),
     }
 }
 
@@ -38,8 +39,8 @@ fn ready() -> RecoveryView {
     }
 }
 
-fn trouble(kind: TroubleKind, subject: Subject) -> Vec<TroubleView> {
-    vec![(&Trouble::new(kind, subject)).into()]
+fn trouble(kind: HealthIssueKind, subject: Subject) -> Vec<TroubleView> {
+    vec![(&HealthIssue::new(kind, subject)).into()]
 }
 
 fn recovering(ended: Option<bool>) -> RecoveryStatus {
@@ -87,7 +88,7 @@ pub fn examples() -> Vec<Example> {
         ("recovery-good", |v| page(v, &ready())),
         ("recovery-busy", |v| {
             let damage = trouble(
-                TroubleKind::Level(LevelCause::CopiesDamaged { copies: 2, targets: vec!["usb".into()] }),
+                HealthIssueKind::Level(RatingCause::CopiesDamaged { copies: 2, targets: vec!["usb".into()] }),
                 Subject::Zone,
             );
             let step = StepView {
@@ -100,7 +101,7 @@ pub fn examples() -> Vec<Example> {
                 ..StepView::default()
             };
             let rollbacks = trouble(
-                TroubleKind::Rollback { checkpoint: 38, phase: RollbackPhase::Swapped },
+                HealthIssueKind::Rollback { checkpoint: 38, phase: RollbackPhase::Swapped },
                 Subject::Device("nas".into()),
             );
             page(v, &RecoveryView { damage, repairs: vec![step], rollbacks, ..ready() })
@@ -108,10 +109,10 @@ pub fn examples() -> Vec<Example> {
         ("recovery-bad", |v| page(v, &RecoveryView { kit: Some("on_device"), all_read: None, ..ready() })),
         ("recovering-busy", |v| running::page(v, &recovering(None))),
         ("recovering-ruined", |v| {
-            let mut ruined = recovering(Some(true));
-            ruined.sources.truncate(1);
-            ruined.sources[0].is_ruined = true;
-            running::page(v, &ruined)
+            let mut corrupted = recovering(Some(true));
+            corrupted.sources.truncate(1);
+            corrupted.sources[0].is_corrupted = true;
+            running::page(v, &corrupted)
         }),
         ("recovering-bad", |v| running::page(v, &recovering(Some(false)))),
         ("recovering-part", |v| running::page(v, &recovered_in_part())),

@@ -1,4 +1,5 @@
-//! The server of `zoneward recover`: one page and the way in. No daemon runs then, and nothing is written to the home.
+//! The server of `zoneward recover`: one page and the way in. No daemon runs then, and nothing is written to the state
+//! directory.
 
 use std::io;
 use std::sync::Arc;
@@ -11,23 +12,24 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, Data};
 use actix_web::{App, Error, HttpRequest, HttpResponse, get, post};
 use parking_lot::{Condvar, Mutex};
-use zoneward_consensus::levels::DAY_MS;
 use zoneward_http::api::actions::browsers::SignInRefusal;
-use zoneward_http::api::connection::ServingGuard;
-use zoneward_http::api::queries::browsers::Entrance;
+use zoneward_http::api::protocol::connection::ServingGuard;
+use zoneward_http::api::queries::browsers::LoginInfo;
 use zoneward_http::api::{Listener, Problem, names_no_host, problem_of, start_small};
 use zoneward_http::console_auth::ConsoleAuth;
-use zoneward_http::console_auth::browsers::{BrowserLabel, SignInStanding};
+use zoneward_http::console_auth::browsers::{BrowserLabel, SignInStatus};
 use zoneward_http::server::RunningServer;
-use zoneward_ops::recover::course::RecoveryProgress;
+use zoneward_model::health::safety_rating::DAY_MS;
+use zoneward_ops::zone::recover::progress::RecoveryProgress;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
-use crate::form::Fields;
-use crate::front::{body_len_max, foreign_form, is_own_form, read_body, with_headers};
-use crate::login::{self, LoginForm};
-use crate::signed_in::cookies;
-use crate::{Visit, assets, failed, frame, live};
+use crate::access::login::{self, LoginForm};
+use crate::access::signed_in::cookies;
+use crate::middleware::{body_len_max, foreign_form, is_own_form, read_body, with_headers};
+use crate::widgets::form::Fields;
+use crate::widgets::{assets, failures, frame};
+use crate::{Visit, live};
 
 /// An open page looks within this time. The end of a recovery waits for that look.
 const LOOK: Duration = Duration::from_secs(5);
@@ -47,7 +49,8 @@ struct Desk {
 }
 
 impl Desk {
-    /// Shows a new code unless the last one is still good. A recovery outlasts a code, and `zoneward ui` needs a daemon.
+    /// Shows a new code unless the last one is still good. A recovery outlasts a code, and `zoneward ui` needs a
+    /// daemon.
     fn offer_code(&self) {
         let mut shown = self.code.lock();
         if shown.as_ref().is_none_or(|code| self.console_auth.codes().spent(code, now_ms()).is_some()) {
@@ -59,14 +62,14 @@ impl Desk {
     fn is_in(&self, req: &HttpRequest) -> bool {
         matches!(
             self.console_auth.browsers().admit(cookies(req, &self.console_auth.cookie), now_ms(), true),
-            SignInStanding::In(_)
+            SignInStatus::In(_)
         )
     }
 
     fn ask_for_code(&self, v: &Visit, mut form: LoginForm, status: StatusCode) -> HttpResponse {
         self.offer_code();
         form.is_of_recovery = true;
-        let entrance = Entrance { zone: self.course.now().zone, password: false, people: false };
+        let entrance = LoginInfo { zone: self.course.now().zone, password: false, people: false };
         frame::respond(v, None, login::page(v, &entrance, &form).status(status))
     }
 }
@@ -133,7 +136,7 @@ async fn front(
         Err(problem) => req.error_response(problem),
     };
     if let Some(problem) = problem_of(&res) {
-        res = res.into_response(frame::respond(&v, None, failed::page(&v, &problem)));
+        res = res.into_response(frame::respond(&v, None, failures::page(&v, &problem)));
     }
     Ok(with_headers(res, &v))
 }
@@ -143,7 +146,7 @@ async fn ask(desk: Data<Desk>, req: HttpRequest, v: Visit) -> HttpResponse {
     if desk.is_in(&req) {
         return v.redirect("recovery");
     }
-    desk.ask_for_code(&v, LoginForm::of(&req, &SignInStanding::Out).checked(&desk.console_auth, &v), StatusCode::OK)
+    desk.ask_for_code(&v, LoginForm::of(&req, &SignInStatus::Out).checked(&desk.console_auth, &v), StatusCode::OK)
 }
 
 #[post("/login")]

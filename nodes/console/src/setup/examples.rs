@@ -1,33 +1,35 @@
 //! The pages of Setup in each state, for a household of two devices.
 
+use zoneward_base::message::Text;
 use zoneward_http::api::Problem;
-use zoneward_http::api::actions::checks::{TargetCheck, TargetCheckLine, TargetCheckOutcome};
 use zoneward_http::api::actions::drafts::DraftView;
-use zoneward_http::api::actions::notices::ChannelView;
+use zoneward_http::api::actions::notifications::ChannelView;
+use zoneward_http::api::actions::target_checks::{TargetCheck, TargetCheckLine, TargetCheckOutcome};
 use zoneward_http::api::queries::databases::DatabasesView;
 use zoneward_http::api::queries::estimate::{Counting, Estimate};
 use zoneward_http::api::queries::folders::{Folders, Suggestion, Usual};
-use zoneward_http::api::queries::rules::{FreedRoom, Going, RetentionOverview, RulesChoice};
+use zoneward_http::api::queries::retention::{FreedSpace, Going, RetentionOverview, RulesChoice};
 use zoneward_http::api::queries::setup::{Allowed, Setup};
-use zoneward_http::api::schedules::ScheduleView;
+use zoneward_http::api::routes::schedules::ScheduleView;
 use zoneward_http::api::views::{NodeView, TargetView};
 use zoneward_ops::bucket_store::{BucketView, DiskView, StoreDiskState, StoreLevel, StoreView};
+use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind, Subject};
+use zoneward_ops::i18n::RatingKind;
 use zoneward_ops::mirrors::{FolderState, MirrorView, MoveView};
 use zoneward_ops::sources::applications::{Application, ApplicationKind};
 use zoneward_ops::targets::balance::Balance;
-use zoneward_ops::targets::folder::FolderDoubt;
+use zoneward_ops::targets::folder::FolderWarning;
 use zoneward_ops::targets::probe::ProbeStep;
-use zoneward_ops::troubles::{Subject, Trouble, TroubleKind};
-use zoneward_ops::words::LevelKind;
+use zoneward_targets::{Op, TargetError};
 
 use super::{
-    applications, device, load, mirrors, new_computer, new_source, new_target, notices, page, providers, rules,
-    schedule, source, speed, target,
+    applications, device, load, mirrors, new_computer, new_source, new_target, notifications, page, providers,
+    retention, schedule, source, speed, target,
 };
-use crate::form::Fields;
-use crate::retry::FormRetry;
 use crate::tests::views::id;
 use crate::tests::{hours_ago, views as made};
+use crate::widgets::form::Fields;
+use crate::widgets::retry::FormRetry;
 use crate::{Example, Page, Visit};
 
 fn empty() -> Setup {
@@ -79,8 +81,8 @@ fn with_store() -> Setup {
         bytes: Some(310 << 30),
         backed_up,
     };
-    let missing = TroubleKind::StoreDiskMissing { path: "/mnt/d1/store".into(), least_bytes: 620 << 30 };
-    let unsaved = Trouble::new(TroubleKind::BucketUnsaved { bucket: "scans".into() }, Subject::Zone);
+    let missing = HealthIssueKind::StoreDiskMissing { path: "/mnt/d1/store".into(), least_bytes: 620 << 30 };
+    let unsaved = HealthIssue::new(HealthIssueKind::BucketUnsaved { bucket: "scans".into() }, Subject::Zone);
     let store = StoreView {
         copies_wanted: 3,
         copies_checked: 2,
@@ -89,10 +91,10 @@ fn with_store() -> Setup {
         settled: false,
         used_bytes: 620 << 30,
         usable_bytes: 2 << 40,
-        reliability: StoreLevel::new(LevelKind::Reliability, (3, unsaved)),
+        reliability: StoreLevel::new(RatingKind::Reliability, (3, unsaved)),
         availability: StoreLevel::new(
-            LevelKind::Availability,
-            (3, Trouble::new(missing, Subject::Device("attic".into()))),
+            RatingKind::Availability,
+            (3, HealthIssue::new(missing, Subject::Device("attic".into()))),
         ),
         disks: vec![
             disk("attic", StoreDiskState::Missing),
@@ -119,12 +121,12 @@ fn with_store() -> Setup {
 /// The source on the NAS has come there by a takeover.
 fn mirrored() -> Setup {
     let (mut all, source) = (good(), "/srv/photos".to_owned());
-    let folder = |device: &str, state, why: Option<&str>| MirrorView {
+    let folder = |device: &str, state, why: Option<Text>| MirrorView {
         source: source.clone(),
         device: device.into(),
         path: source.clone(),
         state,
-        why: why.map(str::to_owned),
+        why,
         seq: Some(84),
         as_of: Some(hours_ago(8.4)),
         as_of_ms: None,
@@ -135,7 +137,7 @@ fn mirrored() -> Setup {
     all.sources[1].mirrors = vec![
         folder("nas", FolderState::Live, None),
         folder("attic", FolderState::Apart, None),
-        folder("laptop", FolderState::Behind, Some("laptop does not answer")),
+        folder("laptop", FolderState::Behind, Some(t!("{name} does not answer", name = "laptop"))),
     ];
     let (from, to, how) = ("attic".into(), "nas".into(), "takeover".into());
     all.sources[1].moves = vec![MoveView { source, at: hours_ago(30.0), at_ms: 0, from, to, how, seq: 80 }];
@@ -172,13 +174,21 @@ fn found() -> Vec<Application> {
 
 fn bad() -> Setup {
     let mut all = good();
-    all.sources[1] = made::refused(all.sources[1].clone(), 1401, "/srv/photos held 221190 entries and is empty now");
-    let why = "cannot open the target file:///media/usb/backup: the target is not there (there is no such directory). Plug in or mount its disk, then try again";
+    all.sources[1] = made::refused(
+        all.sources[1].clone(),
+        1401,
+        t!("{path} held {held} entries and is empty now", path = "/srv/photos", held = 221190),
+    );
+    let why = Text::of(TargetError::Unplugged {
+        op: Op::OpenTarget,
+        what: "file:///media/usb/backup".into(),
+        reason: "there is no such directory".into(),
+    });
     all.targets[1] = made::away(all.targets[1].clone(), "nas", why);
     all.nodes[0] = NodeView { up: false, silent_since: Some(hours_ago(7.0)), ..all.nodes[0].clone() };
     all.troubles.push((
         id("laptop"),
-        Trouble::new(TroubleKind::ClockWrong { ahead_ms: 3_600_000 }, Subject::Device("laptop".into())),
+        HealthIssue::new(HealthIssueKind::ClockWrong { ahead_ms: 3_600_000 }, Subject::Device("laptop".into())),
     ));
     all
 }
@@ -220,12 +230,17 @@ fn counted(v: &Visit, state: Counting, unread: u64) -> Page {
     new_source::confirm(v, "/home/ann", &made::node("nas"), Some(&estimate), &FormRetry::default())
 }
 
-fn failed(typed: &str, pointer: &str, detail: &str) -> FormRetry {
-    FormRetry::of(Fields::parse(typed.as_bytes()), Problem::value(pointer, detail))
+fn failed(typed: &str, pointer: &str, detail: &'static str) -> FormRetry {
+    FormRetry::of(
+        Fields::parse(typed.as_bytes()),
+        Problem::value(pointer, if detail.contains("os error") { Text::plain(detail) } else { detail.into() }),
+    )
 }
 
-const WHY: &str = "cannot open the target zoneward://nas.example.org:7450/: its credentials are refused (the token is not \
-                   known, or is over). Give it the right ones";
+fn refused_token() -> Text {
+    let what = "zoneward://nas.example.org:7450/".into();
+    Text::of(TargetError::Auth { op: Op::OpenTarget, what, reason: "the token is not known, or is over".into() })
+}
 
 /// A test that has come to this step.
 fn check(last: ProbeStep, state: TargetCheckOutcome) -> TargetCheck {
@@ -239,7 +254,7 @@ fn check(last: ProbeStep, state: TargetCheckOutcome) -> TargetCheck {
         bytes_per_second: (step == Write).then_some(11 << 20),
         ..TargetCheckLine::passed(step)
     };
-    let why = (state == TargetCheckOutcome::Failed).then(|| WHY.into());
+    let why = (state == TargetCheckOutcome::Failed).then(refused_token);
     let lines = before.map(found).chain([TargetCheckLine { state, why, ..found(last) }]).collect();
     TargetCheck {
         id: id("test"),
@@ -270,7 +285,7 @@ fn draft(url: &str, check: Option<TargetCheck>) -> DraftView {
 
 /// A folder with every doubt, in a form that was sent without confirming them.
 fn doubted(v: &Visit) -> Page {
-    use FolderDoubt::{DiskOfHome, DiskOfSource, InSource, Missing, NoDisk, NoParent, NotMounted};
+    use FolderWarning::{DiskOfHome, DiskOfSource, InSource, Missing, NoDisk, NoParent, NotMounted};
     let named = [NotMounted, NoDisk, NoParent, InSource, DiskOfSource].map(|doubt| doubt("/media/usb".into()));
     let doubts = named.into_iter().chain([DiskOfHome, Missing]).collect();
     let problem = zoneward_http::api::actions::targets::found_here().at("/consent", "");
@@ -294,7 +309,7 @@ fn tried_rules(v: &Visit) -> RetentionOverview {
     let tried = RulesChoice { rules: Some(zoneward_ops::retention::standard()), auto_prune: true };
     RetentionOverview {
         tried,
-        freed: Some(FreedRoom { bytes: 37 << 30, may_be_more: false }),
+        freed: Some(FreedSpace { bytes: 37 << 30, may_be_more: false }),
         grace_s: 604_800,
         former_s: 2_592_000,
         staying: 24,
@@ -339,7 +354,7 @@ fn check_of_usb(state: TargetCheckOutcome) -> TargetCheck {
     check.lines.retain(|line| !matches!(line.step, ProbeStep::Fingerprint | ProbeStep::Login | ProbeStep::Content));
     for line in &mut check.lines {
         (line.free_bytes, line.keeps) = (Some(960 << 30), Some(false));
-        line.why = line.why.take().map(|_| "Read-only file system (os error 30)".into());
+        line.why = line.why.take().map(|_| Text::plain("Read-only file system (os error 30)"));
     }
     check
 }
@@ -363,10 +378,10 @@ pub fn examples() -> Vec<Example> {
         one("setup-bad", |v| page(v, &bad())),
         one("setup-store-bad", |v| page(v, &with_store())),
         one("schedule-good", |v| schedule::page(v, &good(), "daily", false, &FormRetry::default())),
-        one("rules-good", |v| rules::page(v, &tried_rules(v), &FormRetry::default())),
+        one("rules-good", |v| retention::page(v, &tried_rules(v), &FormRetry::default())),
         one("speed-good", |v| {
-            let window = zoneward_ops::window::parse_window("08:00-22:00").unwrap();
-            let limit = zoneward_consensus::policy::WorkLimit {
+            let window = zoneward_ops::text::window::parse_window("08:00-22:00").unwrap();
+            let limit = zoneward_model::records::policy::WorkLimit {
                 window,
                 upload_bytes_s: Some(625_000),
                 download_bytes_s: Some(2_500_000),
@@ -374,10 +389,10 @@ pub fn examples() -> Vec<Example> {
             };
             speed::page(v, &[limit], &FormRetry::default())
         }),
-        one("notices-empty", |v| notices::page(v, &[], None)),
-        one("notices-good", |v| notices::page(v, &channels(v), Some(("mail".into(), None)))),
-        one("notices-mail", |v| notices::form_page(v, "mail", &FormRetry::default()).unwrap()),
-        one("notices-robot", |v| notices::form_page(v, "dingtalk", &FormRetry::default()).unwrap()),
+        one("notices-empty", |v| notifications::page(v, &[], None)),
+        one("notices-good", |v| notifications::page(v, &channels(v), Some(("mail".into(), None)))),
+        one("notices-mail", |v| notifications::form_page(v, "mail", &FormRetry::default()).unwrap()),
+        one("notices-robot", |v| notifications::form_page(v, "dingtalk", &FormRetry::default()).unwrap()),
         one("provider-good", |v| providers::page(v, &providers::ALL[2], &FormRetry::default())),
         one("source-new-windows", |v| new_computer::page(v, false, &FormRetry::default())),
         one("source-new-mac", |v| new_computer::page(v, true, &FormRetry::default())),
@@ -419,12 +434,12 @@ pub fn examples() -> Vec<Example> {
         one("mirrors-new", |v| mirrors_on(v, "desk")),
         one("source-command-bad", |v| {
             let mut all = good();
-            all.sources[1] = made::refused(all.sources[1].clone(), 1410, crate::home::examples::COMMAND_FAILED);
+            all.sources[1] = made::refused(all.sources[1].clone(), 1410, crate::home::examples::command_failed());
             all.sources[1].commands = vec!["before".into()];
             of_source(v, all, Some(true))
         }),
         one("target-new-empty", |v| {
-            new_target::address_page(v, &Ok(crate::disks::examples()), &FormRetry::default(), None)
+            new_target::address_page(v, &Ok(crate::widgets::disks::examples()), &FormRetry::default(), None)
         }),
         one("target-form-good", |v| new_target::form_page(v, &draft(SERVER, None), &FormRetry::default())),
         one("target-form-bad", |v| {

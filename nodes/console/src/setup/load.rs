@@ -3,18 +3,19 @@
 use actix_web::get;
 use actix_web::web::{Data, Path};
 use maud::{Markup, html};
-use zoneward_consensus::workloads::{DatabaseFamily, Workload};
 use zoneward_http::api::queries::databases::{DatabasesView, backups, databases};
 use zoneward_http::api::queries::setup::Setup;
 use zoneward_http::api::views::SourceView;
 use zoneward_http::api::{Api, queries};
+use zoneward_model::sources::workloads::{DatabaseFamily, Workload};
 
-use crate::form::{Field, Fields, exact};
-use crate::parts::{self, back, choice, heading, name};
-use crate::retry::FormRetry;
-use crate::time::PointInTime;
 use crate::visit::{PATIENCE, encoded};
-use crate::{MenuEntry, Page, PageResult, Visit, addresses};
+use crate::widgets::addresses;
+use crate::widgets::form::{Field, Fields, exact};
+use crate::widgets::parts::{self, back, choice, heading, name};
+use crate::widgets::retry::FormRetry;
+use crate::widgets::time::PointInTime;
+use crate::{MenuEntry, Page, PageResult, Visit};
 
 /// Backups, databases and tables that a page offers. Others are typed.
 const BACKUPS_MAX: usize = 12;
@@ -27,7 +28,7 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
     let source = setup.source(&id)?;
     let on = fields.text("on");
     // A time such as “2h ago” must mean the same on the next page.
-    let exact_time = zoneward_ops::typed_time::parse(&on).ok().map(zoneward_ops::units::utc_time);
+    let exact_time = zoneward_ops::text::time_input::parse(&on).ok().map(zoneward_ops::text::units::utc_time);
     if let Some(time) = exact_time.filter(|time| *time != on) {
         return Ok(v.redirect(addresses::load(&id, &time)));
     }
@@ -41,18 +42,14 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 }
 
 pub fn time_page(v: &Visit, s: &SourceView, backups: &[(u64, u64)], retry: &FormRetry) -> Page {
-    let first = say!(v, "From when?", "要找回什么时候的数据？");
-    let second = say!(
-        v,
-        "Choose a backup from before the mistake. The next page shows its databases.",
-        "请选择出错之前的备份。下一页会显示其中的数据库。"
-    );
+    let first = say!(v, "From when?");
+    let second = say!(v, "Choose a backup from before the mistake. The next page shows its databases.");
     let hint = match s.continuous {
         true => {
-            html! { a href=(v.to(addresses::moments(&s.id))) { (say!(v, "Any second will do. See when it changed", "可以精确到秒。查看它何时发生了更改")) } }
+            html! { a href=(v.to(addresses::moments(&s.id))) { (say!(v, "Any second will do. See when it changed")) } }
         }
         false => {
-            html! { (say!(v, "Such as “last friday”. The last backup before that is taken.", "例如“上周五”。将使用此前的最后一次备份。")) }
+            html! { (say!(v, "Such as “last friday”. The last backup before that is taken.")) }
         }
     };
     let body = html! {
@@ -63,8 +60,8 @@ pub fn time_page(v: &Visit, s: &SourceView, backups: &[(u64, u64)], retry: &Form
             (choice(&v.to(addresses::load(&s.id, &seq.to_string())), v.moment(at_ms), v.ago(at_ms)))
         } }
         form.card action=(v.to(format!("sources/{}/load", s.id))) {
-            (Field::new("on", say!(v, "Or a time", "或者输入时间")).hint(hint).input("text", &retry.value("on", "")))
-            div { button.quiet { (say!(v, "Go on", "继续")) } }
+            (Field::new("on", say!(v, "Or a time")).hint(hint).input("text", &retry.value("on", "")))
+            div { button.quiet { (say!(v, "Go on")) } }
         }
     };
     retry.finish(Page::new(MenuEntry::Setup, first, body))
@@ -78,15 +75,12 @@ pub fn data_page(
     (on, database): (&str, Option<String>),
     view: &DatabasesView,
 ) -> Page {
-    let first = say!(v, "What do you want back?", "要找回什么？");
+    let first = say!(v, "What do you want back?");
     let second = match &view.as_of {
-        Some(at) => say!(
-            v,
-            "The data of {at} goes into a new database. Nothing that exists is changed.",
-            "{at} 的数据会载入一个新数据库。现有的数据不会有任何改动。",
-            at = v.when(at)
-        ),
-        None => say!(v, "The backup is being read. This page updates by itself.", "正在读取备份，页面会自动更新。"),
+        Some(at) => {
+            say!(v, "The data of {at} goes into a new database. Nothing that exists is changed.", at = v.when(at))
+        }
+        None => say!(v, "The backup is being read. This page updates by itself."),
     };
     let is_here = |other: &&SourceView| setup.nodes.iter().any(|node| node.this && other.nodes.contains(&node.id));
     let servers = setup.sources.iter().filter(is_here).filter(|other| other.workload() == s.workload());
@@ -95,23 +89,23 @@ pub fn data_page(
     let database = database.or_else(|| Some(fullest()?.0.clone())).unwrap_or_default();
     let waits = view.reading.is_some();
     let body = html! {
-        (back(v, &format!("sources/{}/load", s.id), say!(v, "Another time", "选择其他时间")))
+        (back(v, &format!("sources/{}/load", s.id), say!(v, "Another time")))
         div #heading .heading data-live[waits] { h1 { (first) } p { (second) } }
         section #load data-live[waits] { @if !waits {
             (crate::alarm::notices(v, &view.alarms))
             @if servers.is_empty() {
-                p.card { (say!(v, "This device has no server of that kind to load into. Use the console of one that has.", "本设备上没有可供载入的同类服务器。请使用有这类服务器的设备的控制台。")) }
+                p.card { (say!(v, "This device has no server of that kind to load into. Use the console of one that has.")) }
             } @else {
                 @if (2..=DATABASES_MAX).contains(&view.databases.len()) {
-                    nav.row.times aria-label=(say!(v, "Databases", "数据库")) { @for other in view.databases.keys() {
+                    nav.row.times aria-label=(say!(v, "Databases")) { @for other in view.databases.keys() {
                         a.button.quiet.small href={ (v.to(addresses::load(&s.id, on))) "&database=" (encoded(other)) } aria-current=[(*other == database).then_some("true")] { (name(other)) }
                     } }
                 }
                 (form(v, s, (on, &database), &servers, view))
             }
             div.card.last {
-                p { (say!(v, "Only want to look? A private copy runs the whole server as it was then, apart from the live one.", "只想看一看？私有副本会按当时的状态运行整个服务器，与正在使用的服务器互不影响。")) }
-                (parts::post(v, &addresses::new_job(&s.id), say!(v, "Start a private copy", "启动私有副本"), true, &[("action", "start"), ("on", on)]))
+                p { (say!(v, "Only want to look? A private copy runs the whole server as it was then, apart from the live one.")) }
+                (parts::post(v, &addresses::new_job(&s.id), say!(v, "Start a private copy"), true, &[("action", "start"), ("on", on)]))
             }
         } }
     };
@@ -128,8 +122,8 @@ fn form(
     let is_redis = s.workload() == Some(Workload::Database(DatabaseFamily::Redis));
     let is_listed = (1..=DATABASES_MAX).contains(&view.databases.len()) && !s.continuous;
     let tables = view.databases.get(database).filter(|tables| is_listed && tables.len() <= TABLES_MAX);
-    let table = Field::new("table", say!(v, "Table", "表"));
-    let whole = (String::new(), say!(v, "The whole database", "整个数据库"));
+    let table = Field::new("table", say!(v, "Table"));
+    let whole = (String::new(), say!(v, "The whole database"));
     let new_name = match is_redis {
         true => (0..16).rev().map(|n| n.to_string()).find(|n| !view.databases.contains_key(n)).unwrap_or_default(),
         false => {
@@ -144,18 +138,18 @@ fn form(
             input type="hidden" name="action" value="load";
             input type="hidden" name="on" value=(on);
             @if is_listed {
-                h2 { span { (parts::named(say!(v, "From the database @", "来自数据库 @"), &[database])) } }
+                h2 { span { (parts::named(say!(v, "From the database @"), &[database])) } }
                 input type="hidden" name="database" value=(database);
-            } @else { (Field::new("database", say!(v, "Database", "数据库")).input("text", database)) }
+            } @else { (Field::new("database", say!(v, "Database")).input("text", database)) }
             @match tables {
                 _ if is_redis => {},
                 Some(all) => div translate="no" { (table.select(&Vec::from_iter([whole].into_iter().chain(all.iter().map(|one| (one.clone(), one.clone())))), "")) },
-                None => (table.hint(say!(v, "Leave it empty for the whole database.", "留空表示整个数据库。")).input("text", "")),
+                None => (table.hint(say!(v, "Leave it empty for the whole database.")).input("text", "")),
             }
-            @if servers.iter().any(|(id, _)| *id != s.id) { div translate="no" { (Field::new("server", say!(v, "Into the server", "载入到服务器")).select(servers, &s.id)) } }
-            (Field::new("new_name", if is_redis { say!(v, "Number of an empty database", "空数据库的编号") } else { say!(v, "Name of the new database", "新数据库的名称") }).input("text", &new_name))
-            p.hush { (say!(v, "A backup can hold code, which then runs in the live server. Load only one that you trust.", "备份中可能含有代码，这些代码会在正在使用的服务器中运行。请只载入您信任的备份。")) }
-            div { button { (say!(v, "Bring it back", "找回")) } }
+            @if servers.iter().any(|(id, _)| *id != s.id) { div translate="no" { (Field::new("server", say!(v, "Into the server")).select(servers, &s.id)) } }
+            (Field::new("new_name", if is_redis { say!(v, "Number of an empty database") } else { say!(v, "Name of the new database") }).input("text", &new_name))
+            p.hush { (say!(v, "A backup can hold code, which then runs in the live server. Load only one that you trust.")) }
+            div { button { (say!(v, "Bring it back")) } }
         }
     }
 }

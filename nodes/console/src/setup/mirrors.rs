@@ -8,9 +8,10 @@ use zoneward_http::api::views::SourceView;
 use zoneward_http::api::{Api, queries};
 use zoneward_ops::mirrors::{FolderState, MirrorView, MoveView};
 
-use crate::form::Field;
-use crate::parts::{back, english, heading, name, named};
-use crate::{MenuEntry, Page, PageResult, Visit, addresses};
+use crate::widgets::addresses;
+use crate::widgets::form::Field;
+use crate::widgets::parts::{back, english, heading, name, named};
+use crate::{MenuEntry, Page, PageResult, Visit};
 
 #[get("/sources/{id}/mirrors")]
 pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
@@ -20,21 +21,21 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
 
 fn state(v: &Visit, folder: &MirrorView) -> String {
     match folder.state {
-        FolderState::Filling => say!(v, "Being filled", "正在填充"),
-        FolderState::Current => say!(v, "Up to date", "已是最新"),
-        FolderState::Updating => say!(v, "Being updated", "正在更新"),
-        FolderState::Behind => say!(v, "Behind", "已落后"),
-        FolderState::Live => say!(v, "Live", "在用"),
-        FolderState::Apart => say!(v, "Apart since a takeover", "接管后已隔离"),
+        FolderState::Filling => say!(v, "Being filled"),
+        FolderState::Current => say!(v, "Up to date"),
+        FolderState::Updating => say!(v, "Being updated"),
+        FolderState::Behind => say!(v, "Behind"),
+        FolderState::Live => say!(v, "Live"),
+        FolderState::Apart => say!(v, "Apart since a takeover"),
     }
 }
 
 fn how(v: &Visit, moved: &MoveView) -> String {
     match moved.how.as_str() {
-        "switch" => say!(v, "Switch", "切换"),
-        "check" => say!(v, "Switch after failed checks", "检查失败后切换"),
-        "auto" => say!(v, "Takeover by itself", "自动接管"),
-        _ => say!(v, "Takeover", "接管"),
+        "switch" => say!(v, "Switch"),
+        "check" => say!(v, "Switch after failed checks"),
+        "auto" => say!(v, "Takeover by itself"),
+        _ => say!(v, "Takeover"),
     }
 }
 
@@ -48,7 +49,7 @@ fn folders(v: &Visit, s: &SourceView) -> Markup {
                         (state(v, folder)) " · " (name(&folder.path))
                         @if folder.state != FolderState::Live { @if let Some(at) = &folder.as_of { " · " (v.moment(at)) } }
                         @if let Some(why) = &folder.why { br; (english(v, why)) }
-                        @for path in &folder.put_aside { br; (named(say!(v, "Put aside: @", "已移到一旁：@"), &[path])) }
+                        @for path in &folder.put_aside { br; (named(say!(v, "Put aside: @"), &[path])) }
                     }
                 }
                 @for moved in &s.moves {
@@ -77,10 +78,10 @@ pub(super) fn summary(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
     let to = v.to(addresses::mirrors(&s.id));
     html! {
         @if !s.mirrors.is_empty() {
-            h2 { (say!(v, "Mirrors", "镜像")) a href=(to) { (say!(v, "Switch, take over or add", "切换、接管或添加")) } }
+            h2 { (say!(v, "Mirrors")) a href=(to) { (say!(v, "Switch, take over or add")) } }
             (folders(v, s))
         } @else if can_have_one(s) && setup.nodes.len() > 1 {
-            p { a href=(to) { (say!(v, "Keep a mirror of it on a second device", "在第二台设备上保留它的镜像")) } }
+            p { a href=(to) { (say!(v, "Keep a mirror of it on a second device")) } }
         }
     }
 }
@@ -91,14 +92,11 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView) -> Page {
     let is_live = me.is_some_and(|me| s.nodes.contains(&me.id));
     let live = s.devices.join(", ");
     let first = match can_have_one(s) {
-        true => named(say!(v, "@ is live on @", "@ 正在 @ 上使用"), &[&s.path, &live]),
-        false => named(say!(v, "@ cannot have a mirror", "@ 不能有镜像"), &[&s.path]),
+        true => named(say!(v, "@ is live on @"), &[&s.path, &live]),
+        false => named(say!(v, "@ cannot have a mirror"), &[&s.path]),
     };
-    let second = say!(
-        v,
-        "A mirror is a folder on another device that follows each backup, and can take the source's place.",
-        "镜像是另一台设备上的文件夹，它跟随每一次备份，并且可以接替备份源。"
-    );
+    let second =
+        say!(v, "A mirror is a folder on another device that follows each backup, and can take the source's place.");
     let form = |action: &str, content: Markup| {
         html! {
             form.card method="post" action=(v.to(addresses::new_job(&s.id))) { input type="hidden" name="action" value=(action); (content) }
@@ -113,37 +111,34 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView) -> Page {
             _ if is_live => {
                 @for MirrorView { device, .. } in s.mirrors.iter().filter(follows) { (form("switch", html! {
                     input type="hidden" name="to" value=(device);
-                    p { (named(say!(v, "A switch brings the last changes to @, and makes that folder live. Close whatever writes here first, unless a command is set to stop it.",
-                        "切换会把最后的更改送到 @，并启用那里的文件夹。请先关闭在这里写入的程序，除非已设置了停止它的命令。"), &[device])) }
+                    p { (named(say!(v, "A switch brings the last changes to @, and makes that folder live. Close whatever writes here first, unless a command is set to stop it."), &[device])) }
                     (companions(v, setup, s, device))
-                    div { button { (named(say!(v, "Switch to @", "切换到 @"), &[device])) } }
+                    div { button { (named(say!(v, "Switch to @"), &[device])) } }
                 })) }
-                p.hush { (say!(v, "To add a mirror or to take over, open this page in the console of that other device.", "要添加镜像或接管，请在那台设备的控制台中打开此页。")) }
+                p.hush { (say!(v, "To add a mirror or to take over, open this page in the console of that other device.")) }
             },
             None => (form("add_mirror", html! {
-                (Field::new("to", say!(v, "A new or empty folder on this device", "本设备上的新文件夹或空文件夹"))
-                    .hint(say!(v, "Its files are not encrypted.", "其中的文件不会加密。")).input("text", &s.path))
-                div { button { (say!(v, "Add this mirror", "添加此镜像")) } }
+                (Field::new("to", say!(v, "A new or empty folder on this device"))
+                    .hint(say!(v, "Its files are not encrypted.")).input("text", &s.path))
+                div { button { (say!(v, "Add this mirror")) } }
             })),
             Some(own) => {
                 @if follows(&own) { (form("takeover", html! {
-                    p { (named(say!(v, "Is @ dead? Then this device can take over. If it still works, switch in its console: that loses nothing.",
-                        "@ 坏了吗？本设备可以接管。如果它还能工作，请在它的控制台中切换，那样不会丢失任何内容。"), &[&live])) }
+                    p { (named(say!(v, "Is @ dead? Then this device can take over. If it still works, switch in its console: that loses nothing."), &[&live])) }
                     (companions(v, setup, s, &own.device))
-                    div { button { (say!(v, "Prepare the takeover", "准备接管")) } }
+                    div { button { (say!(v, "Prepare the takeover")) } }
                 })) } @else { (form("rejoin", html! {
-                    p { (named(say!(v, "@ has taken over. The folder on this device is not backed up, and may hold work that the live one lacks.",
-                        "@ 已经接管。本设备上的文件夹不再备份，其中可能有在用文件夹所没有的内容。"), &[&live])) }
-                    div { button { (say!(v, "Compare the two", "比较两者")) } }
+                    p { (named(say!(v, "@ has taken over. The folder on this device is not backed up, and may hold work that the live one lacks."), &[&live])) }
+                    div { button { (say!(v, "Compare the two")) } }
                 })) }
-                details { summary { (say!(v, "End this mirror", "停用此镜像")) } (form("remove_mirror", html! {
-                    p { (say!(v, "Its files stay, but follow no more. Its commands are forgotten.", "其中的文件会保留，但不再跟随。为它设置的命令会被清除。")) }
-                    div { button.quiet.danger { (say!(v, "End it now", "立即停用")) } }
+                details { summary { (say!(v, "End this mirror")) } (form("remove_mirror", html! {
+                    p { (say!(v, "Its files stay, but follow no more. Its commands are forgotten.")) }
+                    div { button.quiet.danger { (say!(v, "End it now")) } }
                 })) }
             },
         } }
     };
-    Page::new(MenuEntry::Setup, say!(v, "Mirrors", "镜像"), body)
+    Page::new(MenuEntry::Setup, say!(v, "Mirrors"), body)
 }
 
 /// The other sources that could make the same move. The folders of one program must move together.
@@ -152,6 +147,6 @@ fn companions(v: &Visit, setup: &Setup, s: &SourceView, to: &str) -> Markup {
         other.id != s.id && other.nodes == s.nodes && folder_on(other, to).filter(follows).is_some()
     };
     html! { @for other in setup.sources.iter().filter(can_move) {
-        label.tick { input type="checkbox" name="with" value=(other.id); span { (named(say!(v, "Move @ in the same step", "同时转移 @"), &[&other.path])) } }
+        label.tick { input type="checkbox" name="with" value=(other.id); span { (named(say!(v, "Move @ in the same step"), &[&other.path])) } }
     } }
 }

@@ -7,15 +7,15 @@ use zoneward_http::api::{Api, actions};
 use zoneward_sectors::ids::SourceId;
 use zoneward_targets::Credentials;
 
-use crate::form::{Field, Fields};
-use crate::parts::{back, choice, command, heading};
-use crate::retry::{FormRetry, untrimmed};
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::parts::{back, choice, command, heading};
+use crate::widgets::retry::{FormRetry, untrimmed};
 use crate::{MenuEntry, Page, PageResult, Visit};
 
 pub fn choices(v: &Visit) -> Markup {
     html! { ul.choices {
-        (choice(&v.to("sources/computer?kind=smb"), say!(v, "Windows PC", "Windows 电脑"), say!(v, "Through a shared folder", "通过共享文件夹")))
-        (choice(&v.to("sources/computer?kind=sftp"), say!(v, "Mac", "Mac 电脑"), say!(v, "Through Remote Login", "通过远程登录")))
+        (choice(&v.to("sources/computer?kind=smb"), say!(v, "Windows PC"), say!(v, "Through a shared folder")))
+        (choice(&v.to("sources/computer?kind=sftp"), say!(v, "Mac"), say!(v, "Through Remote Login")))
     } }
 }
 
@@ -50,17 +50,17 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 fn steps(v: &Visit, is_mac: bool) -> Markup {
     html! { div.card { ol.steps {
         @if is_mac {
-            li { (say!(v, "On the Mac, open System Settings, General, Sharing. Switch Remote Login on, and allow full disk access for remote users there.", "在 Mac 上打开“系统设置”>“通用”>“共享”。打开“远程登录”，并在那里允许远程用户对磁盘进行完全访问。")) }
+            li { (say!(v, "On the Mac, open System Settings, General, Sharing. Switch Remote Login on, and allow full disk access for remote users there.")) }
             li {
-                p { (say!(v, "Type this in its Terminal. It makes a key that can only read files, and prints the two keys for this page.", "在它的“终端”里输入下面的命令。它会生成一把只能读取文件的密钥，并显示本页需要的两把密钥。")) }
+                p { (say!(v, "Type this in its Terminal. It makes a key that can only read files, and prints the two keys for this page.")) }
                 (command(v, MAKE_KEY))
             }
         } @else {
-            li { (say!(v, "On the PC, make a local account with a long password, only for the backups.", "在那台电脑上新建一个本地账户，设一个长密码，专门用于备份。")) }
-            li { (say!(v, "Right-click the folder, and choose Properties, Sharing, Share. Let that account read it.", "右键单击文件夹，选择“属性”>“共享”>“共享”，允许该账户读取。")) }
-            li { (say!(v, "In its Settings, under Network & internet, make your home network private. On a public one, Windows does not answer.", "在它的“设置”>“网络和 Internet”里，把家里的网络设为“专用网络”。在“公用网络”上 Windows 不会应答。")) }
+            li { (say!(v, "On the PC, make a local account with a long password, only for the backups.")) }
+            li { (say!(v, "Right-click the folder, and choose Properties, Sharing, Share. Let that account read it.")) }
+            li { (say!(v, "In its Settings, under Network & internet, make your home network private. On a public one, Windows does not answer.")) }
         }
-        li { (say!(v, "Leave it on while you add it here.", "在这里添加时，请让它保持开机。")) }
+        li { (say!(v, "Leave it on while you add it here.")) }
     } } }
 }
 
@@ -68,29 +68,28 @@ const MAKE_KEY: &str = r#"mkdir -p ~/.ssh; cd ~/.ssh; ssh-keygen -q -t ed25519 -
 
 /// Secrets are never shown again.
 pub fn page(v: &Visit, is_mac: bool, retry: &FormRetry) -> Page {
-    let title =
-        if is_mac { say!(v, "Add a Mac", "添加 Mac") } else { say!(v, "Add a Windows PC", "添加 Windows 电脑") };
+    let title = if is_mac { say!(v, "Add a Mac") } else { say!(v, "Add a Windows PC") };
     let example = if is_mac { "bo-mac.local/Users/bo" } else { r"\\ann-laptop.local\Users\Ann" };
-    let hint = |example| html! { (say!(v, "For example ", "例如 ")) (crate::parts::name(example)) };
+    let hint = |example| html! { (say!(v, "For example ")) (crate::widgets::parts::name(example)) };
     let body = html! {
-        (back(v, "sources/new", say!(v, "Another folder", "选择其他文件夹")))
-        (heading(&title, say!(v, "This device fetches its files whenever it is awake. Nothing is installed there, and it gets no key to the backups.", "只要那台电脑醒着，本设备就会去取它的文件。那里不用安装任何东西，它也得不到备份的密钥。")))
+        (back(v, "sources/new", say!(v, "Another folder")))
+        (heading(&title, say!(v, "This device fetches its files whenever it is awake. Nothing is installed there, and it gets no key to the backups.")))
         (retry.notice(v, &["path", "from"]))
         (steps(v, is_mac))
         form.card method="post" action=(v.to("sources/computer")) autocomplete="off" {
             input type="hidden" name="kind" value=(if is_mac { "sftp" } else { "smb" });
-            (Field::new("path", say!(v, "A name for it", "给它起个名字")).hint(hint(if is_mac { "bo-mac" } else { "ann-laptop" }))
-                .fault(retry.plain_fault("path", say!(v, "Use only letters, digits and dashes.", "只能使用字母、数字和连字符。"))).input("text", &retry.value("path", "")))
-            (Field::new("from", say!(v, "The computer and its folder", "电脑及其文件夹")).hint(hint(example))
-                .fault(retry.plain_fault("from", say!(v, "Write it as in the example.", "请照示例填写。"))).input("text", &retry.value("from", "")))
-            (Field::new("user", say!(v, "User name", "用户名")).input("text", &retry.value("user", "")))
+            (Field::new("path", say!(v, "A name for it")).hint(hint(if is_mac { "bo-mac" } else { "ann-laptop" }))
+                .fault(retry.plain_fault("path", say!(v, "Use only letters, digits and dashes."))).input("text", &retry.value("path", "")))
+            (Field::new("from", say!(v, "The computer and its folder")).hint(hint(example))
+                .fault(retry.plain_fault("from", say!(v, "Write it as in the example."))).input("text", &retry.value("from", "")))
+            (Field::new("user", say!(v, "User name")).input("text", &retry.value("user", "")))
             @if is_mac {
-                (Field::new("host_key", say!(v, "The line that begins with ssh-ed25519", "以 ssh-ed25519 开头的那一行")).lines(&retry.value("host_key", "")))
-                (Field::new("private_key", say!(v, "The lines from BEGIN to END", "从 BEGIN 到 END 的各行")).lines(""))
+                (Field::new("host_key", say!(v, "The line that begins with ssh-ed25519")).lines(&retry.value("host_key", "")))
+                (Field::new("private_key", say!(v, "The lines from BEGIN to END")).lines(""))
             } @else {
-                (Field::new("password", say!(v, "Password", "密码")).input("password", ""))
+                (Field::new("password", say!(v, "Password")).input("password", ""))
             }
-            div { button { (say!(v, "Add this computer", "添加这台电脑")) } }
+            div { button { (say!(v, "Add this computer")) } }
         }
     };
     retry.finish(Page::new(MenuEntry::Setup, title, body))

@@ -6,11 +6,12 @@ use maud::{Markup, html};
 use zoneward_http::api::actions::drafts;
 use zoneward_http::api::{Api, Problem};
 
-use crate::form::{Field, Fields};
-use crate::parts::{back, choice, heading, name};
-use crate::retry::FormRetry;
 use crate::visit::encoded;
-use crate::{MenuEntry, Page, PageResult, Visit, addresses};
+use crate::widgets::addresses;
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::parts::{back, choice, heading, name};
+use crate::widgets::retry::FormRetry;
+use crate::{MenuEntry, Page, PageResult, Visit};
 
 pub struct Provider {
     id: &'static str,
@@ -90,18 +91,18 @@ impl Provider {
 
     fn title(&self, v: &Visit) -> Markup {
         match self.id {
-            "webdav" => html! { (say!(v, "A NAS, by WebDAV", "NAS（通过 WebDAV）")) },
-            "sftp" => html! { (say!(v, "A NAS or server, by SSH", "NAS 或服务器（通过 SSH）")) },
-            "s3" => html! { (say!(v, "Another S3 store", "其他 S3 存储")) },
+            "webdav" => html! { (say!(v, "A NAS, by WebDAV")) },
+            "sftp" => html! { (say!(v, "A NAS or server, by SSH")) },
+            "s3" => html! { (say!(v, "Another S3 store")) },
             _ => name(self.brand),
         }
     }
 
     fn needs(&self, v: &Visit) -> String {
         match self.address.split(':').next() {
-            Some("s3") => say!(v, "Needs a private bucket, and a key for it", "需要一个私有存储桶及其密钥"),
-            Some("sftp") => say!(v, "Needs a user with an SSH key", "需要一个带 SSH 密钥的用户"),
-            _ => say!(v, "Needs a user and a password", "需要用户名和密码"),
+            Some("s3") => say!(v, "Needs a private bucket, and a key for it"),
+            Some("sftp") => say!(v, "Needs a user with an SSH key"),
+            _ => say!(v, "Needs a user and a password"),
         }
     }
 
@@ -131,7 +132,7 @@ impl Provider {
 pub fn list(v: &Visit) -> Markup {
     html! {
         section {
-            h2 { (say!(v, "A NAS or online storage", "NAS 或网上的存储")) }
+            h2 { (say!(v, "A NAS or online storage")) }
             ul.choices { @for p in &ALL { (choice(&v.to(format!("providers/{}", p.id)), p.title(v), p.needs(v))) } }
         }
     }
@@ -154,37 +155,35 @@ pub async fn begin(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -
 pub fn page(v: &Visit, provider: &Provider, retry: &FormRetry) -> Page {
     let field = |(field, example): &(&str, &str)| {
         let label = match *field {
-            "server" => say!(v, "Server", "服务器"),
-            "region" => say!(v, "Region", "地域"),
-            "account" => say!(v, "Account ID", "账户 ID"),
-            "bucket" => say!(v, "Bucket", "存储桶"),
-            "user" => say!(v, "User", "用户名"),
-            _ => say!(v, "Folder", "文件夹"),
+            "server" => say!(v, "Server"),
+            "region" => say!(v, "Region"),
+            "account" => say!(v, "Account ID"),
+            "bucket" => say!(v, "Bucket"),
+            "user" => say!(v, "User"),
+            _ => say!(v, "Folder"),
         };
         let fault = match *field {
-            "server" => say!(
-                v,
-                "Give only the server's name and port, like the example. Plain http is not offered here.",
-                "请像示例那样，只填写服务器的名称和端口。这里不支持未加密的 http。"
-            ),
-            _ => say!(v, "Fill this in like the example.", "请参照示例填写。"),
+            "server" => {
+                say!(v, "Give only the server's name and port, like the example. Plain http is not offered here.")
+            }
+            _ => say!(v, "Fill this in like the example."),
         };
         Field::new(field, label)
-            .hint(html! { (say!(v, "For example ", "例如 ")) (name(example)) })
+            .hint(html! { (say!(v, "For example ")) (name(example)) })
             .fault(retry.plain_fault(field, fault))
             .input("text", &retry.value(field, ""))
     };
     let names: Vec<_> = provider.fields.iter().map(|(field, _)| *field).collect();
     let body = html! {
-        (back(v, "targets/new", say!(v, "Another place", "换一个位置")))
-        (heading(provider.title(v), say!(v, "{needs}. The next page asks for that, and tests it.", "{needs}。下一页会询问并测试。", needs = provider.needs(v))))
+        (back(v, "targets/new", say!(v, "Another place")))
+        (heading(provider.title(v), say!(v, "{needs}. The next page asks for that, and tests it.", needs = provider.needs(v))))
         (retry.notice(v, &names))
         form.card method="post" action=(v.to(format!("providers/{}", provider.id))) autocomplete="off" {
             @for one in provider.fields { (field(one)) }
-            div { button { (say!(v, "Go on", "继续")) } }
+            div { button { (say!(v, "Go on")) } }
         }
     };
-    retry.finish(Page::new(MenuEntry::Setup, say!(v, "Add a target", "添加备份目标"), body))
+    retry.finish(Page::new(MenuEntry::Setup, say!(v, "Add a target"), body))
 }
 
 #[cfg(test)]

@@ -6,15 +6,15 @@ use maud::{Markup, html};
 use zoneward_http::api::actions::schedules::{DrillPlan, NewSchedule};
 use zoneward_http::api::actions::{self, ChangeBasis};
 use zoneward_http::api::queries::setup::Setup;
-use zoneward_http::api::schedules::ScheduleView;
+use zoneward_http::api::routes::schedules::ScheduleView;
 use zoneward_http::api::{Api, Problem, queries};
-use zoneward_ops::Asker;
+use zoneward_ops::Caller;
 
 use super::up;
-use crate::form::{Field, Fields};
-use crate::parts::{self, Tone, callout, heading, name, on_devices};
-use crate::retry::{FormRetry, with_stored};
 use crate::visit::encoded;
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::parts::{self, StatusColor, callout, heading, name, on_devices};
+use crate::widgets::retry::{FormRetry, with_stored};
 use crate::{MenuEntry, Page, PageResult, Visit};
 
 /// The name of the schedule that a zone without one gets.
@@ -55,32 +55,31 @@ impl Recurrence {
 }
 
 fn weekly(v: &Visit, day: u8) -> String {
-    let days =
-        say!(v, "Sunday Monday Tuesday Wednesday Thursday Friday Saturday", "周日 周一 周二 周三 周四 周五 周六");
-    say!(v, "Every {day}", "每{day}", day = days.split(' ').nth(day.into()).unwrap_or_default())
+    let days = say!(v, "Sunday Monday Tuesday Wednesday Thursday Friday Saturday");
+    say!(v, "Every {day}", day = days.split(' ').nth(day.into()).unwrap_or_default())
 }
 
 fn in_words(v: &Visit, s: &ScheduleView) -> Markup {
     html! {
         @match Recurrence::of(&s.cron) {
-            _ if s.paused => (say!(v, "Only when you ask", "仅手动")),
-            Some(Recurrence::Hourly { .. }) => (say!(v, "Every hour", "每小时")),
-            Some(Recurrence::Daily { hour, minute }) => (say!(v, "Every day at {hour:02}:{minute:02}", "每天 {hour:02}:{minute:02}")),
-            Some(Recurrence::Weekly { day, hour, minute }) => (say!(v, "{day} at {hour:02}:{minute:02}", "{day} {hour:02}:{minute:02}", day = weekly(v, day))),
-            None => { (say!(v, "By the cron line ", "按 cron 表达式 ")) code translate="no" { (s.cron) } }
+            _ if s.paused => (say!(v, "Only when you ask")),
+            Some(Recurrence::Hourly { .. }) => (say!(v, "Every hour")),
+            Some(Recurrence::Daily { hour, minute }) => (say!(v, "Every day at {hour:02}:{minute:02}")),
+            Some(Recurrence::Weekly { day, hour, minute }) => (say!(v, "{day} at {hour:02}:{minute:02}", day = weekly(v, day))),
+            None => { (say!(v, "By the cron line ")) code translate="no" { (s.cron) } }
         }
     }
 }
 
 fn note(v: &Visit, s: &ScheduleView) -> Markup {
     html! {
-        @if s.drill.is_some() { (say!(v, "Drills only, no backups", "仅演练，不做备份")) " · " }
-        @if s.sources.is_empty() { (say!(v, "All sources", "所有备份源")) } @else { (v.many(s.sources.len() as u64, "source", "sources", "个备份源")) }
+        @if s.drill.is_some() { (say!(v, "Drills only, no backups")) " · " }
+        @if s.sources.is_empty() { (say!(v, "All sources")) } @else { (v.many(s.sources.len() as u64, "source", "sources")) }
         @if let Some(zone) = &s.time_zone { " · " (name(zone)) }
         @match (s.state.as_str(), &s.at) {
-            ("next", Some(at)) => { " · " (say!(v, "next: {at}", "下次：{at}", at = v.when(at))) }
-            ("waits", Some(at)) => { " · " (say!(v, "due since {at}", "自{at} 起等待开始", at = v.when(at))) }
-            ("unreadable", _) => { " · " (say!(v, "this line never comes", "此表达式永远不会触发")) }
+            ("next", Some(at)) => { " · " (say!(v, "next: {at}", at = v.when(at))) }
+            ("waits", Some(at)) => { " · " (say!(v, "due since {at}", at = v.when(at))) }
+            ("unreadable", _) => { " · " (say!(v, "this line never comes")) }
             _ => {}
         }
     }
@@ -89,7 +88,7 @@ fn note(v: &Visit, s: &ScheduleView) -> Markup {
 pub fn list(v: &Visit, setup: &Setup) -> Markup {
     let change = |schedule: &str| {
         html! {
-            td { a href=(v.to(format!("schedule?name={}", encoded(schedule)))) { (say!(v, "Change", "更改")) span.unseen { " " (name(schedule)) } } }
+            td { a href=(v.to(format!("schedule?name={}", encoded(schedule)))) { (say!(v, "Change")) span.unseen { " " (name(schedule)) } } }
         }
     };
     let backups: Vec<_> = setup.schedules.iter().filter(|s| !s.paused && s.drill.is_none()).collect();
@@ -98,13 +97,13 @@ pub fn list(v: &Visit, setup: &Setup) -> Markup {
     let left_out: Vec<_> = setup.sources.iter().filter(|s| is_left_out(&s.id)).map(|s| s.path.as_str()).collect();
     html! {
         section #schedules data-live {
-            h2 { (say!(v, "When backups run", "备份时间")) a href=(v.to("schedule?new")) { (say!(v, "Add a time", "添加时间")) } }
+            h2 { (say!(v, "When backups run")) a href=(v.to("schedule?new")) { (say!(v, "Add a time")) } }
             table.entries { tbody {
                 @for s in &setup.schedules { tr { th scope="row" { strong { (in_words(v, s)) } span.hush { (note(v, s)) } } (change(&s.name)) } }
-                @if setup.schedules.is_empty() { tr { th scope="row" { strong { (say!(v, "Only when you ask", "仅手动")) } } (change(FIRST)) } }
+                @if setup.schedules.is_empty() { tr { th scope="row" { strong { (say!(v, "Only when you ask")) } } (change(FIRST)) } }
             } }
-            @if !left_out.is_empty() { (callout(Tone::Warn, html! {
-                p { (say!(v, "No schedule covers these, so they are backed up only when you ask: ", "没有计划包含以下内容，只有您要求时才会备份：")) (name(left_out.join(", "))) }
+            @if !left_out.is_empty() { (callout(StatusColor::Warn, html! {
+                p { (say!(v, "No schedule covers these, so they are backed up only when you ask: ")) (name(left_out.join(", "))) }
             })) }
         }
     }
@@ -121,13 +120,15 @@ pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 
 #[post("/schedule/remove")]
 pub async fn remove(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
-    actions::schedules::remove(&api, Asker::Browser, &schedule_name(&fields), ChangeBasis::Form(&fields.text("seen")))
+    actions::schedules::remove(&api, Caller::Browser, &schedule_name(&fields), ChangeBasis::Form(&fields.text("seen")))
         .await?;
     Ok(v.redirect("setup#schedules"))
 }
 
 fn schedule_name(fields: &Fields) -> String {
-    Some(crate::retry::untrimmed(fields, "name")).filter(|name| !name.is_empty()).unwrap_or_else(|| FIRST.into())
+    Some(crate::widgets::retry::untrimmed(fields, "name"))
+        .filter(|name| !name.is_empty())
+        .unwrap_or_else(|| FIRST.into())
 }
 
 #[post("/schedule")]
@@ -137,7 +138,7 @@ pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     let saved = async {
         let old = queries::setup::setup(&api).await?.schedules.into_iter().find(|s| s.name == schedule);
         let basis = (!seen.is_empty()).then_some(ChangeBasis::Form(&seen));
-        actions::schedules::put(&api, Asker::Browser, &schedule, basis, typed(&fields, old)?).await
+        actions::schedules::put(&api, Caller::Browser, &schedule, basis, typed(&fields, old)?).await
     };
     match saved.await {
         Ok(_) => Ok(v.redirect("setup#schedules")),
@@ -187,7 +188,7 @@ fn typed(fields: &Fields, old: Option<ScheduleView>) -> Result<NewSchedule, Prob
 /// `drills`: a new schedule is meant for drills.
 pub fn page(v: &Visit, setup: &Setup, schedule: &str, drills: bool, retry: &FormRetry) -> Page {
     let old = setup.schedules.iter().find(|s| s.name == schedule);
-    let title = say!(v, "When should backups run?", "什么时候备份？");
+    let title = say!(v, "When should backups run?");
     let (every, at) = match old.map(|s| Recurrence::of(&s.cron)) {
         None => ("day".to_owned(), (1, 0)),
         Some(Some(Recurrence::Daily { hour, minute })) => ("day".into(), (hour, minute)),
@@ -196,55 +197,47 @@ pub fn page(v: &Visit, setup: &Setup, schedule: &str, drills: bool, retry: &Form
         Some(None) => ("line".into(), (1, 0)),
     };
     let every = if old.is_some_and(|s| s.paused) { "never".into() } else { every };
-    let mut everies =
-        vec![("hour".into(), say!(v, "Every hour", "每小时")), ("day".into(), say!(v, "Every day", "每天"))];
+    let mut everies = vec![("hour".into(), say!(v, "Every hour")), ("day".into(), say!(v, "Every day"))];
     everies.extend([1, 2, 3, 4, 5, 6, 0].map(|day| (day.to_string(), weekly(v, day))));
-    everies.push(("never".into(), say!(v, "Only when I ask", "仅手动")));
+    everies.push(("never".into(), say!(v, "Only when I ask")));
     let drills = old.map_or(drills, |s| s.drill.is_some());
-    let works = [
-        ("backups".into(), say!(v, "Backups", "备份")),
-        ("drills".into(), say!(v, "Drills of databases and machines", "演练数据库和虚拟机")),
-    ];
+    let works =
+        [("backups".into(), say!(v, "Backups")), ("drills".into(), say!(v, "Drills of databases and machines"))];
     let has = |id: &String| retry.has_value("source", id, "lists_sources", old.is_some_and(|s| s.sources.contains(id)));
     let own = old.filter(|s| Recurrence::of(&s.cron).is_none());
-    everies
-        .extend(own.map(|s| ("line".into(), say!(v, "As it is set: {line}", "保持现有设置：{line}", line = s.cron))));
+    everies.extend(own.map(|s| ("line".into(), say!(v, "As it is set: {line}", line = s.cron))));
     let idle = old.map_or(0, |s| s.idle_wait_minutes);
-    let wait = |minutes: u32| say!(v, "For up to {span}", "最多等 {span}", span = v.span(u64::from(minutes) * 60));
-    let waits = vec![
-        ("0".into(), say!(v, "No, begin at once", "不等，立即开始")),
-        ("30".into(), wait(30)),
-        ("360".into(), wait(360)),
-    ];
+    let wait = |minutes: u32| say!(v, "For up to {span}", span = v.span(u64::from(minutes) * 60));
+    let waits = vec![("0".into(), say!(v, "No, begin at once")), ("30".into(), wait(30)), ("360".into(), wait(360))];
     let body = html! {
         (up(v))
-        (heading(&title, say!(v, "A device that is off at that time catches up when it is back.", "届时关机的设备会在开机后补做备份。")))
+        (heading(&title, say!(v, "A device that is off at that time catches up when it is back.")))
         (retry.notice(v, &["at"]))
         form.card method="post" action=(v.to("schedule")) {
             input type="hidden" name="name" value=(schedule);
             (retry.seen(old.map_or("", |s| &s.seen)))
-            (Field::new("every", say!(v, "How often", "频率")).select(&everies, &retry.value("every", every)))
-            (Field::new("at", say!(v, "Time of day", "时间"))
-                .fault(retry.plain_fault("at", say!(v, "Give a time, such as 01:30.", "请填写时间，例如 01:30。")))
+            (Field::new("every", say!(v, "How often")).select(&everies, &retry.value("every", every)))
+            (Field::new("at", say!(v, "Time of day"))
+                .fault(retry.plain_fault("at", say!(v, "Give a time, such as 01:30.")))
                 .input("time", &retry.value("at", format!("{:02}:{:02}", at.0, at.1))))
-            (Field::new("idle", say!(v, "Wait while a device is busy", "设备繁忙时等待"))
+            (Field::new("idle", say!(v, "Wait while a device is busy"))
                 .select(&with_stored(waits, &idle.to_string(), wait(idle)), &retry.value("idle", idle)))
             @if setup.can_drill || drills {
-                (Field::new("does", say!(v, "It makes", "任务")).select(&works, &retry.value("does", if drills { "drills" } else { "backups" })))
+                (Field::new("does", say!(v, "It makes")).select(&works, &retry.value("does", if drills { "drills" } else { "backups" })))
             }
             @if setup.sources.len() > 1 { fieldset.stack {
-                legend { (say!(v, "Only these sources", "仅限这些备份源")) }
+                legend { (say!(v, "Only these sources")) }
                 input type="hidden" name="lists_sources";
-                p.hush { (say!(v, "With none ticked it takes all, also those that you add later.", "都不勾选表示全部，包括以后添加的。")) }
+                p.hush { (say!(v, "With none ticked it takes all, also those that you add later.")) }
                 @for s in &setup.sources { label.tick {
                     input type="checkbox" name="source" value=(s.id) checked[has(&s.id)];
                     span { (name(&s.path)) (on_devices(v, &s.devices)) }
                 } }
             } }
-            div { button { (say!(v, "Save", "保存")) } }
+            div { button { (say!(v, "Save")) } }
         }
         @if setup.schedules.len() > 1 { @if let Some(s) = old {
-            (parts::post(v, "schedule/remove", say!(v, "Remove this time", "移除此时间"), true, &[("name", &s.name), ("seen", &s.seen)]))
+            (parts::post(v, "schedule/remove", say!(v, "Remove this time"), true, &[("name", &s.name), ("seen", &s.seen)]))
         } }
     };
     retry.finish(Page::new(MenuEntry::Setup, title, body))

@@ -3,25 +3,26 @@
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
 use maud::{Markup, html};
-use zoneward_consensus::model::RefusedSource;
-use zoneward_consensus::workloads::{Protocol, Workload};
 use zoneward_http::api::actions::sources::SourcePatch;
 use zoneward_http::api::actions::{self, ChangeBasis};
 use zoneward_http::api::queries::setup::{Allowed, Setup};
 use zoneward_http::api::views::SourceView;
 use zoneward_http::api::{Api, queries};
-use zoneward_ops::Asker;
+use zoneward_model::records::RefusedSource;
+use zoneward_model::sources::workloads::{Protocol, Workload};
+use zoneward_ops::Caller;
 use zoneward_ops::errors::typed;
-use zoneward_ops::units::bytes;
+use zoneward_ops::text::units::bytes;
 use zoneward_zone::errors::ZoneError;
 
 use super::source_settings::SourceSettingsForm;
-use super::{mirrors, states, up, way_back};
-use crate::form::Fields;
-use crate::parts::{self, Tone, callout, command, english, figure, name, named};
-use crate::retry::{self, FormRetry};
+use super::{mirrors, restore_options, states, up};
 use crate::visit::encoded;
-use crate::{MenuEntry, Page, PageResult, Visit, addresses, jobs};
+use crate::widgets::addresses;
+use crate::widgets::form::Fields;
+use crate::widgets::parts::{self, StatusColor, callout, command, english, figure, name, named};
+use crate::widgets::retry::{self, FormRetry};
+use crate::{MenuEntry, Page, PageResult, Visit, jobs};
 
 #[get("/sources/{id}")]
 pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
@@ -53,7 +54,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
             nodes: None,
             targets: None,
         };
-        actions::sources::change(&api, Asker::Browser, &id, ChangeBasis::Form(&fields.text("seen")), patch).await
+        actions::sources::change(&api, Caller::Browser, &id, ChangeBasis::Form(&fields.text("seen")), patch).await
     };
     match saved.await {
         Ok(_) => Ok(v.redirect(format!("sources/{id}?saved#settings"))),
@@ -63,7 +64,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 
 #[post("/sources/{id}/allow")]
 pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
-    match actions::sources::allow(&api, Asker::Browser, &id, ChangeBasis::Form(&fields.text("seen"))).await {
+    match actions::sources::allow(&api, Caller::Browser, &id, ChangeBasis::Form(&fields.text("seen"))).await {
         Ok(()) => Ok(v.redirect(format!("sources/{id}"))),
         Err(problem) => draw(&api, &v, &id, FormRetry::of(fields, problem)).await,
     }
@@ -71,7 +72,7 @@ pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -
 
 #[post("/sources/{id}/remove")]
 pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
-    match actions::sources::remove(&api, Asker::Browser, &id, ChangeBasis::Form(&fields.text("seen"))).await {
+    match actions::sources::remove(&api, Caller::Browser, &id, ChangeBasis::Form(&fields.text("seen"))).await {
         Ok(_) => Ok(v.redirect("setup")),
         Err(problem) => draw(&api, &v, &id, FormRetry::of(fields, problem)).await,
     }
@@ -79,7 +80,7 @@ pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
 
 pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &FormRetry) -> Page {
     let here = format!("sources/{}", s.id);
-    let now = parts::post(v, "backups", say!(v, "Back up now", "立即备份"), false, &[("source", &s.id)]);
+    let now = parts::post(v, "backups", say!(v, "Back up now"), false, &[("source", &s.id)]);
     let title = s.path.rsplit('/').find(|part| !part.is_empty()).unwrap_or(&s.path);
     let title = if s.kind == "folder" { title } else { &s.path };
     let body = html! {
@@ -88,23 +89,23 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
         (retry.notice(v, &["excludes"]))
         div #asks .stack data-live { (consent(v, s, allowed)) (refusal(v, s)) (states::troubles(v, setup, &s.id)) }
         section #facts data-live { (figures(v, setup, s)) (facts(v, setup, s)) }
-        section #back data-live { (way_back::section(v, s)) (jobs::list(v, &setup.jobs, Some(&s.id))) }
+        section #back data-live { (restore_options::section(v, s)) (jobs::list(v, &setup.jobs, Some(&s.id))) }
         section #mirrors data-live { (mirrors::summary(v, setup, s)) }
         section #settings {
-            h2 { (say!(v, "Settings", "选项")) }
+            h2 { (say!(v, "Settings")) }
             form.card method="post" action=(v.to(&here)) {
                 (retry.seen(&s.seen))
                 (SourceSettingsForm::of(s).fields(v, retry))
-                @for warning in &s.warnings { (callout(Tone::Warn, html! { p { (english(v, warning)) } })) }
+                @for warning in &s.warnings { (callout(StatusColor::Warn, html! { p { (english(v, warning)) } })) }
                 (retry::save(v))
             }
         }
         section #removal data-live {
-            h2 { (say!(v, "Stop backing it up", "不再备份")) }
+            h2 { (say!(v, "Stop backing it up")) }
             form.card.last method="post" action=(v.to(format!("{here}/remove"))) {
                 input type="hidden" name="seen" value=(s.seen);
-                p { (say!(v, "Its data is not touched, and any backups of it stay. You can add it again.", "其中的数据不受影响，已有的备份也会保留。以后可以重新添加。")) }
-                button.quiet.danger { (say!(v, "Remove this source", "移除此备份源")) }
+                p { (say!(v, "Its data is not touched, and any backups of it stay. You can add it again.")) }
+                button.quiet.danger { (say!(v, "Remove this source")) }
             }
         }
     };
@@ -113,7 +114,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
 
 /// The devices that read a source.
 pub fn devices(v: &Visit, s: &SourceView) -> Markup {
-    html! { @if s.devices.is_empty() { (say!(v, "Any device", "任一设备")) } @else { (name(s.devices.join(", "))) } }
+    html! { @if s.devices.is_empty() { (say!(v, "Any device")) } @else { (name(s.devices.join(", "))) } }
 }
 
 /// Asks for the consent of the device that is to read the source.
@@ -122,35 +123,35 @@ fn consent(v: &Visit, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
     let content = match allowed {
         Some(false) | None if s.kind != "folder" && (allowed.is_some() || refused || s.last_success.is_none()) => {
             html! {
-                p { (named(say!(v, "It is read only after somebody has typed this on @:", "只有在 @ 上输入此命令之后，才会读取它："), &[s.devices.join(", ").as_str()])) }
-                (command(v, &format!("zoneward source allow {}", typed(&s.path))))
+                p { (named(say!(v, "It is read only after somebody has typed this on @:"), &[s.devices.join(", ").as_str()])) }
+                (command(v, t!("zoneward source allow {}", typed(&s.path))))
             }
         }
         Some(false) => html! {
-            p { (say!(v, "This device does not read the folder until you allow it.", "在您允许之前，本设备不会读取此文件夹。")) }
-            (parts::post(v, &format!("sources/{}/allow", s.id), say!(v, "Allow it on this device", "在本设备上允许"), false, &[("seen", &s.seen)]))
+            p { (say!(v, "This device does not read the folder until you allow it.")) }
+            (parts::post(v, &format!("sources/{}/allow", s.id), say!(v, "Allow it on this device"), false, &[("seen", &s.seen)]))
         },
         None if refused || s.last_success.is_none() => html! {
-            p { (named(say!(v, "@ reads the folder only after somebody allows it there. If nobody has yet, type this on @:", "只有在 @ 上获准后，它才会读取此文件夹。如果还没有允许过，请在 @ 上输入："), &[s.devices.join(", ").as_str(); 2])) }
-            (command(v, &format!("zoneward source allow {}", typed(&s.path))))
+            p { (named(say!(v, "@ reads the folder only after somebody allows it there. If nobody has yet, type this on @:"), &[s.devices.join(", ").as_str(); 2])) }
+            (command(v, t!("zoneward source allow {}", typed(&s.path))))
         },
         _ => return html! {},
     };
-    callout(Tone::Warn, content)
+    callout(StatusColor::Warn, content)
 }
 
 fn refusal(v: &Visit, s: &SourceView) -> Markup {
     let Some(r) = s.refused.as_ref().filter(|r| r.result_code != ZoneError::PATH_NOT_ALLOWED) else { return html! {} };
     callout(
-        Tone::Bad,
+        StatusColor::Bad,
         html! {
             p { (parts::english_sentence(v, &r.why)) }
             @if [RefusedSource::EMPTY, RefusedSource::MOVED].contains(&r.result_code) {
                 @if s.kind == "folder" {
-                    p { (say!(v, "Is its disk plugged in? If the folder is meant to be as it is now, type this once:", "它所在的磁盘接好了吗？如果文件夹现在的样子正是您想要的，请输入一次：")) }
-                } @else { p { (say!(v, "If that is as it should be, type this once:", "如果这正是您想要的，请输入一次：")) } }
-                (command(v, &format!("zoneward backup --allow-empty {}", typed(&s.name))))
-                p { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (say!(v, "If its files are lost, restore them", "如果其中的文件已丢失，请恢复它们")) } }
+                    p { (say!(v, "Is its disk plugged in? If the folder is meant to be as it is now, type this once:")) }
+                } @else { p { (say!(v, "If that is as it should be, type this once:")) } }
+                (command(v, t!("zoneward backup --allow-empty {}", typed(&s.name))))
+                p { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (say!(v, "If its files are lost, restore them")) } }
             }
         },
     )
@@ -162,32 +163,32 @@ fn figures(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
     let present = s.copies_present.unwrap_or(0);
     let wanted = u64::from(s.copies_wanted);
     let copies = match present {
-        _ if present >= wanted => say!(v, "Each on a different target", "分别位于不同的备份目标"),
-        _ if present < setup.targets.len() as u64 => say!(v, "The others are still to be made", "其余副本尚待生成"),
-        _ => say!(v, "Another target would give one more", "再加一个备份目标即可多一份"),
+        _ if present >= wanted => say!(v, "Each on a different target"),
+        _ if present < setup.targets.len() as u64 => say!(v, "The others are still to be made"),
+        _ => say!(v, "Another target would give one more"),
     };
     let has_files = matches!(s.workload(), None | Some(Workload::Docker | Workload::Remote(_)));
-    let files = if has_files { s.files.map(|n| v.many(n, "file", "files", "个文件")) } else { None };
+    let files = if has_files { s.files.map(|n| v.many(n, "file", "files")) } else { None };
     html! {
         dl.figures {
-            (figure(say!(v, "Last backup", "上次备份"), v.moment(at), v.ago(at)))
-            (figure(say!(v, "Size", "大小"), bytes(size), files.unwrap_or_default()))
-            (figure(say!(v, "Copies", "副本"), say!(v, "{present} of {wanted}", "{present} / {wanted} 份"), copies))
+            (figure(say!(v, "Last backup"), v.moment(at), v.ago(at)))
+            (figure(say!(v, "Size"), bytes(size), files.unwrap_or_default()))
+            (figure(say!(v, "Copies"), say!(v, "{present} of {wanted}"), copies))
         }
     }
 }
 
 fn kind(v: &Visit, s: &SourceView) -> String {
     match s.workload() {
-        None if s.kind == "bucket" => say!(v, "Bucket", "存储桶"),
-        None => say!(v, "Folder", "文件夹"),
-        Some(Workload::Stream) => say!(v, "Stream", "数据流"),
-        Some(Workload::Docker) => say!(v, "Project or volume", "项目或卷"),
-        Some(Workload::Database(_)) => say!(v, "Database server", "数据库服务器"),
-        Some(Workload::Disk) => say!(v, "Disk", "磁盘"),
-        Some(Workload::Vm) => say!(v, "Virtual machine", "虚拟机"),
-        Some(Workload::Remote(Protocol::Rclone)) => say!(v, "Cloud drive", "网盘"),
-        Some(Workload::Remote(_)) => say!(v, "Another computer", "另一台电脑"),
+        None if s.kind == "bucket" => say!(v, "Bucket"),
+        None => say!(v, "Folder"),
+        Some(Workload::Stream) => say!(v, "Stream"),
+        Some(Workload::Docker) => say!(v, "Project or volume"),
+        Some(Workload::Database(_)) => say!(v, "Database server"),
+        Some(Workload::Disk) => say!(v, "Disk"),
+        Some(Workload::Vm) => say!(v, "Virtual machine"),
+        Some(Workload::Remote(Protocol::Rclone)) => say!(v, "Cloud drive"),
+        Some(Workload::Remote(_)) => say!(v, "Another computer"),
     }
 }
 
@@ -196,39 +197,39 @@ fn facts(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
         div.card { dl.facts {
             dt { (kind(v, s)) }
             dd { @if s.last_success.is_some() { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (name(&s.path)) } } @else { (name(&s.path)) } }
-            dt { (say!(v, "Device", "设备")) } dd { (devices(v, s)) }
-            @if let Some(from) = &s.from { dt { (say!(v, "Address", "地址")) } dd { (name(from)) } }
+            dt { (say!(v, "Device")) } dd { (devices(v, s)) }
+            @if let Some(from) = &s.from { dt { (say!(v, "Address")) } dd { (name(from)) } }
             @if matches!(s.workload(), Some(Workload::Database(_) | Workload::Vm)) {
-                dt { (say!(v, "Proven by a drill", "通过演练验证")) }
+                dt { (say!(v, "Proven by a drill")) }
                 dd { @match s.drill.as_ref().and_then(|last| last.proven.as_ref()) {
                     Some(at) => (v.moment(at)),
-                    None if s.last_success.is_none() => (say!(v, "Not yet", "尚未验证")),
+                    None if s.last_success.is_none() => (say!(v, "Not yet")),
                     None => {
-                        (say!(v, "Stored, not yet proven", "已存储，尚未验证"))
-                        @if s.write_only { (command(v, &format!("zoneward check --drill {} --with-owner-key", typed(&s.path)))) }
+                        (say!(v, "Stored, not yet proven"))
+                        @if s.write_only { (command(v, t!("zoneward check --drill {} --with-owner-key", typed(&s.path)))) }
                     }
                 } }
             }
             @if let Some(coverage) = &s.coverage {
-                dt { (say!(v, "Covered until", "已覆盖至")) }
+                dt { (say!(v, "Covered until")) }
                 dd {
-                    @match &coverage.covered_until { Some(at) => (v.moment(at)), None => (say!(v, "Not known yet", "尚不清楚")) }
-                    (say!(v, ". ", "。")) a.nowrap href=(v.to(addresses::moments(&s.id))) { (say!(v, "Go back in time", "回到过去的时刻")) }
+                    @match &coverage.covered_until { Some(at) => (v.moment(at)), None => (say!(v, "Not known yet")) }
+                    (say!(v, ". ")) a.nowrap href=(v.to(addresses::moments(&s.id))) { (say!(v, "Go back in time")) }
                 }
             }
-            dt { (say!(v, "Next backup", "下次备份")) }
+            dt { (say!(v, "Next backup")) }
             dd {
-                @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Only when you ask", "仅手动")) }
-                (say!(v, ". ", "。")) a.nowrap href=(v.to("setup#schedules")) { (say!(v, "Set the time", "设定时间")) }
+                @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Only when you ask")) }
+                (say!(v, ". ")) a.nowrap href=(v.to("setup#schedules")) { (say!(v, "Set the time")) }
             }
             @if !s.targets.is_empty() {
-                dt { (say!(v, "Only on", "仅存放于")) }
+                dt { (say!(v, "Only on")) }
                 dd { (name(setup.targets.iter().filter(|t| s.targets.contains(&t.id)).map(|t| &*t.name).collect::<Vec<_>>().join(", "))) }
             }
-            @if s.write_only { dt { (say!(v, "Write-only", "只写")) } dd { (say!(v, "Only the owner's key opens its backups.", "只有所有者密钥才能打开它的备份。")) } }
+            @if s.write_only { dt { (say!(v, "Write-only")) } dd { (say!(v, "Only the owner's key opens its backups.")) } }
             @if !s.commands.is_empty() {
-                dt { (say!(v, "Commands", "命令")) }
-                dd { (say!(v, "Some run with each backup. They are set on the command line only.", "每次备份时会运行一些命令。它们只能在命令行中设置。")) }
+                dt { (say!(v, "Commands")) }
+                dd { (say!(v, "Some run with each backup. They are set on the command line only.")) }
             }
         } }
     }

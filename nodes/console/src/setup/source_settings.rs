@@ -1,15 +1,15 @@
 //! The settings of a source as a form. It shows only those that apply to the source's kind.
 
 use maud::{Markup, html};
-use zoneward_consensus::model::Source;
-use zoneward_consensus::workloads::Workload;
 use zoneward_http::api::Problem;
 use zoneward_http::api::views::SourceView;
+use zoneward_model::records::Source;
+use zoneward_model::sources::workloads::Workload;
 use zoneward_ops::sources::has_parts;
 
 use crate::Visit;
-use crate::form::{Field, Fields};
-use crate::retry::{FormRetry, untrimmed, with_stored};
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::retry::{FormRetry, untrimmed, with_stored};
 
 /// The fields that the forms for a new and for a known source share.
 #[derive(Default)]
@@ -73,20 +73,16 @@ impl SourceSettingsForm {
         let priority = self.priority;
         let stored_copies = self.copies.map(|n| n.to_string()).unwrap_or_default();
         let priorities = vec![
-            ("10".into(), say!(v, "High: cannot be replaced (3 copies)", "高：无可替代（3 份副本）")),
-            ("0".into(), say!(v, "Normal (2 copies)", "普通（2 份副本）")),
-            ("-20".into(), say!(v, "Low: can be had again (1 copy)", "低：可以重新获得（1 份副本）")),
+            ("10".into(), say!(v, "High: cannot be replaced (3 copies)")),
+            ("0".into(), say!(v, "Normal (2 copies)")),
+            ("-20".into(), say!(v, "Low: can be had again (1 copy)")),
         ];
-        let priorities = with_stored(
-            priorities,
-            &priority.to_string(),
-            say!(v, "As it is set: {priority}", "保持现有设置：{priority}"),
-        );
+        let priorities = with_stored(priorities, &priority.to_string(), say!(v, "As it is set: {priority}"));
         let copies = [
-            (String::new(), say!(v, "As the priority says", "由优先级决定")),
-            ("1".into(), say!(v, "1: lost with its target", "1 份：备份目标损坏即丢失")),
-            ("2".into(), say!(v, "2: one target may fail", "2 份：可承受一个备份目标损坏")),
-            ("3".into(), say!(v, "3: two targets may fail", "3 份：可承受两个备份目标损坏")),
+            (String::new(), say!(v, "As the priority says")),
+            ("1".into(), say!(v, "1: lost with its target")),
+            ("2".into(), say!(v, "2: one target may fail")),
+            ("3".into(), say!(v, "3: two targets may fail")),
         ];
         let tick = |field: &str, stored: bool, label: String| {
             html! {
@@ -95,31 +91,31 @@ impl SourceSettingsForm {
         };
         let example = |text| html! { code translate="no" { (text) } };
         let patterns = html! { @match self.kind {
-            Some(Workload::Database(_)) => (say!(v, "One name of a database a line", "每行一个数据库名称")),
-            Some(Workload::Vm) => { (say!(v, "One disk a line, such as ", "每行一块磁盘，例如 ")) (example("vdb")) },
-            Some(Workload::Docker) => { (say!(v, "One name of a volume a line, or a pattern such as ", "每行一个卷名或匹配模式，例如 ")) (example("*.tmp")) },
-            _ => { (say!(v, "One name or pattern a line, such as ", "每行一个名称或匹配模式，例如 ")) (example("*.tmp")) (say!(v, " or ", " 或 ")) (example("Downloads/")) },
+            Some(Workload::Database(_)) => (say!(v, "One name of a database a line")),
+            Some(Workload::Vm) => { (say!(v, "One disk a line, such as ")) (example("vdb")) },
+            Some(Workload::Docker) => { (say!(v, "One name of a volume a line, or a pattern such as ")) (example("*.tmp")) },
+            _ => { (say!(v, "One name or pattern a line, such as ")) (example("*.tmp")) (say!(v, " or ")) (example("Downloads/")) },
         } };
         html! {
-            (Field::new("priority", say!(v, "Priority", "优先级"))
-                .hint(say!(v, "Sources of a higher priority are backed up first, and restored first.", "优先级高的备份源先备份，也先恢复。"))
+            (Field::new("priority", say!(v, "Priority"))
+                .hint(say!(v, "Sources of a higher priority are backed up first, and restored first."))
                 .select(&priorities, &retry.value("priority", priority)))
-            (Field::new("copies", say!(v, "Copies", "副本")).select(&copies, &retry.value("copies", stored_copies)))
+            (Field::new("copies", say!(v, "Copies")).select(&copies, &retry.value("copies", stored_copies)))
             @if self.hides_excludes { input type="hidden" name="excludes" value=(self.excludes.join("\n")); }
-            @else { (Field::new("excludes", say!(v, "Leave out", "排除"))
+            @else { (Field::new("excludes", say!(v, "Leave out"))
                 .hint(patterns)
-                .fault(retry.fault(v, "excludes", say!(v, "A pattern cannot be used.", "有一个匹配模式无法使用。")))
+                .fault(retry.fault(v, "excludes", say!(v, "A pattern cannot be used.")))
                 .lines(&retry.value("excludes", self.excludes.join("\n")))) }
             div.stack {
                 @if !self.hides_mounts {
-                    (tick("exclude_caches", self.exclude_caches, say!(v, "Leave out folders that are marked as caches", "排除标记为缓存的文件夹")))
-                    (tick("one_file_system", self.one_file_system, say!(v, "Leave out other disks that are mounted inside", "排除挂载在其中的其他磁盘")))
+                    (tick("exclude_caches", self.exclude_caches, say!(v, "Leave out folders that are marked as caches")))
+                    (tick("one_file_system", self.one_file_system, say!(v, "Leave out other disks that are mounted inside")))
                 }
                 @if let Some(is_on) = self.auto_drill {
-                    (tick("auto_drill", is_on, say!(v, "Prove its backup with a drill each week", "每周通过演练验证它的备份")))
+                    (tick("auto_drill", is_on, say!(v, "Prove its backup with a drill each week")))
                 }
                 @if !self.hides_continuous {
-                    (tick("continuous", self.continuous, say!(v, "Continuous: record each change within seconds, while its device is on", "持续保护：设备开机期间，在几秒内记录每次更改")))
+                    (tick("continuous", self.continuous, say!(v, "Continuous: record each change within seconds, while its device is on")))
                 }
             }
         }

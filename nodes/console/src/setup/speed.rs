@@ -3,16 +3,16 @@
 use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::html;
-use zoneward_consensus::policy::WorkLimit;
 use zoneward_http::api::{Api, Problem, actions, queries};
-use zoneward_ops::window::show_window;
+use zoneward_model::records::policy::WorkLimit;
+use zoneward_ops::text::window::show_window;
 use zoneward_targets::TransferRates;
 
 use super::target_form::with_point;
 use super::up;
-use crate::form::{Field, Fields};
-use crate::parts::{self, heading, name};
-use crate::retry::FormRetry;
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::parts::{self, heading, name};
+use crate::widgets::retry::FormRetry;
 use crate::{MenuEntry, Page, PageResult, Visit};
 
 /// Bytes a second in 1 Mbit/s, the unit in which lines are sold.
@@ -76,21 +76,20 @@ fn in_mbit(rate: u64) -> String {
 
 pub fn summary(v: &Visit, limits: &[WorkLimit]) -> String {
     match limits.iter().any(limits_speed) {
-        true => say!(v, "Backups are slowed down in some hours", "备份在某些时段会限速"),
-        false => say!(v, "Backups run at full speed", "备份全速运行"),
+        true => say!(v, "Backups are slowed down in some hours"),
+        false => say!(v, "Backups run at full speed"),
     }
 }
 
 pub fn page(v: &Visit, limits: &[WorkLimit], retry: &FormRetry) -> Page {
     let second = say!(
         v,
-        "A limit keeps the internet usable while backups run. It holds for each computer and all targets, disks too.",
-        "限速可以让备份期间的网络保持畅通。它对每台电脑和所有备份目标都有效，包括磁盘。"
+        "A limit keeps the internet usable while backups run. It holds for each computer and all targets, disks too."
     );
     let rows: Vec<_> = limits.iter().filter(|l| limits_speed(l)).map(|l| (show_window(l.window), l)).collect();
     let time = |field, label, usual| {
         Field::new(field, label)
-            .fault(retry.plain_fault(field, say!(v, "Give a time, such as 01:30.", "请填写时间，例如 01:30。")))
+            .fault(retry.plain_fault(field, say!(v, "Give a time, such as 01:30.")))
             .input("time", &retry.value(field, usual))
     };
     let body = html! {
@@ -101,26 +100,26 @@ pub fn page(v: &Visit, limits: &[WorkLimit], retry: &FormRetry) -> Page {
             @if !rows.is_empty() { table { tbody { @for (window, limit) in &rows { tr {
                 th scope="row" {
                     strong { (window) }
-                    @if let Some(rate) = limit.upload_bytes_s { span.hush { (say!(v, "Upload: at most ", "上传：最高 ")) (name(in_mbit(rate))) } }
-                    @if let Some(rate) = limit.download_bytes_s { span.hush { (say!(v, "Download: at most ", "下载：最高 ")) (name(in_mbit(rate))) } }
+                    @if let Some(rate) = limit.upload_bytes_s { span.hush { (say!(v, "Upload: at most ")) (name(in_mbit(rate))) } }
+                    @if let Some(rate) = limit.download_bytes_s { span.hush { (say!(v, "Download: at most ")) (name(in_mbit(rate))) } }
                 }
-                td { (parts::post(v, "speed", html! { (say!(v, "Remove", "移除")) span.unseen { " " (window) } }, true, &[("remove", window)])) }
+                td { (parts::post(v, "speed", html! { (say!(v, "Remove")) span.unseen { " " (window) } }, true, &[("remove", window)])) }
             } } } } }
-            @if rows.len() > 1 { p.hush { (say!(v, "Where hours overlap, the upper line counts.", "时段重叠时，以靠上的一行为准。")) } }
+            @if rows.len() > 1 { p.hush { (say!(v, "Where hours overlap, the upper line counts.")) } }
         }
         form.card method="post" action=(v.to("speed")) {
-            (Field::new("rate", say!(v, "Upload: megabits a second at most", "上传：每秒最多多少兆比特"))
-                .hint(say!(v, "Half of your line's upload speed is a good start.", "可以先设为您的上传带宽的一半。"))
-                .fault(retry.plain_fault("rate", say!(v, "Give a number, such as 5.", "请填写数字，例如 5。")))
+            (Field::new("rate", say!(v, "Upload: megabits a second at most"))
+                .hint(say!(v, "Half of your line's upload speed is a good start."))
+                .fault(retry.plain_fault("rate", say!(v, "Give a number, such as 5.")))
                 .input("text", &retry.value("rate", "")))
-            (Field::new("download", say!(v, "Download: megabits a second at most", "下载：每秒最多多少兆比特"))
-                .hint(say!(v, "This slows restores too. Leave it empty for no limit.", "这也会让恢复变慢。留空表示不限速。"))
-                .fault(retry.plain_fault("download", say!(v, "Give a number, such as 5.", "请填写数字，例如 5。")))
+            (Field::new("download", say!(v, "Download: megabits a second at most"))
+                .hint(say!(v, "This slows restores too. Leave it empty for no limit."))
+                .fault(retry.plain_fault("download", say!(v, "Give a number, such as 5.")))
                 .input("text", &retry.value("download", "")))
-            div.fields { (time("from", say!(v, "From", "从"), "08:00")) (time("to", say!(v, "Until", "到"), "22:00")) }
-            p.hush { (say!(v, "The same time twice means the whole day.", "两个时间相同表示全天。")) }
-            div { button { (say!(v, "Set the limit", "设置限速")) } }
+            div.fields { (time("from", say!(v, "From"), "08:00")) (time("to", say!(v, "Until"), "22:00")) }
+            p.hush { (say!(v, "The same time twice means the whole day.")) }
+            div { button { (say!(v, "Set the limit")) } }
         }
     };
-    retry.finish(Page::new(MenuEntry::Setup, say!(v, "Speed limit", "限速"), body))
+    retry.finish(Page::new(MenuEntry::Setup, say!(v, "Speed limit"), body))
 }

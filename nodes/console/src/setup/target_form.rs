@@ -4,17 +4,17 @@ use actix_web::post;
 use actix_web::web::{Data, Path};
 use maud::{Markup, html};
 use zeroize::Zeroizing;
-use zoneward_consensus::hosts::is_site_domain;
 use zoneward_http::api::actions::targets::TargetPatch;
 use zoneward_http::api::actions::{self, ChangeBasis};
 use zoneward_http::api::views::TargetView;
 use zoneward_http::api::{Api, queries};
+use zoneward_model::planning::failure_domains::is_site_domain;
 use zoneward_ops::targets::probe::ProbeStep;
 use zoneward_targets::{Credentials, Url};
 
 use super::target::draw;
-use crate::form::{Field, Fields};
-use crate::retry::{self, FormRetry, untrimmed};
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::retry::{self, FormRetry, untrimmed};
 use crate::{PageResult, Visit};
 
 /// The box that confirms a place in another building.
@@ -42,7 +42,7 @@ pub async fn credentials(api: Data<Api>, v: Visit, id: Path<String>, fields: Fie
         let url = queries::setup::setup(&api).await?.target(&id)?.url.parse().ok();
         let patch = TargetPatch { credentials: url.map(|url| typed_secrets(&fields, &url)), ..TargetPatch::default() };
         actions::targets::change(&api, &id, ChangeBasis::Form(&fields.text("seen")), patch).await?;
-        actions::checks::of_known(&api, &id)
+        actions::target_checks::of_known(&api, &id)
     };
     match saved.await {
         Ok(_) => Ok(v.redirect(format!("targets/{id}#test"))),
@@ -76,7 +76,10 @@ impl Shown {
                 Some(budget) if t.audits.budget_is_set => whole(budget),
                 _ => String::new(),
             },
-            swap_every: t.swap_every_seconds.map(|s| zoneward_ops::units::span(s.into())).unwrap_or_default(),
+            swap_every: t
+                .swap_every_seconds
+                .map(|s| zoneward_ops::text::units::span(s.into()).to_string())
+                .unwrap_or_default(),
         }
     }
 
@@ -118,38 +121,37 @@ fn whole(bytes: u64) -> String {
 pub fn settings(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
     let Shown { name, place, price: [amount, currency, per], paid_until, quota, audit_budget, swap_every } =
         Shown::of(t);
-    let pers =
-        [("month".into(), say!(v, "month", "每月")), ("TiB/month".into(), say!(v, "TiB and month", "每 TiB 每月"))];
+    let pers = [("month".into(), say!(v, "month")), ("TiB/month".into(), say!(v, "TiB and month"))];
     html! {
         form.card method="post" action=(v.to(format!("targets/{}", t.id))) {
             (retry.seen(&t.seen))
             (name_field(v, retry, &name))
             (place_field(v, retry, place))
             div.fields {
-                (Field::new("price", say!(v, "Price", "价格"))
-                    .fault(retry.plain_fault("price", say!(v, "Give a number, and a currency of three letters.", "请填写数字和三个字母的货币代码。")))
+                (Field::new("price", say!(v, "Price"))
+                    .fault(retry.plain_fault("price", say!(v, "Give a number, and a currency of three letters.")))
                     .input("text", &retry.value("price", amount)))
-                (Field::new("currency", say!(v, "Currency", "货币")).hint(html! { code translate="no" { "EUR, CNY, USD" } }).input("text", &retry.value("currency", currency)))
-                (Field::new("per", say!(v, "Per", "计价单位")).select(&pers, &retry.value("per", per)))
+                (Field::new("currency", say!(v, "Currency")).hint(html! { code translate="no" { "EUR, CNY, USD" } }).input("text", &retry.value("currency", currency)))
+                (Field::new("per", say!(v, "Per")).select(&pers, &retry.value("per", per)))
             }
-            (Field::new("paid_until", say!(v, "Paid until", "已付费至"))
-                .hint(say!(v, "Overview reminds you 30 days before.", "概览会提前 30 天提醒您。"))
-                .fault(retry.plain_fault("paid_until", say!(v, "Give a day, such as 2027-03-01.", "请填写日期，例如 2027-03-01。")))
+            (Field::new("paid_until", say!(v, "Paid until"))
+                .hint(say!(v, "Overview reminds you 30 days before."))
+                .fault(retry.plain_fault("paid_until", say!(v, "Give a day, such as 2027-03-01.")))
                 .input("date", &retry.value("paid_until", paid_until)))
-            (Field::new("quota", say!(v, "Use at most", "最多使用"))
-                .hint(say!(v, "Such as 500 GiB. Leave it empty to use all the room that it has.", "例如 500 GiB。留空则可使用全部空间。"))
-                .fault(retry.fault(v, "quota", say!(v, "This size cannot be used.", "无法使用此大小。")))
+            (Field::new("quota", say!(v, "Use at most"))
+                .hint(say!(v, "Such as 500 GiB. Leave it empty to use all the room that it has."))
+                .fault(retry.fault(v, "quota", say!(v, "This size cannot be used.")))
                 .input("text", &retry.value("quota", quota)))
             @if t.audits.month_bytes.is_some() {
-                (Field::new("audit_budget", say!(v, "Audits download at most, each month", "抽查每月最多下载"))
-                    .hint(say!(v, "Such as 20 GiB. Leave it empty for a twelfth of the data there, and at least 1 GiB.", "例如 20 GiB。留空则为所存数据的十二分之一，至少 1 GiB。"))
-                    .fault(retry.fault(v, "audit_budget", say!(v, "This size cannot be used.", "无法使用此大小。")))
+                (Field::new("audit_budget", say!(v, "Audits download at most, each month"))
+                    .hint(say!(v, "Such as 20 GiB. Leave it empty for a twelfth of the data there, and at least 1 GiB."))
+                    .fault(retry.fault(v, "audit_budget", say!(v, "This size cannot be used.")))
                     .input("text", &retry.value("audit_budget", audit_budget)))
             }
             @if t.url.starts_with("file:") || t.swap_every_seconds.is_some() {
-                (Field::new("swap_every", say!(v, "Swapped every", "换盘间隔"))
-                    .hint(say!(v, "For disks that you use in turns, such as 7 d. Leave it empty if this one stays.", "用于轮换使用的硬盘，例如 7 天。这块硬盘一直接着的话请留空。"))
-                    .fault(retry.fault(v, "swap_every", say!(v, "This time cannot be used.", "无法使用此时长。")))
+                (Field::new("swap_every", say!(v, "Swapped every"))
+                    .hint(say!(v, "For disks that you use in turns, such as 7 d. Leave it empty if this one stays."))
+                    .fault(retry.fault(v, "swap_every", say!(v, "This time cannot be used.")))
                     .input("text", &retry.value("swap_every", swap_every)))
             }
             (retry::save(v))
@@ -160,26 +162,18 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
 /// The form for new credentials of a target that has some.
 pub fn new_secrets(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
     let Some(url) = t.url.parse().ok().filter(Url::needs_credentials) else { return html! {} };
-    let fault = retry.fault(
-        v,
-        "credentials",
-        say!(
-            v,
-            "These do not open the target, so the old ones stay.",
-            "这些凭据无法打开备份目标，因此仍保留原有凭据。"
-        ),
-    );
+    let fault = retry.fault(v, "credentials", say!(v, "These do not open the target, so the old ones stay."));
     // The zone keeps these, which are no secrets, unless new ones are given.
     let kept = ["pin", "host_key"].map(str::to_owned);
     html! {
         section #credentials {
-            h2 { (say!(v, "Credentials", "凭据")) }
+            h2 { (say!(v, "Credentials")) }
             details.card open[fault.is_some()] {
-                summary { (say!(v, "Give it new credentials", "更换凭据")) }
+                summary { (say!(v, "Give it new credentials")) }
                 form.stack method="post" action=(v.to(format!("targets/{}/credentials", t.id))) autocomplete="off" {
                     (retry.seen(&t.seen))
                     (secret_fields(v, &url, &kept, fault.map(|fault| (ProbeStep::Login, fault))))
-                    div { button { (say!(v, "Test and save", "测试并保存")) } }
+                    div { button { (say!(v, "Test and save")) } }
                 }
             }
         }
@@ -187,12 +181,8 @@ pub fn new_secrets(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
 }
 
 pub fn name_field(v: &Visit, retry: &FormRetry, stored: &str) -> Markup {
-    let advice = say!(
-        v,
-        "Choose a name that no other target has, of letters, digits, - _ and . only.",
-        "请使用与其他备份目标不同的名称，只能包含文字、数字和 - _ . 。"
-    );
-    Field::new("name", say!(v, "Name", "名称"))
+    let advice = say!(v, "Choose a name that no other target has, of letters, digits, - _ and . only.");
+    Field::new("name", say!(v, "Name"))
         .fault(retry.plain_fault("name", advice))
         .input("text", &retry.value("name", stored))
 }
@@ -209,34 +199,32 @@ pub fn domain(place: &str, name: &str) -> String {
 
 pub fn place_field(v: &Visit, retry: &FormRetry, stored: &str) -> Markup {
     let places = [
-        (String::new(), say!(v, "Let Zoneward find out", "由 Zoneward 判断")),
-        ("site".into(), say!(v, "In this house", "在家里")),
-        ("elsewhere".into(), say!(v, "Somewhere else", "在别处")),
+        (String::new(), say!(v, "Let Zoneward find out")),
+        ("site".into(), say!(v, "In this house")),
+        ("elsewhere".into(), say!(v, "Somewhere else")),
     ];
     let fault = retry.plain_fault(
         "place",
         say!(
             v,
             "It is on one of your devices or in this house now. A fire would take it too, and Overview would still \
-             call your files safe.",
-            "它现在就在您的设备上或在家里。失火时它也会被烧毁，而概览仍会说您的文件是安全的。"
+             call your files safe."
         ),
     );
     let is_confirmed = retry.is_ticked(KEPT_AWAY, "place", false);
     let asks = fault.is_some() || is_confirmed;
-    let select = Field::new("place", say!(v, "Where it is", "位置"))
+    let select = Field::new("place", say!(v, "Where it is"))
         .fault(fault)
         .hint(say!(
             v,
-            "Only a target somewhere else survives a fire. Say so only if it really is: Zoneward takes your word for it.",
-            "只有在别处的备份目标才能躲过火灾。请如实选择：Zoneward 会以您的说法为准。"
+            "Only a target somewhere else survives a fire. Say so only if it really is: Zoneward takes your word for it."
         ))
         .select(&places, &retry.value("place", stored));
     html! {
         (select)
         @if asks { label.tick {
             input type="checkbox" name=(KEPT_AWAY) checked[is_confirmed];
-            (say!(v, "Between backups it is kept in another building", "不备份的时候，它存放在另一栋建筑里"))
+            (say!(v, "Between backups it is kept in another building"))
         } }
     }
 }
@@ -270,9 +258,7 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Probe
     let field = |name: &'static str| {
         let (label, hint, step) = about(v, name);
         let hint = match kept.iter().any(|known| known == name) {
-            true => Some(
-                html! { (say!(v, "It is known already. Leave this empty to keep it.", "已填写过，留空则保持不变。")) },
-            ),
+            true => Some(html! { (say!(v, "It is known already. Leave this empty to keep it.")) }),
             false => hint,
         };
         let field =
@@ -281,7 +267,7 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Probe
         match name {
             "private_key" | "host_key" => field.lines(""),
             "ca" => {
-                html! { details { summary { (say!(v, "The server has a certificate of its own", "服务器使用自签证书")) } (field.lines("")) } }
+                html! { details { summary { (say!(v, "The server has a certificate of its own")) } (field.lines("")) } }
             }
             "token" | "password" | "secret_access_key" => field.input("password", ""),
             _ => field.input("text", ""),
@@ -292,42 +278,24 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Probe
 
 /// The label and hint of a credential, and the step of the test that fails if it is wrong.
 fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<ProbeStep>) {
-    let secret = || {
-        Some(
-            html! { (say!(v, "What you enter is kept encrypted, and never shown again.", "填写的内容会加密保存，以后不再显示。")) },
-        )
-    };
-    let printed = |command: &str| {
-        Some(html! { (say!(v, "As printed by ", "即下面命令的输出：")) code translate="no" { (command) } })
-    };
+    let secret = || Some(html! { (say!(v, "What you enter is kept encrypted, and never shown again.")) });
+    let printed = |command: &str| Some(html! { (say!(v, "As printed by ")) code translate="no" { (command) } });
     match name {
-        "token" => (say!(v, "Token", "令牌"), secret(), Some(ProbeStep::Login)),
-        "password" => (say!(v, "Password", "密码"), secret(), Some(ProbeStep::Login)),
-        "secret_access_key" => (say!(v, "Secret access key", "访问密钥"), secret(), Some(ProbeStep::Login)),
-        "private_key" => {
-            (say!(v, "Private key, without a passphrase", "私钥（不带口令）"), secret(), Some(ProbeStep::Login))
-        }
-        "access_key_id" => (say!(v, "Access key ID", "访问密钥 ID"), None, None),
-        "pin" => (
-            say!(v, "The server's fingerprint", "服务器的指纹"),
-            printed("zoneward target serve"),
-            Some(ProbeStep::Fingerprint),
-        ),
-        "host_key" => {
-            (say!(v, "The server's key", "服务器的公钥"), printed("ssh-keyscan HOST"), Some(ProbeStep::Fingerprint))
-        }
-        "ca" => (
-            say!(v, "Certificate", "证书"),
-            Some(html! { code translate="no" { "-----BEGIN CERTIFICATE-----" } }),
-            None,
-        ),
-        _ => (say!(v, "User", "用户名"), None, None),
+        "token" => (say!(v, "Token"), secret(), Some(ProbeStep::Login)),
+        "password" => (say!(v, "Password"), secret(), Some(ProbeStep::Login)),
+        "secret_access_key" => (say!(v, "Secret access key"), secret(), Some(ProbeStep::Login)),
+        "private_key" => (say!(v, "Private key, without a passphrase"), secret(), Some(ProbeStep::Login)),
+        "access_key_id" => (say!(v, "Access key ID"), None, None),
+        "pin" => (say!(v, "The server's fingerprint"), printed("zoneward target serve"), Some(ProbeStep::Fingerprint)),
+        "host_key" => (say!(v, "The server's key"), printed("ssh-keyscan HOST"), Some(ProbeStep::Fingerprint)),
+        "ca" => (say!(v, "Certificate"), Some(html! { code translate="no" { "-----BEGIN CERTIFICATE-----" } }), None),
+        _ => (say!(v, "User"), None, None),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use zoneward_ops::terms::parse_price;
+    use zoneward_ops::health::quotas::parse_price;
 
     use super::with_point;
 

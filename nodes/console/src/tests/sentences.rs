@@ -1,12 +1,11 @@
 //! Sentences that the example pages must say, or must not.
 
-use zoneward_ops::troubles::fixtures::kinds;
-use zoneward_ops::troubles::sentences::ways;
-use zoneward_ops::troubles::{Subject, Trouble, sentences};
-use zoneward_ops::words::{self, Lang};
+use zoneward_ops::health::issues::fixtures::kinds;
+use zoneward_ops::health::issues::{HealthIssue, Subject, sentences};
+use zoneward_ops::i18n::{self, Lang};
 
 use super::visit;
-use crate::{examples, plain, to_do};
+use crate::{examples, plain_language, to_do};
 
 fn without_tags(html: &str) -> String {
     html.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text)).collect()
@@ -27,7 +26,8 @@ fn says(name: &str, all: &[&str], none: &[&str]) {
 #[test]
 fn several_commands_are_either_a_choice_or_numbered_steps() {
     for kind in kinds() {
-        let (trouble, ways) = (Trouble::new(kind.clone(), Subject::Zone), ways::of(Lang::En, &kind));
+        let trouble = HealthIssue::new(kind.clone(), Subject::Zone);
+        let ways = kind.choice();
         let html = to_do::commands(&visit(Lang::En), &trouble).unwrap_or_default().into_string();
         let shown = (html.contains(">Either ") && html.contains(">Or "), html.contains("<ol"));
         assert_eq!(shown, (ways.is_some(), ways.is_none() && trouble.commands().len() > 1), "{kind:?}");
@@ -40,10 +40,14 @@ fn several_commands_are_either_a_choice_or_numbered_steps() {
 
 #[test]
 fn no_sentence_ends_with_the_command_that_stands_below_it_or_has_two_verbs_in_a_row() {
-    for trouble in kinds().into_iter().map(|kind| Trouble::new(kind, Subject::Target("usb".into()))) {
-        let (what, advice) = plain::said(&visit(Lang::En), &trouble);
-        assert!(!trouble.commands().iter().any(|command| what.ends_with(command.as_str())), "{what}");
-        assert!(!what.contains("is the kept") && !advice.is_some_and(|a| a.starts_with("nothing;")), "{what}");
+    for trouble in kinds().into_iter().map(|kind| HealthIssue::new(kind, Subject::Target("usb".into()))) {
+        let (what, advice) = plain_language::said(&trouble);
+        let what = what.english();
+        assert!(!trouble.commands().iter().any(|command| what.ends_with(command.english())), "{what}");
+        assert!(
+            !what.contains("is the kept") && !advice.is_some_and(|a| a.english().starts_with("nothing;")),
+            "{what}"
+        );
     }
 }
 
@@ -54,8 +58,8 @@ fn the_first_page_has_no_term_of_the_inner_workings_and_no_command() {
     let chinese = "投票 扇区 过半 见证 守护进程 检查点 令牌 领导";
     for lang in [Lang::En, Lang::Zh] {
         let of_kind = |kind| {
-            let (what, advice) = plain::trouble(&visit(lang), &Trouble::new(kind, Subject::Target("usb".into())));
-            format!("{what} {}", advice.unwrap_or_default())
+            let (what, advice) = plain_language::trouble(&HealthIssue::new(kind, Subject::Target("usb".into())));
+            [what, advice.unwrap_or_default()].map(|text| i18n::shown(lang, text)).join(" ")
         };
         let pages = examples().into_iter().filter(|example| example.name.starts_with("home-"));
         for text in kinds().into_iter().map(of_kind).chain(pages.map(|example| text(example.name, lang))) {
@@ -145,9 +149,10 @@ fn a_recovery_of_chosen_files_does_not_say_that_all_are_back() {
 #[test]
 fn chinese_addresses_its_reader_in_one_way() {
     let pages = examples().into_iter().map(|example| (example.draw)(&visit(Lang::Zh)).body.into_string());
-    let troubles = kinds().into_iter().map(|kind| sentences::text(Lang::Zh, &Trouble::new(kind, Subject::Zone)));
+    let troubles = kinds().into_iter().map(|kind| sentences::text(&HealthIssue::new(kind, Subject::Zone)));
+    let troubles = troubles.map(|text| i18n::shown(Lang::Zh, text));
     // Any line of the catalog may reach a page as the reason for a failure.
-    let catalog = words::catalog::FILES.into_iter().flat_map(|(_, file)| file.lines().map(str::to_owned));
+    let catalog = include_str!("../../../ops/po/zh.po").lines().map(str::to_owned);
     for text in pages.chain(troubles).chain(catalog) {
         assert!(!text.contains('你'), "write 您: {text}");
     }

@@ -1,5 +1,7 @@
-//! Healthy records for the examples of pages. Change a field with `..`, as in `SourceView { bytes: None, ..source(…) }`.
+//! Healthy records for the examples of pages. Change a field with `..`, as in `SourceView { bytes: None, ..source(…)
+//! }`.
 
+use zoneward_base::message::Text;
 use zoneward_http::api::views::{
     AwayView, MoneyView, NodeView, PriceView, RefusalView, SourceView, TargetAuditsView, TargetView,
 };
@@ -57,7 +59,7 @@ pub fn never_stored(s: SourceView) -> SourceView {
 }
 
 /// The same source, refused for twenty minutes.
-pub fn refused(s: SourceView, result_code: u16, why: &str) -> SourceView {
+pub fn refused(s: SourceView, result_code: u16, why: impl Into<Text>) -> SourceView {
     SourceView { refused: Some(RefusalView { since: hours_ago(0.33), result_code, why: why.into() }), ..s }
 }
 
@@ -110,7 +112,7 @@ pub fn target(name: &str, url: &str, used_bytes: u64) -> TargetView {
 }
 
 /// The same target while nobody can use it.
-pub fn away(t: TargetView, device: &str, why: &str) -> TargetView {
+pub fn away(t: TargetView, device: &str, why: impl Into<Text>) -> TargetView {
     TargetView { up: false, away: vec![AwayView { device: device.into(), why: why.into() }], free_bytes: None, ..t }
 }
 

@@ -2,19 +2,19 @@
 
 pub mod backups;
 pub mod browsers;
-pub mod checks;
+pub mod check_jobs;
 pub mod drafts;
-pub mod examinations;
 pub mod jobs;
-pub mod keeping;
-pub mod later;
 pub mod nodes;
-pub mod notices;
+pub mod notifications;
 pub mod people;
 pub mod phones;
 pub mod restores;
+pub mod retention;
 pub mod schedules;
+pub mod snooze;
 pub mod sources;
+pub mod target_checks;
 pub mod targets;
 
 pub use super::changes::ChangeBasis;

@@ -6,21 +6,22 @@ use actix_web::{HttpMessage, HttpRequest, web};
 use serde::Serialize;
 use tracing::Span;
 use zoneward_actors::node::RunningNode;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::{Asker, OpContext};
+use zoneward_ops::{Caller, OpContext};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
 use zoneward_zone::errors::ZoneError;
 
-use super::front::TokenLogin;
 use super::{Api, Problem};
+use crate::api::protocol::middleware::TokenLogin;
 
 /// Characters of an `Idempotency-Key`.
 const KEY_LEN_MAX: usize = 128;
 
 impl Api {
     /// The context of an operation. Operations block, so they run away from the server's own threads.
-    pub(super) fn context(&self, asker: Asker) -> OpContext<'_> {
+    pub(super) fn context(&self, asker: Caller) -> OpContext<'_> {
         OpContext::of_node(&self.node, &self.home, asker, || Arc::new(self.node.reports()))
     }
 }
@@ -37,7 +38,7 @@ impl ChangeBasis<'_> {
     /// Returns the record's settings if they are the ones that were seen.
     pub fn check(self, settings: Digest) -> Result<Digest, Problem> {
         match self {
-            Self::IfMatch(req) => super::reply::if_match(req, &settings).map(|()| settings),
+            Self::IfMatch(req) => crate::api::protocol::reply::if_match(req, &settings).map(|()| settings),
             Self::Form(seen) if seen == settings.to_string() => Ok(settings),
             Self::Form(_) => Err(Problem::stale()),
         }
@@ -63,7 +64,7 @@ pub async fn ask_zone<T: Send + 'static>(
 /// Runs an operation away from the server's own threads.
 pub async fn operate<T: Send + 'static>(
     api: &web::Data<Api>,
-    asker: Asker,
+    asker: Caller,
     operation: impl FnOnce(&OpContext) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Problem> {
     let own = api.clone();
@@ -96,7 +97,7 @@ impl IdempotentId {
             return Err(bad());
         }
         let token = req.extensions().get::<TokenLogin>().map(|l| l.token).unwrap_or_default();
-        let body = serde_json::to_vec(body).map_err(|e| Problem::internal(e.to_string()))?;
+        let body = serde_json::to_vec(body).map_err(|e| Problem::internal(Text::of(&e)))?;
         let first = sha256(&[b"zoneward once\0", &token.0, req.path().as_bytes(), b"\0", key.as_bytes()]);
         let second = sha256(&[&first.0, &body]);
         let mut id = [0; 16];
@@ -135,7 +136,7 @@ mod tests {
     fn once(key: &str, token: u8, body: &str) -> IdempotentId {
         let req =
             TestRequest::default().uri("/api/v1/sources").insert_header(("Idempotency-Key", key)).to_http_request();
-        let rate = crate::api::rate::RateAllowance { remaining: 1, reset_s: 1 };
+        let rate = crate::api::protocol::rate_limit::RateAllowance { remaining: 1, reset_s: 1 };
         req.extensions_mut().insert(TokenLogin { token: TokenId([token; 16]), rate });
         IdempotentId::of(&req, &body).unwrap()
     }

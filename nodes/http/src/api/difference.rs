@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use zoneward_actors::node::RunningNode;
-use zoneward_consensus::model::{Copy, State};
-use zoneward_consensus::table::{RecordTable, TableKey, TableRecord};
+use zoneward_model::records::table::{RecordTable, TableKey, TableRecord};
+use zoneward_model::records::{Copy, State};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::views::{StoredBackups, ZoneView};

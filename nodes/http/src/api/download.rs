@@ -1,4 +1,5 @@
-//! Stored content for REST and the console: a file as a download or a picture, its beginning, or a folder as an archive.
+//! Stored content for REST and the console: a file as a download or a picture, its beginning, or a folder as an
+//! archive.
 //!
 //! The answer begins only when the first piece has been read, so most failures get a proper message. A file names its
 //! length, and a later failure breaks the connection: no client takes a part for the whole.
@@ -16,24 +17,25 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURI
 use actix_web::web::{Bytes, Data};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
+use zoneward_base::message::Text;
 use zoneward_ops::moments::{RestoreTime, TakenView};
 use zoneward_pictures::{PictureFormat, PictureSize};
 use zoneward_restore::history::{History, content};
 use zoneward_restore::moment::ZoneAtTime;
-use zoneward_sectors::entry::EntryKind;
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sources::shared::image::inside::kept::with_image;
-use zoneward_sources::shared::image::inside::{ImageBrowser, InnerPath};
+use zoneward_sectors::tree::entry::EntryKind;
+use zoneward_sources::kinds::shared::image::inside::image_cache::with_image;
+use zoneward_sources::kinds::shared::image::inside::{ImageBrowser, InnerPath};
 use zoneward_zone::errors::ZoneError;
 
 pub use self::archive::parts::{PART_SIZE, PartView, PartsView, parts};
 pub use self::archive::{ArchiveRequest, archive, good_versions};
 use super::file_jobs::unread;
-use super::names::segment;
 use super::queries::alarms::{self, AlarmView};
 use super::queries::files::{chosen, stored_name};
 use super::share::SourceShare;
 use super::{Api, HttpResult, Problem, pictures};
+use crate::api::protocol::names::segment;
 
 /// Downloads at once.
 const AT_ONCE: usize = 4;
@@ -58,7 +60,7 @@ type DownloadAlarms = OnceLock<Vec<AlarmView>>;
 pub type DownloadAccess<'a> = (&'a Data<Api>, &'a SourceShare);
 
 pub(super) fn missing() -> Problem {
-    Problem::not_found("the backup does not hold this path")
+    Problem::not_found(&t!("the backup does not hold this path"))
 }
 
 /// Runs `read` on a thread of its own, and waits for its first piece.
@@ -66,7 +68,7 @@ async fn begin(
     api: &Data<Api>,
     read: impl FnOnce(&Api, &DownloadAlarms, &mpsc::Sender<DownloadPiece>) -> Result<(), Problem> + Send + 'static,
 ) -> Result<Body, Problem> {
-    let busy = |_| Problem::too_many(&format!("{AT_ONCE} downloads are running on this device"), 5);
+    let busy = |_| Problem::too_many(&t!("{AT_ONCE} downloads are running on this device"), 5);
     let place = Arc::new(api.downloads.0.clone().try_acquire_owned().map_err(busy)?);
     let (to, mut pieces) = mpsc::channel(1);
     let own = api.clone();
@@ -81,7 +83,7 @@ async fn begin(
             drop(to.blocking_send(Err(problem)));
         }
     };
-    std::thread::Builder::new().name("download".into()).spawn(feed).map_err(|e| Problem::internal(e.to_string()))?;
+    std::thread::Builder::new().name("download".into()).spawn(feed).map_err(|e| Problem::internal(Text::of(&e)))?;
     let (first, len) = pieces.recv().await.ok_or_else(|| Problem::internal("the daemon stops"))??;
     let alarms = alarms.get().cloned().unwrap_or_default();
     Ok(Body { alarms, len, left: len, first: Some(first).filter(|first| !first.is_empty()), pieces, _place: place })
@@ -130,7 +132,7 @@ fn saved_as(media_type: &str, name: &[u8], mut body: Body) -> HttpResult {
     let alarms = std::mem::take(&mut body.alarms);
     let mut answer = answer(media_type, (CONTENT_DISPOSITION, attachment(name)), body);
     for alarm in alarms {
-        let page = HeaderValue::from_str(&alarm.page).map_err(|e| Problem::internal(e.to_string()))?;
+        let page = HeaderValue::from_str(&alarm.page).map_err(|e| Problem::internal(Text::of(&e)))?;
         answer.headers_mut().append(HeaderName::from_static("x-zoneward-alarm"), page);
     }
     Ok(answer)

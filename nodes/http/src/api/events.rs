@@ -1,8 +1,9 @@
 //! Live changes as server-sent events, whose ids are revisions of the state.
 //!
 //! While somebody listens, and for [`LINGER`] after, one thread compares the state with what it was and keeps the last
-//! [`EVENTS_MAX`] differences. Each stream reads them at its own pace; one that comes back too late, or reads too slowly, is
-//! told to read everything again (`resync`). While nobody listens nothing is compared and no old state is held.
+//! [`EVENTS_MAX`] differences. Each stream reads them at its own pace; one that comes back too late, or reads too
+//! slowly, is told to read everything again (`resync`). While nobody listens nothing is compared and no old state is
+//! held.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::services::{Service, StopSignal};
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::TokenId;
 use zoneward_zone::errors::ZoneError;
 
@@ -141,11 +142,11 @@ impl Events {
     pub fn enter(self: &Arc<Self>, token: TokenId, view: StateSnapshot) -> Result<StreamSlot, Problem> {
         let mut streams = self.streams.lock();
         if streams.of.values().sum::<usize>() >= STREAMS_MAX {
-            return Err(Problem::too_many("this device has 64 streams open", 15));
+            return Err(Problem::too_many(&t!("this device has 64 streams open"), 15));
         }
         let own = streams.of.entry(token).or_default();
         if *own >= STREAMS_OF_TOKEN_MAX {
-            return Err(Problem::too_many("the token has 8 streams open", 15));
+            return Err(Problem::too_many(&t!("the token has 8 streams open"), 15));
         }
         *own += 1;
         // From here on what there is to compare with stays.
@@ -220,7 +221,7 @@ mod tests {
     use super::*;
     use crate::api::difference::{CHANGES_MAX, Change};
     use std::collections::BTreeSet;
-    use zoneward_consensus::model::Lease;
+    use zoneward_model::records::Lease;
     use zoneward_sectors::ids::NodeId;
 
     fn with_leases(revision: u64, epochs: std::ops::Range<u64>) -> StateSnapshot {

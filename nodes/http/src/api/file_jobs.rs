@@ -4,7 +4,6 @@
 //! work goes on, and the same question finds its answer later.
 
 use std::any::Any;
-use std::collections::HashMap;
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -13,12 +12,11 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::web::Data;
-use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::moments::RestoreTime;
 use zoneward_restore::history::{History, QueryProgress, aside};
@@ -27,16 +25,14 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::log::dropped;
 
+use super::registry::{Job, JobKind, JobRegistry};
 use super::share::SourceShare;
 use super::{Api, Problem};
 
 /// Questions of one lane that are worked on at once.
 const AT_ONCE: usize = 2;
-/// Answers that are kept, and for how long after they were last asked for.
-const KEPT_MAX: usize = 32;
-const KEPT: Duration = Duration::from_secs(60);
 /// A question that nobody has repeated for so long gives its place to a new one. A busy page asks every two seconds.
 const LEFT: Duration = Duration::from_secs(3);
 
@@ -58,25 +54,30 @@ pub struct FileJobPending {
     pub percent: Option<u8>,
 }
 
-type Found = Result<Arc<dyn Any + Send + Sync>, Problem>;
-
 struct FileJob {
+    /// Stands for the question.
+    key: String,
     lane: FileJobLane,
     watch: Arc<QueryProgress>,
-    found: watch::Receiver<Option<Found>>,
 }
 
-impl FileJob {
-    fn runs(&self) -> bool {
-        self.found.has_changed().is_ok() && self.found.borrow().is_none()
+impl JobKind for FileJob {
+    type Output = Arc<dyn Any + Send + Sync>;
+    /// A question waits for a place in its lane instead.
+    const RUNNING_MAX: usize = usize::MAX;
+    const BUSY: &str = "";
+    const KEPT: Duration = Duration::from_secs(60);
+
+    fn stop(&self) {
+        self.watch.stop.store(true, Relaxed);
+    }
+
+    fn spawn(work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+        aside(work)
     }
 }
 
-/// Each question, and when it was last asked.
-type Asked = HashMap<String, (Arc<FileJob>, Instant)>;
-
 pub struct FileJobs {
-    asked: Mutex<Asked>,
     lanes: [Arc<Semaphore>; 4],
     /// The last checkpoint that [`prepare`] took up. It is locked while that works.
     prepared: Arc<tokio::sync::Mutex<Option<CheckpointId>>>,
@@ -85,91 +86,64 @@ pub struct FileJobs {
 impl Default for FileJobs {
     fn default() -> Self {
         let lanes = std::array::from_fn(|_| Arc::new(Semaphore::new(AT_ONCE)));
-        Self { asked: Mutex::default(), lanes, prepared: Arc::default() }
+        Self { lanes, prepared: Arc::default() }
     }
 }
 
 impl FileJobs {
-    fn asked(&self) -> MutexGuard<'_, Asked> {
-        self.asked.lock()
-    }
-
-    fn find(&self, key: &str) -> Option<Arc<FileJob>> {
-        let mut asked = self.asked();
-        asked.retain(|_, (job, at)| job.runs() || at.elapsed() < KEPT);
-        let (job, at) = asked.get_mut(key)?;
-        *at = Instant::now();
-        Some(job.clone())
-    }
-
     /// Waits for a place in a lane. The indexes that a stopped question has made are kept, so little is lost.
-    async fn place(&self, lane: FileJobLane, until: Instant) -> Option<OwnedSemaphorePermit> {
+    async fn place(&self, jobs: &JobRegistry, lane: FileJobLane, until: Instant) -> Option<OwnedSemaphorePermit> {
         let places = self.lanes[lane as usize].clone();
         if places.available_permits() == 0 {
-            self.asked().retain(|_, (job, at)| {
-                let is_left = job.lane == lane && job.runs() && Arc::strong_count(job) == 1 && at.elapsed() > LEFT;
-                job.watch.stop.fetch_or(is_left, Relaxed);
-                !is_left
-            });
+            for job in jobs.lock().running::<FileJob>() {
+                if job.kind.lane == lane && !job.has_waiters() && job.asked.lock().elapsed() > LEFT {
+                    job.forget();
+                }
+            }
         }
         timeout_at(until, places.acquire_owned()).await.ok()?.ok()
     }
 
-    fn begin(
-        &self,
-        key: &str,
-        (lane, place): (FileJobLane, OwnedSemaphorePermit),
-        work: impl FnOnce(Arc<QueryProgress>) -> Found + Send + 'static,
-    ) -> Result<Arc<FileJob>, Problem> {
-        let mut asked = self.asked();
-        if let Some((job, _)) = asked.get(key) {
-            return Ok(job.clone());
-        }
-        let (tell, found) = watch::channel(None);
-        let watch = Arc::<QueryProgress>::default();
-        let job = Arc::new(FileJob { lane, watch: watch.clone(), found });
-        let run = move || {
-            let found = work(watch);
-            drop(place);
-            tell.send_replace(Some(found));
-        };
-        aside(run).map_err(|e| Problem::internal(e.to_string()))?;
-        let oldest = asked.iter().filter(|(_, (job, _))| !job.runs()).min_by_key(|(_, (_, at))| *at);
-        if asked.len() >= KEPT_MAX
-            && let Some((oldest, _)) = oldest
-        {
-            let oldest = oldest.clone();
-            asked.remove(&oldest);
-        }
-        asked.insert(key.to_owned(), (job.clone(), Instant::now()));
-        Ok(job)
-    }
-
+    /// `is_kept`: the same question may get the same answer again.
     async fn ask<T: Clone + Send + Sync + 'static>(
         &self,
-        (lane, key): (FileJobLane, &str),
-        patience: Duration,
+        jobs: &JobRegistry,
+        (lane, patience): (FileJobLane, Duration),
+        (key, is_kept): (String, bool),
         work: impl FnOnce(Arc<QueryProgress>) -> Result<T, Problem> + Send + 'static,
     ) -> Result<Result<T, FileJobPending>, Problem> {
         let until = Instant::now() + patience;
-        let job = match self.find(key) {
+        let is_same = |job: &Job<FileJob>| job.kind.key == key;
+        let known = jobs.lock().find(is_same);
+        let job = match known {
             Some(job) => job,
-            None => match self.place(lane, until).await {
-                Some(place) => self.begin(key, (lane, place), |watch| Ok(Arc::new(work(watch)?)))?,
-                None => return Ok(Err(FileJobPending::default())),
-            },
+            None => {
+                let Some(place) = self.place(jobs, lane, until).await else {
+                    return Ok(Err(FileJobPending::default()));
+                };
+                let mut jobs = jobs.lock();
+                match jobs.find(is_same) {
+                    Some(job) => job,
+                    None => jobs.start(FileJob { key, lane, watch: Arc::default() }, move |job| {
+                        let _place = place;
+                        Ok(Arc::new(work(job.kind.watch.clone())?) as Arc<dyn Any + Send + Sync>)
+                    })?,
+                }
+            }
         };
-        let mut found = job.found.clone();
-        let Ok(ended) = timeout_at(until, found.wait_for(Option::is_some)).await else {
-            self.find(key);
-            let percent = (job.watch.done.load(Relaxed) * 100).checked_div(job.watch.total.load(Relaxed));
+        let _ = timeout_at(until, job.ended()).await;
+        *job.asked.lock() = std::time::Instant::now();
+        let Some(found) = job.result() else {
+            let watch = &job.kind.watch;
+            let percent = (watch.done.load(Relaxed) * 100).checked_div(watch.total.load(Relaxed));
             return Ok(Err(FileJobPending { percent: percent.map(|n| n.min(99) as u8) }));
         };
-        let lost = || Problem::internal("a look at the files ended without an answer");
-        let found = ended.ok().and_then(|found| found.clone()).unwrap_or_else(|| Err(lost()));
         // A failure is told once. The next try may find the target back.
-        let found = found.inspect_err(|_| drop(self.asked().remove(key)))?;
-        found.downcast_ref::<T>().cloned().map(Ok).ok_or_else(lost)
+        if found.is_err() || !is_kept {
+            job.forget();
+        }
+        let lost = || Problem::internal("a look at the files ended without an answer");
+        found?.downcast_ref::<T>().cloned().map(Ok).ok_or_else(lost)
     }
 }
 
@@ -225,15 +199,11 @@ pub async fn run_job<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static
         });
         answer.map_err(|e| unread(&own, e))
     };
-    let answer = api.file_jobs.ask((lane, &key), patience, work).await?;
-    if has_moments && answer.is_ok() {
-        api.file_jobs.asked().remove(&key);
-    }
-    Ok(answer)
+    api.file_jobs.ask(&api.jobs, (lane, patience), (key, !has_moments), work).await
 }
 
-/// Like [`run_job`], for the sources around some names in a checkpoint or at a moment. An answer about the newest moment
-/// is given once.
+/// Like [`run_job`], for the sources around some names in a checkpoint or at a moment. An answer about the newest
+/// moment is given once.
 pub async fn run_job_at<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     (api, share): (&Data<Api>, &SourceShare),
     (lane, patience): (FileJobLane, Duration),
@@ -248,11 +218,7 @@ pub async fn run_job_at<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'sta
         let view = share.zone(&own.node).and_then(|zone| when.open(zone, checkpoint, &names, &watch.stop));
         view.and_then(|view| work(&view, &History::watched(&view.zone, watch), question)).map_err(|e| unread(&own, e))
     };
-    let answer = api.file_jobs.ask((lane, &key), patience, work).await?;
-    if when == RestoreTime::Newest && answer.is_ok() {
-        api.file_jobs.asked().remove(&key);
-    }
-    Ok(answer)
+    api.file_jobs.ask(&api.jobs, (lane, patience), (key, when != RestoreTime::Newest), work).await
 }
 
 /// Like [`run_job`], for a question whose answer depends on a disk too. So it is given once, and not kept.
@@ -265,7 +231,7 @@ pub async fn run_job_once<Q: Debug + Send + 'static, T: Clone + Send + Sync + 's
     let key = key_of::<T>(api, lane, &question);
     let own = api.clone();
     let work = move |watch: Arc<QueryProgress>| work(&own, &watch, question).map_err(|e| unread(&own, e));
-    Ok(api.file_jobs.ask((lane, &key), patience, work).await?.inspect(|_| drop(api.file_jobs.asked().remove(&key))))
+    api.file_jobs.ask(&api.jobs, (lane, patience), (key, false), work).await
 }
 
 fn key_of<T>(api: &Api, lane: FileJobLane, question: &impl Debug) -> String {
@@ -284,7 +250,7 @@ pub fn unread(api: &Api, e: ZoneError) -> Problem {
     };
     let failure = Failure::from(e);
     let what = api.outside(&failure.what);
-    let why = failure.why.as_deref().map(|why| api.outside(why));
+    let why = failure.why.as_ref().map(|why| api.outside(why));
     // That advice is about an option of the command line. The reason names the same times.
     let help = if failure.is(table::NOT_COVERED) { None } else { failure.help.clone() };
     Problem::new(status, Failure { what, why, help, ..failure })
@@ -302,28 +268,58 @@ mod tests {
     fn a_slow_answer_is_found_later_holds_up_no_other_lane_and_gives_way_once_it_is_left() {
         actix_web::rt::System::new().block_on(async {
             let (file_jobs, (go, wait)) = (FileJobs::default(), channel::<()>());
+            let jobs = &JobRegistry::default();
             let never = |_| -> Result<u8, Problem> { panic!("it is worked on already") };
             let slow = move |_| Ok(wait.recv().map_or(0, |()| 7u8));
-            assert!(file_jobs.ask((FileJobLane::Search, "slow"), Duration::ZERO, slow).await.unwrap().is_err());
+            assert!(
+                file_jobs
+                    .ask(jobs, (FileJobLane::Search, Duration::ZERO), ("slow".into(), true), slow)
+                    .await
+                    .unwrap()
+                    .is_err()
+            );
             let endless = |watch: Arc<QueryProgress>| {
                 while !watch.stop.load(Relaxed) {
                     std::thread::yield_now();
                 }
                 Ok(0u8)
             };
-            assert!(file_jobs.ask((FileJobLane::Search, "left"), Duration::ZERO, endless).await.unwrap().is_err());
-            assert_eq!(file_jobs.ask((FileJobLane::Folder, "other"), LONG, |_| Ok(1)).await.unwrap().ok(), Some(1));
+            assert!(
+                file_jobs
+                    .ask(jobs, (FileJobLane::Search, Duration::ZERO), ("left".into(), true), endless)
+                    .await
+                    .unwrap()
+                    .is_err()
+            );
+            assert_eq!(
+                file_jobs.ask(jobs, (FileJobLane::Folder, LONG), ("other".into(), true), |_| Ok(1)).await.unwrap().ok(),
+                Some(1)
+            );
 
-            let mut times = [("left", Instant::now() - LEFT * 2), ("slow", Instant::now() + LONG)].into_iter();
-            times.try_for_each(|(key, at)| file_jobs.asked().get_mut(key).map(|asked| asked.1 = at)).unwrap();
-            assert_eq!(file_jobs.ask((FileJobLane::Search, "new"), LONG, |_| Ok(2)).await.unwrap().ok(), Some(2));
+            let now = std::time::Instant::now();
+            for (key, at) in [("left", now - LEFT * 2), ("slow", now + LONG)] {
+                *jobs.lock().find::<FileJob>(|job| job.kind.key == key).unwrap().asked.lock() = at;
+            }
+            assert_eq!(
+                file_jobs.ask(jobs, (FileJobLane::Search, LONG), ("new".into(), true), |_| Ok(2)).await.unwrap().ok(),
+                Some(2)
+            );
             go.send(()).unwrap();
-            assert_eq!(file_jobs.ask((FileJobLane::Search, "slow"), LONG, never).await.unwrap().ok(), Some(7));
+            assert_eq!(
+                file_jobs.ask(jobs, (FileJobLane::Search, LONG), ("slow".into(), true), never).await.unwrap().ok(),
+                Some(7)
+            );
 
             assert!(
-                file_jobs.ask((FileJobLane::Size, "fails"), LONG, |_| Err::<u8, _>(Problem::stale())).await.is_err()
+                file_jobs
+                    .ask(jobs, (FileJobLane::Size, LONG), ("fails".into(), true), |_| Err::<u8, _>(Problem::stale()))
+                    .await
+                    .is_err()
             );
-            assert_eq!(file_jobs.ask((FileJobLane::Size, "fails"), LONG, |_| Ok(3u8)).await.unwrap().ok(), Some(3));
+            assert_eq!(
+                file_jobs.ask(jobs, (FileJobLane::Size, LONG), ("fails".into(), true), |_| Ok(3u8)).await.unwrap().ok(),
+                Some(3)
+            );
         });
     }
 }

@@ -11,18 +11,18 @@ use actix_web::http::header::CACHE_CONTROL;
 use actix_web::{HttpResponse, get, web};
 use zoneward_actors::node::running_steps::StepReport;
 use zoneward_actors::roles::scheduler::calendar::ScheduleStatus;
-use zoneward_consensus::levels::{DAY_MS, Levels};
-use zoneward_consensus::model::{Checkpoint, CheckpointState, CopyState, Standing, State, TaskState};
 use zoneward_consensus::raft::{ConsensusMetrics, RaftRole};
-use zoneward_consensus::terms::TargetOutlook;
+use zoneward_model::health::quotas::TargetOutlook;
+use zoneward_model::health::safety_rating::{DAY_MS, SafetyRatings};
+use zoneward_model::records::{Checkpoint, CheckpointState, CopyState, MemberState, State, TaskState};
+use zoneward_ops::health::issues::{HealthIssue, Severity, Subject};
 use zoneward_ops::mirrors::{FolderState, MirrorView};
 use zoneward_ops::moments::coverage::CoverageView;
-use zoneward_ops::troubles::{Severity, Subject, Trouble};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 
 use self::names::source_names;
-use super::troubles::{FoundTroubles, find};
 use super::{Api, HttpResult, Problem, views};
+use crate::api::routes::health_issues::{FoundIssues, find};
 
 /// Every metric: name, type, meaning.
 pub const METRICS: [(&str, &str, &str); 43] = [
@@ -118,7 +118,7 @@ pub const METRICS: [(&str, &str, &str); 43] = [
     ("zoneward_raft_term", "gauge", "The term of the consensus"),
     ("zoneward_raft_is_leader", "gauge", "1 if this node decides"),
 ];
-/// The histogram, which [`super::times`] keeps.
+/// The histogram, which [`crate::api::protocol::request_times`] keeps.
 pub const REQUESTS: &str = "zoneward_http_request_duration_seconds";
 
 /// Kinds of steps.
@@ -132,10 +132,10 @@ struct Figures<'a> {
     up: BTreeMap<NodeId, bool>,
     steps: Vec<StepReport>,
     continuous: BTreeMap<SourceId, CoverageView>,
-    levels: Levels,
+    levels: SafetyRatings,
     /// Checkpoints that were ever completed.
     completed: u64,
-    troubles: Vec<Trouble>,
+    troubles: Vec<HealthIssue>,
     stands: BTreeMap<String, ScheduleStatus>,
     outlooks: BTreeMap<TargetId, TargetOutlook>,
     now_ms: u64,
@@ -148,9 +148,9 @@ struct Figures<'a> {
 pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     let state = api.node.cluster.view();
     let reports = api.reports().await?;
-    let now_ms = zoneward_zone::clock::now_ms();
+    let now_ms = zoneward_zone::util::clock::now_ms();
     let up = |id: &NodeId| (*id, *id == api.node.id() || views::is_up(&reports, *id));
-    let FoundTroubles { levels, outlooks, troubles, .. } = find(api.clone(), state.clone(), reports.clone()).await?;
+    let FoundIssues { levels, outlooks, troubles, .. } = find(api.clone(), state.clone(), reports.clone()).await?;
     let count = {
         let api = api.clone();
         let state = state.clone();
@@ -160,7 +160,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     let following = api.node.followed();
     let figures = Figures {
         completed,
-        version: zoneward_ops::release::RELEASE,
+        version: zoneward_ops::process::release::RELEASE,
         state: &state,
         raft: &api.node.cluster.metrics(),
         up: state.nodes.keys().map(up).collect(),
@@ -192,7 +192,7 @@ fn label(name: &str, value: &str) -> String {
 }
 
 /// One sample for each kind and subject, with the worst severity.
-fn of_troubles(state: &State, troubles: &[Trouble]) -> Samples {
+fn of_issues(state: &State, troubles: &[HealthIssue]) -> Samples {
     let by_subject = |(id, name)| Some((Subject::source(state, state.sources.get(&id)?), name));
     let sources: BTreeMap<Subject, String> = source_names(state).into_iter().filter_map(by_subject).collect();
     let mut worst = BTreeMap::new();
@@ -228,7 +228,7 @@ impl Figures<'_> {
         all.extend(self.of_targets());
         all.extend(self.of_schedules());
         all.extend(self.of_node());
-        all.insert("zoneward_trouble", of_troubles(self.state, &self.troubles));
+        all.insert("zoneward_trouble", of_issues(self.state, &self.troubles));
         let mut out = String::new();
         for (name, kind, help) in METRICS {
             // Writing to a `String` cannot fail.
@@ -331,7 +331,7 @@ impl Figures<'_> {
             put("zoneward_target_used_bytes", target.clone(), used as f64);
             put("zoneward_audit_silent_copies", target.clone(), silent as f64);
             put("zoneward_target_paused", target.clone(), f64::from(u8::from(t.paused)));
-            let pace = zoneward_consensus::audits::pace(self.state, t, self.now_ms);
+            let pace = zoneward_model::health::audits::pace(self.state, t, self.now_ms);
             for (metric, value) in [
                 ("zoneward_audit_overdue_seconds", Some(pace.overdue_ms / 1000)),
                 ("zoneward_audit_oldest_read_timestamp_seconds", pace.oldest_read_ms.map(|ms| ms / 1000)),
@@ -375,7 +375,7 @@ impl Figures<'_> {
             let n = self.state.nodes.get(id)?;
             Some((label("node", &n.name), f64::from(u8::from(*up))))
         });
-        let standby = |n: &zoneward_consensus::model::Node| f64::from(u8::from(n.standing == Standing::Standby));
+        let standby = |n: &zoneward_model::records::Node| f64::from(u8::from(n.standing == MemberState::Standby));
         let standby = self.state.nodes.values().map(|n| (label("node", &n.name), standby(n)));
         let of = |kind: &'static str| self.steps.iter().filter(move |s| s.kind == kind);
         let running = KINDS.iter().map(|k| (label("kind", k), of(k).count() as f64));
@@ -396,7 +396,7 @@ impl Figures<'_> {
     }
 }
 
-/// A target's room, money and time.
+/// A target's space, money and time.
 fn of_outlook(o: &TargetOutlook, target: &str, now_ms: u64, put: &mut impl FnMut(&'static str, String, f64)) {
     if let Some(free) = o.free_bytes {
         put("zoneward_target_free_bytes", target.to_owned(), free as f64);
@@ -426,7 +426,7 @@ fn looked_at(c: &Checkpoint, id: SourceId) -> Option<bool> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use zoneward_ops::troubles::fixtures::kinds;
+    use zoneward_ops::health::issues::fixtures::kinds;
 
     use super::*;
 

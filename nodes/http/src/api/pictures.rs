@@ -1,4 +1,5 @@
-//! Thumbnails, and previews of formats that no browser shows. They lie only in memory, and `zoneward_pictures` makes them.
+//! Thumbnails, and previews of formats that no browser shows. They lie only in memory, and `zoneward_pictures` makes
+//! them.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, Cursor, Read};
@@ -6,22 +7,22 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use actix_web::web::{Bytes, Data};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::moments::RestoreTime;
 use zoneward_pictures::{Converter, INPUT_LEN_MAX, PictureFormat, PictureJob, PictureSize};
 use zoneward_restore::history::History;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::entry::{EntryKind, Extent};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 use zoneward_sectors::restore::{FilePiece, InOrder, NoReadableCopy};
-use zoneward_sources::shared::sandbox::unused_id;
-use zoneward_sources::shared::tool::{Tool, WaitLimits, which};
-use zoneward_zone::copy_reader::SectorOpener;
+use zoneward_sectors::tree::entry::{EntryKind, Extent};
+use zoneward_sources::kinds::shared::sandbox::unused_id;
+use zoneward_sources::kinds::shared::tool::{Tool, WaitLimits, which};
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use super::changes::aside;
 use super::download::{DownloadAccess, missing};
@@ -39,7 +40,7 @@ const KEPT_LEN_MAX: usize = 16 << 20;
 const OPENED_MAX: usize = 8;
 const OPENED: Duration = Duration::from_secs(10);
 const AHEAD_LEN: u64 = 4 << 20;
-/// Bytes that are read at each end of a film. Its first frame lies at the start, and a phone writes the index at the end.
+/// Bytes that are read at each end of a film. Its first frame is at the start, and a phone writes the index at the end.
 const FILM_END_LEN: u64 = 8 << 20;
 
 /// A backup or a moment, opened once for all tiles of a page.
@@ -83,7 +84,8 @@ impl Pictures {
         slot
     }
 
-    /// The next picture opens its backup anew. A page that lists the newest moment may have a file that an older look lacks.
+    /// The next picture opens its backup anew. A page that lists the newest moment may have a file that an older look
+    /// lacks.
     pub fn reopen(&self) {
         self.opened.lock().clear();
     }
@@ -108,7 +110,7 @@ pub async fn jpeg(
     let name = stored_name("of", of)?;
     let (checkpoint, when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
     let place = tokio::time::timeout(WAIT, api.pictures.places.clone().acquire_owned()).await;
-    let place = place.map_err(|_| Problem::too_many("other pictures are being made", 5))?;
+    let place = place.map_err(|_| Problem::too_many(&t!("other pictures are being made"), 5))?;
     // A moment is opened only for the sources around the name.
     let state = api.now();
     let sources =
@@ -136,19 +138,19 @@ fn open(
     Ok(Opened { history, opener: Arc::new(view.zone.opener()), checkpoint: view.checkpoint })
 }
 
-fn unshown(why: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, Failure::new(table::NO_PREVIEW, "this file has no preview").why(why))
+fn unshown(why: impl Into<Text>) -> Problem {
+    Problem::from(Failure::new(table::NO_PREVIEW, "this file has no preview").why(why))
 }
 
 fn of_file(api: &Api, opened: &Opened, name: &[u8], size: PictureSize) -> Result<Bytes, Problem> {
     let file = opened.history.entry(opened.checkpoint, name).map_err(|e| unread(api, e))?;
     let file = file.filter(|file| file.meta.kind == EntryKind::File).ok_or_else(missing)?;
     let is_film = PictureFormat::of_name(&String::from_utf8_lossy(name)) == Some(PictureFormat::Film);
-    let too_large = || unshown(format!("it is larger than {} MiB", INPUT_LEN_MAX >> 20));
+    let too_large = || unshown(t!("it is larger than {} MiB", INPUT_LEN_MAX >> 20));
     if !is_film && file.extents.sums().len > INPUT_LEN_MAX {
         return Err(too_large());
     }
-    let mut extents = file.extents.to_vec().map_err(|e| Problem::internal(e.to_string()))?;
+    let mut extents = file.extents.to_vec().map_err(|e| Problem::internal(Text::of(&e)))?;
     let gap = if is_film { cut_middle(&mut extents) } else { 0..0 };
     if extents.iter().map(Extent::len).sum::<u64>() > INPUT_LEN_MAX {
         return Err(too_large());
@@ -208,18 +210,18 @@ fn convert(
     gap: Range<u64>,
     size: PictureSize,
     patience: &WaitLimits,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, Text> {
     let mut head = Vec::new();
-    content.take(16).read_to_end(&mut head).map_err(|e| e.to_string())?;
+    content.take(16).read_to_end(&mut head).map_err(|e| Text::of(&e))?;
     let format = PictureFormat::of_content(&head).ok_or("this file is no picture")?;
     let run = |name: &str, job: PictureJob<'_>, input: &mut (dyn Read + Send)| {
         let tool = Tool::start(name, &mut zoneward_pictures::child(size, unused_id(), job), patience);
-        tool.and_then(|tool| tool.filter(input)).map_err(|e| e.to_string())
+        tool.and_then(|tool| tool.filter(input)).map_err(|e| Text::of(&e))
     };
     let content = &mut head.chain(content);
     let Some(converter) = format.converter(size) else { return run("zoneward", PictureJob::Decode, content) };
     let Converter { program, package, .. } = converter;
-    let path = which(program).ok_or_else(|| format!("this device lacks {program}, from the package {package}"))?;
+    let path = which(program).ok_or_else(|| t!("this device lacks {program}, from the package {package}"))?;
     let png = run(program, PictureJob::Convert { converter, program: &path, gap }, content)?;
     run("zoneward", PictureJob::DecodeConverted, &mut &png[..])
 }

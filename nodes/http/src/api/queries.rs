@@ -13,7 +13,7 @@ pub mod overview;
 pub mod people;
 pub mod recovery;
 pub mod restores;
-pub mod rules;
+pub mod retention;
 pub mod run_log;
 pub mod setup;
 pub mod top;

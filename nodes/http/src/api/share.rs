@@ -1,24 +1,25 @@
 //! The part of the backups that a request may read (decision 0191).
 //!
-//! Answers are not filtered afterwards. A member's question is put to a zone whose checkpoints hold only their sources, so
-//! no list, count or error can tell of another's. That holds for moments too: one counts only on a backup of that zone.
+//! Answers are not filtered afterwards. A member's question is put to a zone whose checkpoints hold only their sources,
+//! so no list, count or error can tell of another's. That holds for moments too: one counts only on a backup of that
+//! zone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::roles::restorer::{RestoreJob, RestoreOrder};
-use zoneward_consensus::model::{Source, State};
+use zoneward_model::records::{Source, State};
 use zoneward_restore::history::followed;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceShare {
     All,
-    /// These sources, and those that lie in them on the same device.
+    /// These sources, and those that are in them on the same device.
     Only(BTreeSet<SourceId>),
 }
 

@@ -5,14 +5,16 @@ use actix_web::{get, web};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::running_steps::{SourceProgress, StepReport};
-use zoneward_consensus::model::{Lease, State};
-use zoneward_consensus::plan::Work;
+use zoneward_base::message::Text;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{Lease, State};
 use zoneward_sectors::ids::NodeId;
 
-use super::page::{List, PageParams, ReadParams};
-use super::reads::id;
 use super::views::is_up;
-use super::{Api, HttpResult, NodeReports, Problem, reply};
+use super::{Api, HttpResult, NodeReports, Problem};
+use crate::api::protocol::pagination::{List, PageParams, ReadParams};
+use crate::api::protocol::reply;
+use crate::api::routes::records::id;
 
 /// A step that some node works on now.
 #[derive(Debug, Default, Serialize, ToSchema)]
@@ -23,7 +25,8 @@ pub struct StepView {
     pub node: String,
     /// pack, stage, upload, rebuild, publish, …
     pub kind: String,
-    pub label: String,
+    #[schema(value_type = String)]
+    pub label: Text,
     pub done_bytes: u64,
     /// Zero: not known yet.
     pub total_bytes: u64,
@@ -141,5 +144,5 @@ pub async fn steps(api: web::Data<Api>, q: web::Query<PageParams>) -> HttpResult
 pub async fn step(api: web::Data<Api>, path: web::Path<String>, q: web::Query<ReadParams>) -> HttpResult {
     let number: u64 = id(&path)?;
     let found = all(&api, q.min_revision).await?.into_iter().find(|s| s.id == number);
-    reply::of_now(&found.ok_or_else(|| Problem::not_found("no step of this number runs"))?)
+    reply::of_now(&found.ok_or_else(|| Problem::not_found(&t!("no step of this number runs")))?)
 }

@@ -1,4 +1,5 @@
-//! The zone's records as clients see them: no key, no certificate, no header of a sector, no place of a home.
+//! The zone's records as clients see them: no key, no certificate, no header of a sector, no place of a state
+//! directory.
 
 mod node;
 mod source;
@@ -9,8 +10,9 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::model::{Checkpoint, Copy, RawSector, RefusedSource, State, Task};
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Copy, RawSector, RefusedSource, State, Task};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_sectors::ids::{NodeId, SectorId};
 
 pub use self::node::{NodeView, is_up};
@@ -126,7 +128,8 @@ pub struct TaskView {
     pub rest_bytes: u64,
     /// What was found wrong, in words; with a single checkpoint only.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub warnings: Option<Vec<String>>,
+    #[schema(value_type = Option<Vec<String>>)]
+    pub warnings: Option<Vec<Text>>,
 }
 
 /// A source that a checkpoint left as it was.
@@ -135,7 +138,8 @@ pub struct TaskView {
 pub struct RefusedView {
     pub source: String,
     pub result_code: u16,
-    pub why: String,
+    #[schema(value_type = String)]
+    pub why: Text,
 }
 
 /// A checkpoint.
@@ -158,7 +162,7 @@ pub struct CheckpointView {
     pub node: String,
     pub allow_empty: bool,
     pub tags: Vec<String>,
-    /// When it was forgotten; until its grace is over it can be taken back.
+    /// When it was forgotten; until its grace period is over it can be taken back.
     #[schema(format = DateTime)]
     pub forgotten: Option<String>,
     pub sources: Vec<TaskView>,
@@ -241,7 +245,8 @@ pub struct CopyView {
     #[schema(format = DateTime)]
     pub read: Option<String>,
     /// What was found wrong with it, or why it did not answer, in words.
-    pub trouble: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub trouble: Option<Text>,
 }
 
 /// A raw sector and its copies.
@@ -306,19 +311,19 @@ fn copy(c: &Copy) -> CopyView {
         verified: c.verified_ms.map(utc_time),
         audited: c.audited_ms.map(utc_time),
         read: c.read_ms.map(utc_time),
-        trouble: c.trouble.clone().map(String::from),
+        trouble: c.trouble.clone().map(Text::from),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::model::{CheckpointKind, CheckpointState, CopyState, SectorState, Standing};
+    use zoneward_model::records::{CheckpointKind, CheckpointState, CopyState, MemberState, SectorState};
 
     use super::*;
 
     #[test]
     fn enum_values_have_the_same_names_as_in_the_state() {
-        assert_eq!(word(Standing::Faulty), "faulty");
+        assert_eq!(word(MemberState::Faulty), "faulty");
         assert_eq!(word(CheckpointKind::Differential), "differential");
         assert_eq!(word(CheckpointState::Published), "published");
         assert_eq!((word(SectorState::Sealed), word(CopyState::Lost)), ("sealed".into(), "lost".into()));

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::roles::scheduler::turns::fit_of;
-use zoneward_consensus::gate::HoldReason;
-use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, State, TargetRecord, TaskState};
-use zoneward_consensus::plan::Work;
-use zoneward_consensus::turns::{OFF_MS, WaitReason, hindrance};
-use zoneward_ops::units::utc_time;
+use zoneward_actors::roles::scheduler::backup_queue::fit_of;
+use zoneward_base::message::Text;
+use zoneward_model::planning::backup_queue::{OFF_MS, WaitReason, hindrance};
+use zoneward_model::planning::gate::HoldReason;
+use zoneward_model::planning::plan::Work;
+use zoneward_model::records::{Checkpoint, CheckpointState, Source, State, TargetRecord, TaskState};
+use zoneward_ops::text::units::utc_time;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::views::is_up;
@@ -19,12 +20,14 @@ use super::{Api, NodeReports, Problem};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 #[schema(as = Wait)]
 pub struct WaitView {
-    /// `target`, `device`, `majority`, `retry` after a failure, its `turn`, or `held` by a pause, a metered line or a battery.
+    /// `target`, `device`, `majority`, `retry` after a failure, its `turn`, or `held` by a pause, a metered line or a
+    /// battery.
     pub reason: &'static str,
     /// The id of the target, or of the device's node.
     pub id: Option<String>,
     /// The reason in words.
-    pub why: String,
+    #[schema(value_type = String)]
+    pub why: Text,
     /// The name of a target that does not answer.
     pub target_name: Option<String>,
     /// Since when that target has not answered, as far as the device has seen since its start.
@@ -46,7 +49,7 @@ pub async fn of(api: &Arc<Api>, state: &State, c: &Checkpoint) -> Result<Vec<Wai
     }
     let mut waits = Waits { api, state, reports: api.reports().await?, found: Vec::new() };
     if !api.node.cluster.takes_part() {
-        waits.add("majority", None, "this device hears no majority of the zone's voters");
+        waits.add("majority", None, &t!("this device hears no majority of the zone's voters"));
     }
     waits.held(c);
     for source in unread {
@@ -82,12 +85,12 @@ struct Waits<'a> {
 }
 
 impl Waits<'_> {
-    fn add(&mut self, reason: &'static str, id: Option<String>, why: &str) {
+    fn add(&mut self, reason: &'static str, id: Option<String>, why: &Text) {
         self.add_to(WaitView::default(), reason, id, why);
     }
 
     /// `details` are those of the first device that gives this reason.
-    fn add_to(&mut self, details: WaitView, reason: &'static str, id: Option<String>, why: &str) {
+    fn add_to(&mut self, details: WaitView, reason: &'static str, id: Option<String>, why: &Text) {
         let wait = WaitView { reason, id, why: self.api.outside(why), ..details };
         if !self.found.iter().any(|w| (w.reason, &w.id, &w.why) == (wait.reason, &wait.id, &wait.why)) {
             self.found.push(wait);
@@ -98,7 +101,7 @@ impl Waits<'_> {
         let reports = self.reports.clone();
         for report in reports.values().filter(|r| is_up(&reports, r.node)) {
             if let Some(held) = report.held.as_ref().filter(|held| held.checkpoints.contains(&c.id)) {
-                let why = zoneward_ops::pause::hold_text(held.why, &self.state.label(report.node));
+                let why = zoneward_ops::zone::pause::hold_text(held.why, &self.state.label(report.node));
                 let device = (held.why != HoldReason::Pause).then(|| report.node.to_string());
                 self.add("held", device, &why);
             }
@@ -129,11 +132,11 @@ impl Waits<'_> {
         }
         if let Some(task) = c.tasks.iter().find(|t| t.source == source.id && !t.passed.is_empty()) {
             for node in state.readers(source).filter(|n| !task.passed.contains_key(n)) {
-                let why = format!("another device cannot read a source, so {} has to", state.label(node));
+                let why = t!("another device cannot read a source, so {} has to", state.label(node));
                 self.add("device", Some(node.to_string()), &why);
             }
         } else if !(source.is_on(self.api.node.id()) && self.retry("packer")) {
-            self.add("turn", None, "a device has not begun to read its sources");
+            self.add("turn", None, &t!("a device has not begun to read its sources"));
         }
     }
 
@@ -142,10 +145,10 @@ impl Waits<'_> {
         let name = &target.name;
         let report = self.reports.get(&node);
         let why = match report.and_then(|r| r.away.get(&target.id)) {
-            _ if target.paused => format!("target {name} is paused"),
-            _ if target.leaving => format!("target {name} is being emptied"),
-            Some(why) => format!("target {name} cannot be reached: {why}"),
-            None => format!("target {name} cannot be reached"),
+            _ if target.paused => t!("target {name} is paused"),
+            _ if target.leaving => t!("target {name} is being emptied"),
+            Some(why) => t!("target {name} cannot be reached: {why}"),
+            None => t!("target {name} cannot be reached"),
         };
         let tried = if target.paused || target.leaving { None } else { report };
         let details = tried.and_then(|r| Some((r.at_ms, r.tries.get(&target.id)?))).map(|(at_ms, tries)| WaitView {

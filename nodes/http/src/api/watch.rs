@@ -8,17 +8,18 @@ use parking_lot::Mutex;
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::scan_pace::ScanPace;
 use zoneward_actors::services::{Service, StopSignal};
-use zoneward_ops::activity_log::ActivityEvent;
-use zoneward_ops::troubles::TroubleNotes;
+use zoneward_ops::health::activity_log::ActivityEvent;
+use zoneward_ops::health::issues::HealthIssueNotes;
 use zoneward_sectors::ids::TargetId;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::is_being_wiped;
-use zoneward_zone::log::dropped;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::dropped;
 
 use super::queries::overview::BacklogView;
 use super::views::is_up;
-use super::{Api, NodeReports, levels, queries};
+use super::{Api, NodeReports, queries};
+use crate::api::routes::safety_rating;
 
 const TICK: Duration = Duration::from_secs(1);
 /// How often the past is brought up to date, and the level is looked at. A level counts once it was seen twice.
@@ -30,7 +31,7 @@ const VISITED: Duration = Duration::from_secs(90);
 #[derive(Default)]
 pub struct Marks {
     visited: Mutex<Option<Instant>>,
-    mending: Mutex<Option<Instant>>,
+    repair_state: Mutex<Option<Instant>>,
 }
 
 impl Marks {
@@ -43,8 +44,8 @@ impl Marks {
     }
 
     /// For how long availability has been at 4 or worse, given its level now.
-    pub fn mending(&self, availability: u8) -> Duration {
-        let mut since = self.mending.lock();
+    pub fn repair_state(&self, availability: u8) -> Duration {
+        let mut since = self.repair_state.lock();
         *since = (availability >= 4).then(|| since.unwrap_or_else(Instant::now));
         since.map(|at| at.elapsed()).unwrap_or_default()
     }
@@ -83,7 +84,8 @@ impl Service for ActivityWatch {
     }
 }
 
-/// The part of the reports that pages must show at once: for each node, whether it is heard, and the targets that it misses.
+/// The part of the reports that pages must show at once: for each node, whether it is heard, and the targets that it
+/// misses.
 fn outline(reports: &NodeReports) -> Vec<(bool, Vec<TargetId>)> {
     reports.values().map(|r| (is_up(reports, r.node), r.away.keys().copied().collect())).collect()
 }
@@ -94,8 +96,8 @@ fn look(api: &Data<Api>, reports: &NodeReports, level_before: Option<u8>) -> u8 
     queries::activity::catch_up(api, &state);
     // So a page seldom has to compute them.
     api.levels.forget();
-    let levels = levels::of_now(api, &state, reports);
-    api.marks.mending(levels.availability.number);
+    let levels = safety_rating::of_now(api, &state, reports);
+    api.marks.repair_state(levels.availability.number);
     let to = levels.reliability.number;
     let noted = |event: &ActivityEvent| if let ActivityEvent::Level { to, .. } = event { Some(*to) } else { None };
     let from = api.past.read(|lines| lines.iter().rev().find_map(|line| noted(&line.event)));
@@ -104,6 +106,6 @@ fn look(api: &Data<Api>, reports: &NodeReports, level_before: Option<u8>) -> u8 
         api.past.note(ActivityEvent::Level { from, to });
     }
     let waiting = BacklogView::of(&state, reports).bytes;
-    dropped("note the backlog", TroubleNotes::change(&api.home, |notes| notes.note_backlog(waiting, now_ms())));
+    dropped("note the backlog", HealthIssueNotes::change(&api.home, |notes| notes.note_backlog(waiting, now_ms())));
     to
 }

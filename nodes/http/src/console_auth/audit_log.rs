@@ -1,8 +1,8 @@
 //! The console's audit log: who did what, and who was refused. It has names of files, so only owners read it, and no
 //! API token does.
 //!
-//! Each entry is a line of JSON. When the file is full, its oldest quarter is dropped. A line that was cut, by that or
-//! by a crash, is skipped on reading.
+//! Each entry is a line of JSON. When the file is full, its oldest quarter is dropped. A line that was interrupted, by
+//! that or by a crash, is skipped on reading.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};

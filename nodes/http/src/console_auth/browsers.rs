@@ -16,7 +16,7 @@ use zoneward_sectors::ids::{Digest, hex};
 use super::password::Password;
 use super::people::{PEOPLE_MAX, Person, PersonRole};
 
-/// Browsers of each person. The least recently used one makes room for another.
+/// Browsers of each person. The least recently used one makes space for another.
 pub const BROWSERS_MAX: usize = 16;
 /// A sign-in ends after so long without use.
 const UNUSED_MS_MAX: u64 = 30 * 24 * 3_600_000;
@@ -100,7 +100,7 @@ impl KnownBrowser {
 
 /// How a request's cookie stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SignInStanding {
+pub enum SignInStatus {
     /// With the browser's id.
     In(String),
     /// With the visitor if this request is the first to find it locked.
@@ -129,7 +129,8 @@ pub struct Browsers {
     due_ms: u64,
 }
 
-/// A release that knows no people would take any browser for an owner's. So a person's cookie has a hash that it cannot match.
+/// A release that knows no people would take any browser for an owner's. So a person's cookie has a hash that it cannot
+/// match.
 fn hash(secret: &str, is_of_person: bool) -> Digest {
     let purpose: &[u8] = if is_of_person { b"zoneward-console-person\0" } else { b"zoneward-console-cookie\0" };
     sha256(&[purpose, secret.as_bytes()])
@@ -174,18 +175,13 @@ impl Browsers {
 
     /// Looks a request's cookies up, and locks their browser if it was idle. `is_use`: a person asks, and not a page
     /// by itself. Only that counts as use.
-    pub fn admit<'a>(
-        &mut self,
-        cookies: impl IntoIterator<Item = &'a str>,
-        now_ms: u64,
-        is_use: bool,
-    ) -> SignInStanding {
+    pub fn admit<'a>(&mut self, cookies: impl IntoIterator<Item = &'a str>, now_ms: u64, is_use: bool) -> SignInStatus {
         let cookies = Vec::from_iter(cookies);
         let Some(found) = self.all(now_ms).iter().find(|b| b.has(&cookies)).cloned() else {
-            return SignInStanding::Out;
+            return SignInStatus::Out;
         };
         if self.is_locked(&found, now_ms) {
-            return SignInStanding::Locked(self.lock(&found.id()));
+            return SignInStatus::Locked(self.lock(&found.id()));
         }
         if is_use {
             for browser in &mut self.all {
@@ -195,7 +191,7 @@ impl Browsers {
             }
             self.unsaved = true;
         }
-        SignInStanding::In(found.id())
+        SignInStatus::In(found.id())
     }
 
     /// A clock that is put back locks too: the time without use is not known then.
@@ -286,13 +282,13 @@ impl Browsers {
         self.unsaved = true;
     }
 
-    /// Takes in the people and the password of a lost device. Whoever is here already stays as they are. Returns the names
-    /// of those who are new.
+    /// Takes in the people and the password of a lost device. Whoever is here already stays as they are. Returns the
+    /// names of those who are new.
     pub fn inherit(&mut self, lost: Self) -> std::io::Result<Vec<String>> {
         let is_here = |new: &Person| self.people.iter().any(|old| old.id == new.id || old.is_called(&new.profile.name));
         let new = Vec::from_iter(lost.people.into_iter().filter(|person| !is_here(person)));
         if self.people.len() + new.len() > PEOPLE_MAX {
-            return Err(std::io::Error::other(format!("a console has room for {PEOPLE_MAX} people")));
+            return Err(std::io::Error::other(t!("a console has room for {PEOPLE_MAX} people")));
         }
         let names = new.iter().map(|person| person.profile.name.clone()).collect();
         for person in new {
@@ -371,7 +367,7 @@ mod tests {
 
     fn id(all: &mut Browsers, secret: &str, now_ms: u64, is_use: bool) -> Option<String> {
         match all.admit(["another console's", secret], now_ms, is_use) {
-            SignInStanding::In(id) => Some(id),
+            SignInStatus::In(id) => Some(id),
             _ => None,
         }
     }
@@ -383,8 +379,8 @@ mod tests {
         let used = NOW + UNUSED_MS_MAX - 1;
         assert!(id(&mut all, &secret, used, true).is_some());
         assert!(id(&mut all, &secret, used + UNUSED_MS_MAX - 1, false).is_some());
-        assert_eq!(all.admit([&*secret], used + UNUSED_MS_MAX, true), SignInStanding::Out);
-        assert_eq!(all.admit([&*secret], used, true), SignInStanding::Out);
+        assert_eq!(all.admit([&*secret], used + UNUSED_MS_MAX, true), SignInStatus::Out);
+        assert_eq!(all.admit([&*secret], used, true), SignInStatus::Out);
     }
 
     #[test]
@@ -415,9 +411,9 @@ mod tests {
         assert_eq!(all.lock(&by), None);
         all.set_password(Some(Password::default()), &by);
         assert!(id(&mut all, &a, NOW + 3 * LOCK - 1, false).is_some());
-        assert_eq!(all.admit([&*a], NOW + 3 * LOCK, true), SignInStanding::Locked(Some(BrowserLabel::default())));
-        assert_eq!(all.admit([&*a], NOW + 2 * LOCK, true), SignInStanding::Locked(None));
-        assert!(matches!(all.admit([&*b], NOW - LOCK, true), SignInStanding::Locked(_)), "the clock was put back");
+        assert_eq!(all.admit([&*a], NOW + 3 * LOCK, true), SignInStatus::Locked(Some(BrowserLabel::default())));
+        assert_eq!(all.admit([&*a], NOW + 2 * LOCK, true), SignInStatus::Locked(None));
+        assert!(matches!(all.admit([&*b], NOW - LOCK, true), SignInStatus::Locked(_)), "the clock was put back");
         let by = id(&mut all, &c, NOW, true).unwrap();
         all.set_password(None, &by);
         assert_eq!([&a, &b, &c].map(|s| id(&mut all, s, NOW, true).is_some()), [false, false, true]);

@@ -11,11 +11,12 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::warn;
 use zeroize::Zeroizing;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
-use zoneward_targets::given_file;
+use zoneward_targets::input_file;
 use zoneward_zone::home::files::CONSOLE_TLS;
 
 const PEM_LEN_MAX: u64 = 256 << 10;
@@ -31,8 +32,8 @@ pub struct Certificate {
     pub fingerprint: Option<Digest>,
 }
 
-fn unusable(file: &Path, why: impl ToString) -> Failure {
-    Failure::new(table::TLS_UNUSABLE, format!("{} cannot be used for TLS", file.display())).why(why.to_string())
+fn unusable(file: &Path, why: impl std::fmt::Display) -> Failure {
+    Failure::new(table::TLS_UNUSABLE, t!("{} cannot be used for TLS", file.display())).why(Text::of(&why))
 }
 
 impl Certificate {
@@ -44,7 +45,7 @@ impl Certificate {
             .map_err(|f| f.help("--tls-cert takes the certificate with its chain, and --tls-key its key, both in PEM"))
     }
 
-    /// Reads the home's own, and makes it first if there is none.
+    /// Reads the state directory's own, and makes it first if there is none.
     pub fn own(home: &Path) -> Result<Self, Failure> {
         let file = CONSOLE_TLS.path(home);
         if fsx::size(&file).map_err(|e| unusable(&file, e))?.is_none() {
@@ -67,7 +68,10 @@ impl Certificate {
         if self.fingerprint.is_none() && std::mem::replace(&mut loaded.0, now) != now {
             match load(&self.files) {
                 Ok((config, _)) => loaded.1 = config,
-                Err(f) => warn!(error = f.why, "the changed certificate cannot be used: the old one stays"),
+                Err(f) => warn!(
+                    error = f.why.as_ref().map(Text::english),
+                    "the changed certificate cannot be used: the old one stays"
+                ),
             }
         }
         loaded.1.clone()
@@ -79,7 +83,7 @@ fn written(files: &[PathBuf; 2]) -> Written {
 }
 
 fn load([chain_file, key_file]: &[PathBuf; 2]) -> Result<(Arc<ServerConfig>, Digest), Failure> {
-    let read = |file: &Path| given_file::read(file, PEM_LEN_MAX).map_err(|e| unusable(file, e));
+    let read = |file: &Path| input_file::read(file, PEM_LEN_MAX).map_err(|e| unusable(file, e));
     // The parser's messages could quote the key.
     let chain: Vec<_> =
         CertificateDer::pem_slice_iter(&read(chain_file)?).collect::<Result<_, _>>().unwrap_or_default();

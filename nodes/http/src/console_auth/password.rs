@@ -9,7 +9,7 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use serde::{Deserialize, Serialize};
 use zoneward_sectors::crypto::{Secret32, same_secret};
 use zoneward_sectors::ids::Digest;
-use zoneward_sectors::keyfile::KdfCost;
+use zoneward_sectors::keys::keyfile::KdfCost;
 
 /// Its length in characters.
 pub const LENGTH: RangeInclusive<usize> = 12..=200;

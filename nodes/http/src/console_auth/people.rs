@@ -1,11 +1,12 @@
 //! The people of a console: each has a name, a role and a password of their own.
 //!
-//! They are kept in the device's home. The zone's state would not do, because any device can change it (decision 0191).
+//! They are kept in the device's state directory. The zone's state would not do, because any device can change it
+//! (decision 0191).
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::levels::DAY_MS;
+use zoneward_model::health::safety_rating::DAY_MS;
 use zoneward_sectors::ids::SourceId;
 
 use super::password::Password;
@@ -18,7 +19,7 @@ pub const DAYS: [u16; 3] = [30, 90, 365];
 /// Folders that one member is given.
 pub const SOURCES_MAX: usize = 256;
 
-/// Each may do all that the one before may. `nodes/console/src/rights.rs` has the table.
+/// Each may do all that the one before may. `nodes/console/src/access/rights.rs` has the table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PersonRole {

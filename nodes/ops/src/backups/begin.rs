@@ -3,11 +3,12 @@
 //! A schedule or another request may open a checkpoint at the same moment, so a request that loses this race is
 //! retried. All its checkpoint ids are derived from the first, so that a repeated request finds them again.
 
-use zoneward_consensus::Refusal;
-use zoneward_consensus::gate::AwaitedWork;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, State};
-use zoneward_consensus::parallel::{CheckpointObstacle, openings};
-use zoneward_consensus::turns::OFF_MS;
+use zoneward_base::message::Text;
+use zoneward_model::Refusal;
+use zoneward_model::planning::backup_queue::OFF_MS;
+use zoneward_model::planning::gate::AwaitedWork;
+use zoneward_model::planning::parallel::{CheckpointObstacle, openings};
+use zoneward_model::records::{Checkpoint, CheckpointKind, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
@@ -44,7 +45,7 @@ pub fn begin(cx: &OpContext, request: BeginBackup) -> Result<OpOutcome<()>, Fail
             .chain(zoneward_sources::companions::of(&state, named).iter().map(|source| source.id))
             .collect(),
     };
-    // A running backup of these sources may be held back. It does the same work, so let it go on.
+    // A running backup of these sources may be deferred. It does the same work, so let it go on.
     for running in state.running_all().into_iter().filter(|c| c.reads().any(|id| sources.contains(&id))) {
         cx.ask_for(AwaitedWork::Checkpoint(running.id), state.revision)?;
     }
@@ -70,7 +71,7 @@ fn try_to_begin(cx: &OpContext, request: &BeginBackup, sources: &[SourceId]) -> 
     let mut needed = sources.iter().filter(|id| needs_all || is_mine(id));
     match needed.find_map(|id| state.obstacle(*id)) {
         Some(CheckpointObstacle::Running(running)) => return Err(busy(running)),
-        Some(CheckpointObstacle::Maintenance(_)) => return Err(in_maintenance(Refusal::Maintenance.to_string())),
+        Some(CheckpointObstacle::Maintenance(_)) => return Err(in_maintenance(Text::of(&Refusal::Maintenance))),
         None => {}
     }
     let mut all = all.into_iter();
@@ -89,7 +90,7 @@ fn try_to_begin(cx: &OpContext, request: &BeginBackup, sources: &[SourceId]) -> 
 }
 
 fn busy(checkpoint: &Checkpoint) -> Failure {
-    let what = format!("backup {} is being made", checkpoint.seq);
+    let what = t!("backup {} is being made", checkpoint.seq);
     Failure::new(table::CONFLICT, &what).conflict(what)
 }
 

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{NodeId, TargetId};
 
 use super::watch::{is_fresh, reaching};
-use crate::status::NodeStatus;
+use crate::health::status::NodeStatus;
 
 /// A minute of outage, the minute until a distant target is asked again, and the pause of a step that failed.
 pub const LIMIT: Duration = Duration::from_secs(180);

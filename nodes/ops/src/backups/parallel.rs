@@ -1,4 +1,4 @@
-//! Follows a typed backup .
+//! Follows a manual backup .
 //!
 //! Each source is read by one checkpoint at a time. So a loop begins each source as soon as no earlier checkpoint reads
 //! it, follows a long backup from part to part, and ends when each source is stored or waits for its device. A
@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use zoneward_backup::work::checkpoint::BackupRequest;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, Task, TaskState};
-use zoneward_consensus::parallel::{CheckpointObstacle, openings};
-use zoneward_consensus::turns::{FitnessLookup, OFF_MS, WaitReason, hindrance, is_stalled};
+use zoneward_model::planning::backup_queue::{FitnessLookup, OFF_MS, WaitReason, hindrance, is_stalled};
+use zoneward_model::planning::parallel::{CheckpointObstacle, openings};
+use zoneward_model::records::{Checkpoint, CheckpointKind, Source, State, Task, TaskState};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::run::{BackupResult, StoredParts, begins_after, given_up, stuck};
@@ -18,7 +18,7 @@ use super::watch::{BackupWatch, PATIENCE};
 use super::{WaitingSources, all_accepted, removed, seen};
 use crate::OpContext;
 use crate::errors::Failure;
-use crate::status::NodeStatus;
+use crate::health::status::NodeStatus;
 
 /// The checkpoint of each source that was begun after the backup was typed.
 type BegunCheckpoints = BTreeMap<SourceId, CheckpointId>;
@@ -183,7 +183,7 @@ fn stage_of<'a>(
     };
     let own = state.checkpoints.get(id).ok_or_else(given_up)?;
     if !own.reads().any(|read| read == source.id) {
-        // It was put off. If its device is back by now, the leader begins it.
+        // It was deferred. If its device is back by now, the leader begins it.
         return Ok(absent.unwrap_or(SourceStage::Waits(source.nodes.first().copied(), WaitReason::Off)));
     }
     if part_in(state, own.id, source.id).is_some() {

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use zoneward_backup::work::checkpoint::BackupRequest;
 use zoneward_backup::work::foreground::{lost_sectors, needed_targets};
-use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskStats};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, CheckpointState, State, TaskStats};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::parallel;
@@ -24,7 +25,7 @@ pub struct BackupResult {
     pub took: BTreeMap<SourceId, CheckpointId>,
     pub parts: StoredParts,
     /// The remaining work, in words.
-    pub waits: Vec<String>,
+    pub waits: Vec<Text>,
     pub waiting: Vec<WaitingSources>,
 }
 
@@ -76,7 +77,7 @@ pub fn run(
 }
 
 /// Waits for a checkpoint that the daemons make. Returns the remaining work in words.
-pub fn wait_for(cx: &OpContext, mut watch: BackupWatch, checkpoint: CheckpointId) -> Result<Vec<String>, Failure> {
+pub fn wait_for(cx: &OpContext, mut watch: BackupWatch, checkpoint: CheckpointId) -> Result<Vec<Text>, Failure> {
     let mut waits = watch.wait_until_done(cx, &[checkpoint])?;
     let state = cx.state();
     waits.extend(lost_sectors(&state));
@@ -87,14 +88,14 @@ pub fn wait_for(cx: &OpContext, mut watch: BackupWatch, checkpoint: CheckpointId
     }
 }
 
-pub(super) fn stuck(seq: u64, left: &[String]) -> Failure {
-    Failure::new(table::CHECKPOINT_STUCK, format!("backup {seq} comes first, and waits"))
-        .why(left.join("; "))
+pub(super) fn stuck(seq: u64, left: &[Text]) -> Failure {
+    Failure::new(table::CHECKPOINT_STUCK, t!("backup {seq} comes first, and waits"))
+        .why(Text::join(left.iter(), "; "))
         .help("this backup has not begun: fix the reason why the earlier one waits, then run this one again")
 }
 
-pub(super) fn begins_after(state: &State, earlier: &Checkpoint) -> String {
-    format!("{}; this backup begins after it", being_made(state, earlier))
+pub(super) fn begins_after(state: &State, earlier: &Checkpoint) -> Text {
+    t!("{}; this backup begins after it", being_made(state, earlier))
 }
 
 pub(super) fn given_up() -> Failure {

@@ -1,9 +1,9 @@
 //! Abandons running checkpoints that a person stops, and finds those that wait for space.
 //! Complete checkpoints are never touched.
 
-use zoneward_actors::node::no_room;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::Checkpoint;
+use zoneward_actors::node::no_space;
+use zoneward_model::commands::Command;
+use zoneward_model::records::Checkpoint;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::all_accepted;
@@ -21,7 +21,7 @@ pub enum StopSelection {
     Checkpoint { id: CheckpointId, seq: u64 },
 }
 
-/// Returns the id and the number of each checkpoint that was given up.
+/// Returns the id and the number of each checkpoint that was abandoned.
 pub fn stop(cx: &OpContext, which: StopSelection) -> Result<OpOutcome<Vec<(CheckpointId, u64)>>, Failure> {
     let state = cx.state();
     let is_own = |id| state.source_ever(id).is_some_and(|s| state.can_read(cx.me(), s));
@@ -38,7 +38,7 @@ pub fn stop(cx: &OpContext, which: StopSelection) -> Result<OpOutcome<Vec<(Check
     }
     match which {
         StopSelection::Checkpoint { seq, .. } if stopped.is_empty() => {
-            let what = format!("backup {seq} is no longer being made");
+            let what = t!("backup {seq} is no longer being made");
             Err(Failure::new(table::CONFLICT, &what).conflict(what))
         }
         _ => Ok(OpOutcome::new(stopped)),
@@ -46,9 +46,9 @@ pub fn stop(cx: &OpContext, which: StopSelection) -> Result<OpOutcome<Vec<(Check
 }
 
 /// The id and the number of each backup that daemons cannot finish, because its target is full.
-pub fn waiting_for_room(cx: &OpContext) -> Vec<(CheckpointId, u64)> {
+pub fn waiting_for_space(cx: &OpContext) -> Vec<(CheckpointId, u64)> {
     let state = cx.state();
-    let reports = if cx.has_workers() && state.running().is_some() { cx.reports() } else { None };
+    let reports = if state.running().is_some() { cx.reports() } else { None };
     let full = reports.iter().flat_map(|all| all.values()).filter_map(|r| r.no_room);
-    no_room::waiting(&state, full).into_iter().map(|c| (c.id, c.seq)).collect()
+    no_space::waiting(&state, full).into_iter().map(|c| (c.id, c.seq)).collect()
 }

@@ -1,11 +1,12 @@
 //! A backup does not wait for a device that is off or busy, but must say which sources it has left out. This file
 //! groups them by device and reason, and tells when each group will be backed up.
 
-use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::turns::WaitReason;
+use zoneward_base::message::Text;
+use zoneward_model::planning::backup_queue::WaitReason;
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::NodeId;
 
-use crate::units::show_path;
+use crate::text::units::show_path;
 
 /// Sources that wait for a device.
 #[derive(Debug)]
@@ -49,33 +50,33 @@ impl WaitingSources {
     }
 
     /// Says which device is waited for, and until when.
-    pub fn text(&self) -> String {
+    pub fn text(&self) -> Text {
         let name = crate::errors::typed(&self.name);
         let said = self.how.text(&self.name);
         if let Some(seq) = self.behind
             && self.how != WaitReason::Nobody
         {
-            return format!(
+            return t!(
                 "{said}: its backup {seq} is unfinished, so this request is not remembered. Repeat it after that one \
                  ends"
             );
         }
         match self.how {
-            WaitReason::Off => format!("{said}: backed up when it is back"),
-            WaitReason::NoTarget => format!("{said}: backed up when it does"),
+            WaitReason::Off => t!("{said}: backed up when it is back"),
+            WaitReason::NoTarget => t!("{said}: backed up when it does"),
             WaitReason::Unasked => {
-                format!("{said}: the zone's schedules back it up, or a backup while zoneward up runs here")
+                t!("{said}: the zone's schedules back it up, or a backup while zoneward up runs here")
             }
-            WaitReason::Draining => format!("{said}: backed up after zoneward node drain {name} --undo"),
-            WaitReason::Standby => format!("{said}: backed up after zoneward node standby {name} --undo"),
+            WaitReason::Draining => t!("{said}: backed up after zoneward node drain {name} --undo"),
+            WaitReason::Standby => t!("{said}: backed up after zoneward node standby {name} --undo"),
             WaitReason::Faulty => {
-                format!("{said}: backed up after zoneward node mark-faulty {name} --undo, or node replace")
+                t!("{said}: backed up after zoneward node mark-faulty {name} --undo, or node replace")
             }
-            WaitReason::Busy | WaitReason::RollingBack => format!("{said}: this backup does not wait for it"),
+            WaitReason::Busy | WaitReason::RollingBack => t!("{said}: this backup does not wait for it"),
             WaitReason::Nobody => {
-                format!(
+                t!(
                     "{}: {said}: zoneward node invite --as DEVICE, source set PATH --node NAME, or source remove",
-                    self.names.join(", ")
+                    Text::join(self.names.iter(), ", ")
                 )
             }
         }

@@ -12,25 +12,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::roles::scheduler::turns::fit_of;
+use zoneward_actors::roles::scheduler::backup_queue::fit_of;
 use zoneward_backup::packing::PackEvent;
-use zoneward_backup::repack::awaited::{waiting_message, waits_as_planned};
-use zoneward_consensus::gate::AwaitedWork;
-use zoneward_consensus::levels::SILENT_MS;
-use zoneward_consensus::model::{
-    Checkpoint, CheckpointState, Copy, Lease, Node, Source, Standing, State, Task, TaskState,
+use zoneward_backup::repack::awaited_copies::{waiting_message, waits_as_planned};
+use zoneward_base::message::Text;
+use zoneward_model::health::safety_rating::SILENT_MS;
+use zoneward_model::planning::backup_queue::{DeviceFitness, outlasts_silence};
+use zoneward_model::planning::gate::AwaitedWork;
+use zoneward_model::planning::plan::{TargetCapacities, Work, plan, queue};
+use zoneward_model::records::{
+    Checkpoint, CheckpointState, Copy, Lease, MemberState, Node, Source, State, Task, TaskState,
 };
-use zoneward_consensus::plan::{TargetCapacities, Work, plan, queue};
-use zoneward_consensus::turns::{DeviceFitness, outlasts_silence};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use super::node_name;
 use super::outage::{self, Outages};
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::status::NodeStatus;
-use crate::units::show_path;
+use crate::health::status::NodeStatus;
+use crate::text::units::show_path;
 
 /// The interval at which the daemon is polled, ms.
 const POLL_MS: u64 = 250;
@@ -45,15 +46,15 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Work that makes no progress for this long is left to the daemons.
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
-/// The user interface of a person who waits: it asks the home's daemon, and shows the progress.
+/// The user interface of a person who waits: it asks the state directory's daemon, and shows the progress.
 pub trait Observer {
     fn status(&self) -> Result<NodeStatus, Failure>;
     /// Fails unless a majority of the voters answers.
     fn need_majority(&self) -> Result<(), Failure>;
-    fn say(&self, line: &str);
-    fn warn(&self, line: &str);
+    fn say(&self, line: &Text);
+    fn warn(&self, line: &Text);
     /// Names the current step.
-    fn label(&self, label: String);
+    fn label(&self, label: Text);
     fn bytes(&self, done: u64, total: u64);
 }
 
@@ -64,7 +65,7 @@ pub struct BackupWatch {
     /// When the work last moved.
     still_since: Instant,
     /// The remaining work at that time, and the daemon's incarnation.
-    seen: Option<(Vec<String>, Option<u64>)>,
+    seen: Option<(Vec<Text>, Option<u64>)>,
     /// The state at the last call of [`Self::progress`].
     before: State,
     /// The checkpoints that were last waited for.
@@ -83,7 +84,7 @@ impl BackupWatch {
     pub fn new(observer: impl Observer + 'static) -> Self {
         Self {
             observer: Box::new(observer),
-            stop: crate::interrupt::stop(),
+            stop: crate::process::interrupt::stop(),
             still_since: Instant::now(),
             seen: None,
             before: State::default(),
@@ -96,7 +97,7 @@ impl BackupWatch {
         }
     }
 
-    pub(super) fn say(&self, line: &str) {
+    pub(super) fn say(&self, line: &Text) {
         self.observer.say(line);
     }
 
@@ -122,7 +123,7 @@ impl BackupWatch {
                 told = true;
                 let name = target_name(state, target);
                 let limit = outage::LIMIT.as_secs();
-                self.observer.warn(&format!("stalled: target {name} has gone away; waiting up to {limit} s for it"));
+                self.observer.warn(&t!("stalled: target {name} has gone away; waiting up to {limit} s for it"));
             }
             self.pause()?;
             // After the outage the daemon may be between two steps, and that is no standstill yet.
@@ -196,7 +197,7 @@ impl BackupWatch {
     pub(super) fn poll_patiently(&mut self, cx: &OpContext) -> Result<NodeStatus, Failure> {
         let mut status = self.poll(cx)?;
         for _ in 1..POLLS {
-            let is_member = |node: &&Node| node.standing == Standing::Member;
+            let is_member = |node: &&Node| node.standing == MemberState::Member;
             let is_silent =
                 |node: &Node| fit_of(&cx.state(), &status.reports, node.id, SILENT_MS) == DeviceFitness::Off;
             if !cx.state().nodes.values().filter(is_member).any(is_silent) {
@@ -232,7 +233,7 @@ impl BackupWatch {
         state: &State,
         status: &NodeStatus,
         checkpoints: &[CheckpointId],
-    ) -> (Vec<String>, Duration) {
+    ) -> (Vec<Text>, Duration) {
         self.watched = checkpoints.to_vec();
         for id in checkpoints.iter().rev() {
             self.show(state, *id, status);
@@ -242,7 +243,7 @@ impl BackupWatch {
             self.show_copies(&scope, status);
         }
         let lacking = scope.lacking();
-        let mut left: Vec<String> = checkpoints.iter().flat_map(|id| left(state, *id, status)).collect();
+        let mut left: Vec<Text> = checkpoints.iter().flat_map(|id| left(state, *id, status)).collect();
         left.dedup();
         left.extend(lacking.iter().map(|target| lacks(state, *target, status)));
         if !left.is_empty() {
@@ -325,7 +326,7 @@ impl BackupWatch {
         &mut self,
         cx: &OpContext,
         checkpoints: &[CheckpointId],
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<Vec<Text>, Failure> {
         loop {
             let status = self.poll(cx)?;
             let state = &*cx.state();
@@ -412,7 +413,7 @@ pub(super) fn is_fresh(report: &&NodeReport) -> bool {
 }
 
 /// Describes the remaining work of a checkpoint but for its copies, and what each piece waits for.
-fn left(state: &State, id: CheckpointId, status: &NodeStatus) -> Vec<String> {
+fn left(state: &State, id: CheckpointId, status: &NodeStatus) -> Vec<Text> {
     let Some(checkpoint) = state.checkpoints.get(&id) else { return Vec::new() };
     let up: BTreeSet<NodeId> = status.reports.values().filter(is_fresh).map(|r| r.node).collect();
     let mut all = Vec::new();
@@ -428,16 +429,16 @@ fn left(state: &State, id: CheckpointId, status: &NodeStatus) -> Vec<String> {
         let actor = if checkpoint.is_prune() { "pruner" } else { "packer" };
         if all.is_empty() {
             let waiting = if checkpoint.rewrite.is_some() { waiting_message(state) } else { None };
-            all.push(waiting.unwrap_or_else(|| "the backup is about to be closed".into()));
+            all.push(waiting.unwrap_or_else(|| t!("the backup is about to be closed")));
         } else if let Some(health) = status.actors.get(actor)
             && health.state == "waiting"
             && let Some(why) = &health.last_error
         {
-            all.push(format!("this device tries again soon: {why}"));
+            all.push(t!("this device tries again soon: {why}"));
         }
     }
     if checkpoint.state == CheckpointState::Stored {
-        all.push("the backup's system data is not published yet".into());
+        all.push(t!("the backup's system data is not published yet"));
     }
     all
 }
@@ -448,14 +449,14 @@ fn held_back(
     status: &NodeStatus,
     checkpoints: &[CheckpointId],
     targets: &BTreeSet<TargetId>,
-) -> BTreeSet<String> {
+) -> BTreeSet<Text> {
     let mut all = BTreeSet::new();
     for report in status.reports.values().filter(is_fresh) {
         let Some(held) = &report.held else { continue };
         let holds_checkpoint = checkpoints.iter().any(|id| held.checkpoints.contains(id));
         let holds_copies = !held.targets.is_disjoint(targets);
         if holds_checkpoint || holds_copies {
-            all.insert(crate::pause::hold_text(held.why, &state.label(report.node)));
+            all.insert(crate::zone::pause::hold_text(held.why, &state.label(report.node)));
         }
     }
     all
@@ -473,26 +474,37 @@ fn target_name(state: &State, target: TargetId) -> String {
     }
 }
 
-fn lacks(state: &State, target: TargetId, status: &NodeStatus) -> String {
+fn lacks(state: &State, target: TargetId, status: &NodeStatus) -> Text {
     let name = target_name(state, target);
+    if status.reports.values().any(|report| report.signs.targets.contains(&target)) {
+        return t!(
+            "target {name} has backups that this zone does not know, so it is not updated. To keep the backups of \
+             both: zoneward zone reunite"
+        );
+    }
     match reaching(target, status).next() {
-        Some(_) => format!("target {name} lacks copies"),
-        None => format!("target {name} cannot be reached and waits for its copies"),
+        Some(_) => t!("target {name} lacks copies"),
+        None => t!("target {name} cannot be reached and waits for its copies"),
     }
 }
 
 /// Says why a source is not packed yet. `up` has the devices that answer.
-fn waits_for(state: &State, source: &Source, task: &Task, up: &BTreeSet<NodeId>) -> String {
+fn waits_for(state: &State, source: &Source, task: &Task, up: &BTreeSet<NodeId>) -> Text {
     let path = show_path(&state.full_name(source));
     let name = |node: NodeId| node_name(state, node);
     if let Some((node, passed)) = task.passed.iter().next() {
         let others: Vec<String> = state.readers(source).filter(|n| !task.passed.contains_key(n)).map(name).collect();
-        return format!("{path} waits for {}: {} cannot read it ({})", others.join(" or "), name(*node), passed.why);
+        return t!(
+            "{path} waits for {}: {} cannot read it ({})",
+            Text::join(others.iter(), " or "),
+            name(*node),
+            passed.why
+        );
     }
     let has_reader = source.nodes.is_empty() || source.nodes.iter().any(|node| up.contains(node));
     if has_reader {
-        return format!("{path} is not packed yet");
+        return t!("{path} is not packed yet");
     }
     let names: Vec<String> = source.nodes.iter().copied().map(name).collect();
-    format!("{path} waits for {}, which is not heard: only it can read it", names.join(" or "))
+    t!("{path} waits for {}, which is not heard: only it can read it", Text::join(names.iter(), " or "))
 }

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use zoneward_actors::services::garage::engine::buckets::{BucketContent, key_of, new_key};
-use zoneward_consensus::bucket_store::{StoreChange, is_bucket_name};
-use zoneward_consensus::model::State;
-use zoneward_consensus::names::dfs_path;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
+use zoneward_model::records::bucket_store::{StoreChange, is_bucket_name};
+use zoneward_model::sources::names::dfs_path;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
 use zoneward_targets::Credentials;
@@ -13,40 +14,41 @@ use zoneward_targets::Credentials;
 use super::{StoreObserver, change, has_buckets, known, refused, wait};
 use crate::errors::{Failure, table};
 use crate::sources::{self, AddSource, IfKnown, SharedPath, SourceReaders, SourceSettings};
-use crate::units::{count, shown};
+use crate::text::units::{count, shown};
 use crate::{OpContext, OpOutcome};
 
 fn require_bucket(state: &State, name: &str) -> Result<(), Failure> {
     match known(state)?.buckets.contains_key(name) {
         true => Ok(()),
-        false => Err(refused(format!("the store has no bucket {name:?}")).help("zoneward store ls shows it")),
+        false => Err(refused(t!("the store has no bucket {name:?}")).help("zoneward store ls shows it")),
     }
 }
 
 /// Writes a key into a new file, which goes again if `then` fails. Another file there may hold the only copy of a key.
 fn with_key_file(path: &Path, key: &Credentials, then: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
     let unwritten = |e: std::io::Error| {
-        Failure::new(table::STORE_FAILED, format!("the key cannot be written to {}", shown(path)))
-            .why(e.to_string())
+        Failure::new(table::STORE_FAILED, t!("the key cannot be written to {}", shown(path)))
+            .why(Text::of(&e))
             .help("name a file that does not exist yet; nothing was changed")
     };
     let file = fsx::create_new(path, 0o600).map_err(unwritten)?;
     let written = fsx::write_all_at(&file, &key.to_json(), 0).and_then(|()| fsx::sync(&file));
     written.map_err(unwritten).and_then(|()| then()).inspect_err(|_| {
-        zoneward_zone::log::dropped("remove the file of an unused key", fsx::remove_file(path));
+        zoneward_zone::util::log::dropped("remove the file of an unused key", fsx::remove_file(path));
     })
 }
 
 /// Waits until the engines have followed a change of buckets. Returns a warning if they cannot yet.
-fn await_engines(cx: &OpContext, watch: &StoreObserver) -> Result<Vec<String>, Failure> {
+fn await_engines(cx: &OpContext, watch: &StoreObserver) -> Result<Vec<Text>, Failure> {
     match wait(cx, watch, has_buckets) {
         Ok(()) => Ok(Vec::new()),
         Err(e) if e.is(table::INTERRUPTED) => Err(e),
-        Err(_) => Ok(vec!["this takes effect once the store runs: zoneward store ls".into()]),
+        Err(_) => Ok(vec![t!("this takes effect once the store runs: zoneward store ls")]),
     }
 }
 
-/// Makes a bucket with a key of its own, and a source that backs it up. With `key_file`, it returns once that key works.
+/// Makes a bucket with a key of its own, and a source that backs it up. With `key_file`, it returns once that key
+/// works.
 pub fn add_bucket(
     cx: &OpContext,
     name: &str,
@@ -56,15 +58,15 @@ pub fn add_bucket(
     let state = cx.confirmed_state()?;
     let path = dfs_path(name);
     if !is_bucket_name(name) {
-        return Err(Failure::new(table::BAD_DFS_NAME, format!("{name:?} cannot be the name of a bucket"))
+        return Err(Failure::new(table::BAD_DFS_NAME, t!("{name:?} cannot be the name of a bucket"))
             .why("it needs 3 to 63 small letters, digits and hyphens, and no hyphen at either end"));
     }
     if known(&state)?.buckets.contains_key(name) {
-        return Err(refused(format!("the store has a bucket {name} already"))
-            .help(format!("zoneward store bucket key {name} --credentials-file FILE writes its key")));
+        return Err(refused(t!("the store has a bucket {name} already"))
+            .help(t!("zoneward store bucket key {name} --credentials-file FILE writes its key")));
     }
     if state.policy.names.contains_key(name) {
-        return Err(refused(format!("{path} stands for something else already"))
+        return Err(refused(t!("{path} stands for something else already"))
             .help("choose another name; zoneward dfs ls lists those in use"));
     }
     let (key, credentials) = cx.read_zone(|zone| Ok(new_key(zone, name)))?;
@@ -86,7 +88,7 @@ pub fn add_bucket(
         },
     )?;
     if !state.policy.schedules.values().any(|schedule| schedule.backs_up(&added.source)) {
-        warnings.push(format!("no schedule backs up {path}: zoneward schedule ls"));
+        warnings.push(t!("no schedule backs up {path}: zoneward schedule ls"));
     }
     if key_file.is_some() {
         warnings.extend(await_engines(cx, watch)?);
@@ -120,8 +122,8 @@ fn saved(cx: &OpContext, name: &str, watch: &StoreObserver) -> Result<BucketCont
     let content = cx.read_zone(|zone| Ok(BucketContent::of(zone, name, watch.stop.clone())?))?;
     if content.unsaved > 0 {
         let path = dfs_path(name);
-        let failure = refused(format!("objects of {path} that are in no backup: {}", count(content.unsaved)))
-            .help(format!("stop the programs that use it, then: zoneward backup {path}"));
+        let failure = refused(t!("objects of {path} that are in no backup: {}", count(content.unsaved)))
+            .help(t!("stop the programs that use it, then: zoneward backup {path}"));
         return Err(match cx.state().source_of_bucket(name).is_some_and(|source| !source.excludes.is_empty()) {
             true => failure.why("its source excludes some objects, and no backup takes those"),
             false => failure,
@@ -151,7 +153,7 @@ pub fn remove_bucket(
     };
     if !is_emptied {
         let path = dfs_path(name);
-        return Err(refused(format!("a program still writes to {path}, so the bucket stays")).help(format!(
+        return Err(refused(t!("a program still writes to {path}, so the bucket stays")).help(t!(
             "stop that program. To bring back the objects that were deleted: zoneward restore latest {path} --in-place"
         )));
     }

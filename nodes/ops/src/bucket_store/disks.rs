@@ -5,24 +5,25 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use zoneward_actors::services::garage::StoreCensus;
 use zoneward_actors::services::garage::engine::{disks, folder};
-use zoneward_consensus::apply::{CommandOutcome, apply};
-use zoneward_consensus::bucket_store::{BucketStore, DiskRemoval, StoreChange, StoreDisk, StoreEngine};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::levels::Observations;
-use zoneward_consensus::limits::STORE_DISK_LEN_MIN;
-use zoneward_consensus::model::{Standing, State};
-use zoneward_consensus::names::is_place;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::apply::{CommandOutcome, apply};
+use zoneward_model::health::safety_rating::Observations;
+use zoneward_model::limits::STORE_DISK_LEN_MIN;
+use zoneward_model::records::bucket_store::{BucketStore, DiskRemoval, StoreChange, StoreDisk, StoreEngine};
+use zoneward_model::records::{MemberState, State};
+use zoneward_model::sources::names::is_place;
 use zoneward_sectors::crypto::Secret32;
-use zoneward_sectors::homes;
 use zoneward_sectors::ids::{Digest, NodeId};
-use zoneward_zone::clock::now_ms;
+use zoneward_sectors::scan::state_dirs;
 use zoneward_zone::home::real;
+use zoneward_zone::util::clock::now_ms;
 
 use super::view::{availability, reliability};
 use super::{StoreObserver, StoreView, change, known, refused, require_garage, wait};
 use crate::errors::{Failure, table, typed};
-use crate::source_paths::targets_met;
-use crate::units::{bytes, shown};
+use crate::paths::source_paths::targets_met;
+use crate::text::units::{bytes, shown};
 use crate::{OpContext, OpOutcome};
 
 const ADD_DISK: &str = "first add a disk: zoneward store disk add DIR --size SIZE";
@@ -97,7 +98,7 @@ impl DiskChangePlan {
         let is_forced = matches!(&change, StoreChange::RemoveDisk { exit } if exit.is_lost);
         let after = tried(&state, me, &change, &count, is_forced)?;
         if !is_forced {
-            require_room(&state, &after, &count, me)?;
+            require_space(&state, &after, &count, me)?;
         }
         let now = StoreView::of(&state, &reports, seen, now_ms());
         let forecast = Forecast::of(&state, now.as_ref(), &after, seen, &count, me)?;
@@ -121,8 +122,8 @@ impl DiskChangePlan {
     }
 }
 
-fn only_copy(what: &str) -> Failure {
-    refused(format!("{what} may have the only copy of some objects")).why("no copy on another device is checked")
+fn only_copy(what: impl Into<Text>) -> Failure {
+    refused(t!("{} may have the only copy of some objects", what.into())).why("no copy on another device is checked")
 }
 
 /// Whether all objects are known to outlast the loss of a device's copy.
@@ -134,7 +135,7 @@ fn own_disk<'s>(state: &'s State, me: NodeId, typed: &Path) -> Result<&'s StoreD
     let all = state.engine_on(me).into_iter().flat_map(|engine| &engine.disks);
     let places = [std::path::absolute(typed).unwrap_or_default(), real(typed)];
     all.into_iter().find(|disk| places.iter().any(|place| place == Path::new(&disk.path))).ok_or_else(|| {
-        refused(format!("{} is no disk of the store on this device", shown(typed))).help("zoneward store ls shows it")
+        refused(t!("{} is no disk of the store on this device", shown(typed))).help("zoneward store ls shows it")
     })
 }
 
@@ -143,13 +144,13 @@ fn new_disk(
     state: &State,
     new: &NewDisk,
     old: Option<&StoreDisk>,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Text>,
 ) -> Result<StoreDisk, Failure> {
     let me = cx.me();
     let folder = real(&new.path);
     require_garage()?;
     let path = folder.to_str().filter(|path| is_place(path)).ok_or_else(|| {
-        Failure::new(table::BAD_PATH, format!("{} cannot be a disk of the store", shown(&new.path)))
+        Failure::new(table::BAD_PATH, t!("{} cannot be a disk of the store", shown(&new.path)))
             .why("the path must be absolute, in UTF-8, and without ..")
     })?;
     let same = state.engine_on(me).and_then(|engine| engine.disk(path));
@@ -158,25 +159,23 @@ fn new_disk(
     match (same, kept) {
         (_, Some(_)) if is_replaced => {
             return Err(
-                refused(format!("{path} is not missing")).help("zoneward store check fetches the blocks that it lacks")
+                refused(t!("{path} is not missing")).help("zoneward store check fetches the blocks that it lacks")
             );
         }
         (Some(_), None) if !is_replaced => {
-            return Err(refused(format!("{path} is missing: is the right disk mounted?")).help(format!(
-                "if a new disk is mounted there: zoneward store disk replace {0} {0} --apply",
-                typed(path)
-            )));
+            return Err(refused(t!("{path} is missing: is the right disk mounted?"))
+                .help(t!("if a new disk is mounted there: zoneward store disk replace {0} {0} --apply", typed(path))));
         }
         (_, None) => refuse_place(cx, state, &folder, is_replaced)?,
         _ => {}
     }
     let size = new.size.or(old.map(|disk| disk.size)).unwrap_or(0);
     if size < STORE_DISK_LEN_MIN {
-        let what = format!("a disk of the store needs at least {}", bytes(STORE_DISK_LEN_MIN));
+        let what = t!("a disk of the store needs at least {}", bytes(STORE_DISK_LEN_MIN));
         return Err(Failure::new(table::BAD_COMMAND_LINE, what));
     }
     if size > DISK_LEN_MAX {
-        let what = format!("a disk of the store takes at most {}", bytes(DISK_LEN_MAX));
+        let what = t!("a disk of the store takes at most {}", bytes(DISK_LEN_MAX));
         return Err(Failure::new(table::BAD_COMMAND_LINE, what));
     }
     let chosen = kept.or(old).filter(|disk| disk.reserve != disk.size / 100).map(|disk| disk.reserve);
@@ -185,12 +184,12 @@ fn new_disk(
         && kept.is_none()
         && free < size.saturating_add(reserve)
     {
-        warnings.push(format!("{path} has only {} free, so the store may be full before it has its size", bytes(free)));
+        warnings.push(t!("{path} has only {} free, so the store may be full before it has its size", bytes(free)));
     }
     let mut sources = state.sources.values().filter_map(|source| state.folder_read_by(me, source));
     if let Some(source) = sources.find(|source| folder.starts_with(real(source))) {
         let source = typed(&shown(&source));
-        warnings.push(format!(
+        warnings.push(t!(
             "a source holds this folder, and needs none of its blocks: zoneward source set {source} --exclude {}",
             typed(path)
         ));
@@ -206,27 +205,27 @@ fn refuse_place(cx: &OpContext, state: &State, folder: &Path, is_replaced: bool)
     let mut others = state.store_folders(me).map(Path::new).filter(|other| !(is_replaced && *other == folder));
     let mirrors = state.sources.values().filter_map(|source| source.mirrors.folders.get(&me));
     let mut all = state.bucket_store().into_iter().flat_map(|store| store.engines.values()).flat_map(|e| &e.disks);
-    let why = if let Some(home) = homes::around(folder) {
-        format!("it overlaps the home {}", home.display())
+    let why = if let Some(home) = state_dirs::around(folder) {
+        t!("it overlaps the home {}", home.display())
     } else if let Some(target) = targets_met(state, folder, |target| cx.reaches(target)).pop() {
-        format!("it overlaps the target {target}")
+        t!("it overlaps the target {target}")
     } else if let Some(other) = mirrors.map(crate::mirrors::path_of).find(meets) {
-        format!("it overlaps the mirror {}", other.display())
+        t!("it overlaps the mirror {}", other.display())
     } else if let Some(other) = others.find(meets) {
-        format!("it overlaps the disk {}", other.display())
+        t!("it overlaps the disk {}", other.display())
     } else if !folder.parent().is_some_and(Path::is_dir) {
-        "the folder above it is missing: is the right disk mounted?".into()
+        t!("the folder above it is missing: is the right disk mounted?")
     } else if folder.is_file() || !disks::is_unused(folder, is_replaced)? {
-        "it is no empty folder".into()
+        t!("it is no empty folder")
     } else if disks::mark_in(folder).is_some_and(|mark| all.any(|disk| disk.mark == mark)) {
-        "the store has it already, under another name or on another device".into()
+        t!("the store has it already, under another name or on another device")
     } else {
         return Ok(());
     };
-    Err(refused(format!("{} cannot be a disk of the store", folder.display())).why(why))
+    Err(refused(t!("{} cannot be a disk of the store", folder.display())).why(why))
 }
 
-/// The state after a change. Unless `is_forced`, it must have enough devices, and room for what is stored.
+/// The state after a change. Unless `is_forced`, it must have enough devices, and space for what is stored.
 fn tried(
     state: &State,
     by: NodeId,
@@ -240,7 +239,7 @@ fn tried(
     let is_leaving = matches!(change, StoreChange::RemoveDisk { .. } | StoreChange::Drain { .. });
     match apply(&mut after, state.revision + 1, 0, by, &Command::Store { change: change.clone() }).0 {
         CommandOutcome::Refused(_) if is_leaving => return Err(too_few()),
-        CommandOutcome::Refused(why) => return Err(refused(why.to_string())),
+        CommandOutcome::Refused(why) => return Err(refused(Text::of(&why))),
         CommandOutcome::Done => {}
     }
     let usable = known(&after)?.usable();
@@ -251,7 +250,7 @@ fn tried(
                 .help("zoneward store ls shows it"));
         }
         if usable < used {
-            let what = format!("the store holds {}, and would have room for {}", bytes(used), bytes(usable));
+            let what = t!("the store holds {}, and would have room for {}", bytes(used), bytes(usable));
             return Err(refused(what).help(ADD_DISK));
         }
     }
@@ -299,7 +298,7 @@ impl Forecast {
 }
 
 /// Garage 2.2 takes a block that a full disk has cut for whole, and then deletes the one that it was moving.
-fn require_room(state: &State, after: &State, count: &StoreCensus<'_>, me: NodeId) -> Result<(), Failure> {
+fn require_space(state: &State, after: &State, count: &StoreCensus<'_>, me: NodeId) -> Result<(), Failure> {
     for (node, disk, len) in moved(known(state)?, known(after)?, count.used_bytes()).filter(|(.., len)| *len > 0) {
         // A device that is off reports nothing, and the change waits for it.
         let free = match node == me {
@@ -309,11 +308,7 @@ fn require_room(state: &State, after: &State, count: &StoreCensus<'_>, me: NodeI
         if let Some(free) = free.filter(|free| *free < len.saturating_add(len / 20).saturating_add(disks::NEARLY_FULL))
         {
             let place = format!("{}:{}", state.label(node), disk.path);
-            return Err(refused(format!(
-                "{place} would have to take in {}, and has only {} free",
-                bytes(len),
-                bytes(free)
-            )));
+            return Err(refused(t!("{place} would have to take in {}, and has only {} free", bytes(len), bytes(free))));
         }
     }
     Ok(())
@@ -357,13 +352,12 @@ pub fn free_device(
     let count = StoreCensus::of(&state, &reports, now_ms());
     let name = state.label(node);
     let now = StoreView::of(&state, &reports, seen, now_ms());
-    let is_trusted = state.nodes.get(&node).is_some_and(|node| node.standing != Standing::Faulty);
+    let is_trusted = state.nodes.get(&node).is_some_and(|node| node.standing != MemberState::Faulty);
     let is_readable = count.heard.get(&node).is_some_and(|report| report.fault.is_none());
-    let stays =
-        format!("the objects on the disks of {name} are not encrypted, and stay there until somebody deletes them");
+    let stays = t!("the objects on the disks of {name} are not encrypted, and stay there until somebody deletes them");
     if !(is_trusted && is_readable && store.may_hold_objects()) {
         if !lose && !has_other_copy(store, &count, node) {
-            return Err(only_copy(&name).help(format!(
+            return Err(only_copy(Text::plain(&name)).help(t!(
                 "start it, or wait for: zoneward store check. If it is dead: zoneward node remove {} --yes",
                 typed(&name)
             )));
@@ -376,15 +370,15 @@ pub fn free_device(
         return Ok(OpOutcome::with_warnings((), vec![stays]));
     }
     let after = tried(&state, cx.me(), &StoreChange::Drain { node }, &count, false).map_err(|e| {
-        e.help(format!(
+        e.help(t!(
             "add a disk on another device first. If this one is broken or stolen: zoneward node mark-faulty {}",
             typed(&name)
         ))
     })?;
-    require_room(&state, &after, &count, cx.me())?;
+    require_space(&state, &after, &count, cx.me())?;
     tell(&Forecast::of(&state, now.as_ref(), &after, seen, &count, node)?);
     change(cx, StoreChange::Drain { node })?;
-    (watch.say)(format!("the store's copies are moved away from {name}. Leave it on"));
+    (watch.say)(t!("the store's copies are moved away from {name}. Leave it on"));
     wait(cx, watch, |store, _| !store.engines.contains_key(&node))?;
     Ok(OpOutcome::with_warnings((), vec![stays]))
 }

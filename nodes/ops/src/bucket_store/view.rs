@@ -6,15 +6,17 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::services::garage::{GarageFault, StoreCensus};
-use zoneward_consensus::bucket_store::{BucketStore, StoreDisk, StoreEngine};
-use zoneward_consensus::levels::{self, LevelCause, Observations};
-use zoneward_consensus::model::State;
-use zoneward_consensus::names::dfs_path;
+use zoneward_base::message::Text;
+use zoneward_model::health::safety_rating::{self, Observations, RatingCause};
+use zoneward_model::records::State;
+use zoneward_model::records::bucket_store::{BucketStore, StoreDisk, StoreEngine};
+use zoneward_model::sources::names::dfs_path;
 use zoneward_sectors::ids::NodeId;
 
-use crate::troubles::{Subject, Trouble, TroubleKind, device_name, of_store, sentences, unsaved_buckets};
-use crate::units::{bytes, utc_time};
-use crate::words::{self, Lang, LevelKind};
+use crate::health::issues::{HealthIssue, HealthIssueKind, Subject, device_name, of_store, sentences, unsaved_buckets};
+use crate::i18n::{self, RatingKind};
+use crate::text::escape::one_line;
+use crate::text::units::{bytes, utc_time};
 
 /// The zone's own store.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -42,13 +44,14 @@ pub struct StoreLevel {
     /// 1 (best) … 7
     pub number: u8,
     pub name: String,
-    /// The reason and the advice in words, and as a kind of docs/dev/troubles.md.
-    pub reason: String,
+    /// The reason and the advice in words, and as a kind of docs/dev/problems.md.
+    #[schema(value_type = String)]
+    pub reason: Text,
     pub kind: String,
     pub commands: Vec<String>,
     /// For sentences in other languages.
     #[serde(skip)]
-    pub trouble: Trouble,
+    pub trouble: HealthIssue,
 }
 
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -116,32 +119,32 @@ impl StoreDiskState {
 }
 
 impl StoreLevel {
-    pub fn new(ladder: LevelKind, (number, trouble): (u8, Trouble)) -> Self {
+    pub fn new(ladder: RatingKind, (number, trouble): (u8, HealthIssue)) -> Self {
         Self {
             number,
-            name: words::rung(Lang::En, ladder, number).name.into(),
-            reason: sentences::text(Lang::En, &trouble),
+            name: i18n::rung(ladder, number).name.to_string(),
+            reason: sentences::text(&trouble),
             kind: trouble.kind.name().into(),
-            commands: trouble.commands(),
+            commands: trouble.commands().iter().map(Text::to_string).collect(),
             trouble,
         }
     }
 }
 
-fn of_zone(kind: TroubleKind) -> Trouble {
-    Trouble::new(kind, Subject::Zone)
+fn of_zone(kind: HealthIssueKind) -> HealthIssue {
+    HealthIssue::new(kind, Subject::Zone)
 }
 
 /// The reliability of a store that has lost nothing yet.
-pub(super) fn reliability(state: &State, seen: &Observations, now_ms: u64) -> (u8, Trouble) {
+pub(super) fn reliability(state: &State, seen: &Observations, now_ms: u64) -> (u8, HealthIssue) {
     if state.bucket_store().is_none_or(|store| store.buckets.is_empty()) {
-        return (3, of_zone(TroubleKind::StoreEmpty {}));
+        return (3, of_zone(HealthIssueKind::StoreEmpty {}));
     }
-    let level = levels::of_store(state, seen, now_ms);
-    let without_backup = if levels::store_outlasts_a_machine(state, seen) { 3 } else { 5 };
+    let level = safety_rating::of_store(state, seen, now_ms);
+    let without_backup = if safety_rating::store_outlasts_a_machine(state, seen) { 3 } else { 5 };
     match unsaved_buckets(state).next() {
         Some(unsaved) if without_backup >= level.number => (without_backup, unsaved),
-        _ => (level.number, of_zone(TroubleKind::Level(level.reason))),
+        _ => (level.number, of_zone(HealthIssueKind::Level(level.reason))),
     }
 }
 
@@ -169,23 +172,24 @@ impl StoreView {
         let store = state.bucket_store()?;
         let count = StoreCensus::of(state, reports, now_ms);
         let troubles = of_store(state, reports, &count, now_ms);
-        let is_loss =
-            |t: &&Trouble| matches!(t.kind, TroubleKind::StoreObjectsLost { .. } | TroubleKind::BucketEmptied { .. });
+        let is_loss = |t: &&HealthIssue| {
+            matches!(t.kind, HealthIssueKind::StoreObjectsLost { .. } | HealthIssueKind::BucketEmptied { .. })
+        };
         let lost = troubles.iter().find(is_loss).cloned();
         let number = match count.cluster {
             None => 7,
             Some(_) if lost.is_some() => 6,
             Some(_) => availability(store, count.down(), count.copies, !count.is_writable()),
         };
-        let explains = |t: &&Trouble| match t.kind {
-            TroubleKind::StoreEmpty {} | TroubleKind::BucketUnsaved { .. } => false,
-            TroubleKind::StoreFewCopies { .. } => number == 3,
+        let explains = |t: &&HealthIssue| match t.kind {
+            HealthIssueKind::StoreEmpty {} | HealthIssueKind::BucketUnsaved { .. } => false,
+            HealthIssueKind::StoreFewCopies { .. } => number == 3,
             _ => number > 1,
         };
         let why = troubles.iter().find(explains).cloned().unwrap_or_else(|| match number {
-            1 => of_zone(TroubleKind::Level(LevelCause::AllWorks)),
-            _ if reports.is_empty() => of_zone(TroubleKind::Level(LevelCause::NoDaemon)),
-            _ => of_zone(TroubleKind::StoreUnchecked {}),
+            1 => of_zone(HealthIssueKind::Level(RatingCause::AllWorks)),
+            _ if reports.is_empty() => of_zone(HealthIssueKind::Level(RatingCause::NoDaemon)),
+            _ => of_zone(HealthIssueKind::StoreUnchecked {}),
         });
         let seen = Observations { store_copies: count.copies, ..seen.clone() };
         let safety = lost.map_or_else(|| reliability(state, &seen, now_ms), |trouble| (6, trouble));
@@ -200,31 +204,29 @@ impl StoreView {
             settled: super::is_settled(store, &count),
             used_bytes: count.used_bytes(),
             usable_bytes: store.usable(),
-            reliability: StoreLevel::new(LevelKind::Reliability, safety),
-            availability: StoreLevel::new(LevelKind::Availability, (number, why)),
+            reliability: StoreLevel::new(RatingKind::Reliability, safety),
+            availability: StoreLevel::new(RatingKind::Availability, (number, why)),
             disks,
             buckets: store.buckets.keys().map(|name| BucketView::of(state, &count, name)).collect(),
         })
     }
 
     /// Its first line, and both levels with their reasons and next steps. `me` is the reader's device.
-    pub fn lines(&self, lang: Lang, me: &str) -> Vec<String> {
+    pub fn lines(&self, me: &str) -> Vec<Text> {
         let checked = self.copies_checked;
         let wanted = self.copies_wanted;
         let used = bytes(self.used_bytes);
         let usable = bytes(self.usable_bytes);
-        let first = format!("the store: copies checked: {checked} of {wanted}; it holds {used} of {usable}");
-        let mut all = vec![words::translated(lang, &first).into_owned()];
+        let mut all = vec![t!("the store: copies checked: {checked} of {wanted}; it holds {used} of {usable}")];
         for (ladder, letter, level) in
-            [(LevelKind::Reliability, 'R', &self.reliability), (LevelKind::Availability, 'A', &self.availability)]
+            [(RatingKind::Reliability, 'R', &self.reliability), (RatingKind::Availability, 'A', &self.availability)]
         {
-            let name = words::rung(lang, ladder, level.number).name;
-            let why = sentences::text(lang, &level.trouble);
-            let colon = if lang == Lang::Zh { "：" } else { ": " };
-            all.push(format!("  {letter}{} {name}{colon}{}", level.number, crate::escape::one_line(&why)));
+            let name = i18n::rung(ladder, level.number).name;
+            let why = sentences::text(&level.trouble).map_plain(&one_line);
+            all.push(Text::plain(format!("  {letter}{} ", level.number)) + t!("{name}: {why}"));
             if level.number > 1 {
-                for command in sentences::commands(lang, &level.trouble, me) {
-                    all.push(format!("      {}", crate::escape::one_line(&command)));
+                for command in sentences::commands(&level.trouble, me) {
+                    all.push(Text::plain("      ") + command.map_plain(&one_line));
                 }
             }
         }

@@ -6,22 +6,24 @@ mod unreached;
 
 use std::path::Path;
 
+use files::{ANEW, with_help};
 use rustix::io::Errno;
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::apply::Refusal;
-use zoneward_consensus::model::NoSuchCheckpoint;
+use uncovered::not_covered;
+use zoneward_backup::copies::target_capacity::target_error;
+use zoneward_base::message::Text;
 use zoneward_consensus::store::StoreError;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::apply::Refusal;
+use zoneward_model::records::NoSuchCheckpoint;
 use zoneward_sectors::restore::RestoreError;
 use zoneward_targets::server::{ServeError, TokenError};
 use zoneward_targets::{Op, TargetError, TargetRetry};
 use zoneward_transport::identity::IdentityError;
 use zoneward_zone::errors::{CommandError, WorkloadError, ZoneError};
 use zoneward_zone::home::HomeError;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use crate::errors::{Failure, RequestFault, exit, table, typed};
-use files::{ANEW, with_help};
-use uncovered::not_covered;
 
 impl From<HomeError> for Failure {
     fn from(e: HomeError) -> Self {
@@ -33,46 +35,43 @@ impl From<&HomeError> for Failure {
     fn from(e: &HomeError) -> Self {
         match e {
             HomeError::NoZone(home) => {
-                Failure::new(table::NO_ZONE, format!("there is no zone in {}", home.display())).help(no_zone(home))
+                Failure::new(table::NO_ZONE, t!("there is no zone in {}", home.display())).help(no_zone(home))
             }
-            HomeError::Exists(home) => {
-                Failure::new(table::ZONE_EXISTS, format!("{} holds a zone already", home.display())).help(
+            HomeError::Exists(home) => Failure::new(table::ZONE_EXISTS, t!("{} holds a zone already", home.display()))
+                .help(
                     "zoneward status --all shows it, zoneward backup PATH uses it; another zone needs another --home",
-                )
-            }
+                ),
             HomeError::Busy { pid, .. } if pid.is_empty() => {
-                Failure::new(table::HOME_BUSY, e.to_string()).help("wait until it is done; there is no lock to remove")
+                Failure::new(table::HOME_BUSY, Text::of(e)).help("wait until it is done; there is no lock to remove")
             }
-            HomeError::Busy { pid, .. } => Failure::new(table::HOME_BUSY, e.to_string())
-                .help(format!("wait until it is done (ps -p {pid} shows it); there is no lock to remove")),
+            HomeError::Busy { pid, .. } => Failure::new(table::HOME_BUSY, Text::of(e))
+                .help(t!("wait until it is done (ps -p {pid} shows it); there is no lock to remove")),
             HomeError::OnlySeen(_) => {
-                Failure::new(table::HOME_BUSY, e.to_string()).help("run it again when the home is free")
+                Failure::new(table::HOME_BUSY, Text::of(e)).help("run it again when the home is free")
             }
-            HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, e.to_string()).help(
+            HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, Text::of(e)).help(
                 "zoneward up finishes it; then the folder can be removed, or used to join a zone as a new device",
             ),
-            HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, e.to_string())
+            HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, Text::of(e))
                 .help("give a --home on a disk of this computer; a stick with FAT can hold a target"),
             HomeError::Io { path, source, .. } => with_help(Failure::new(table::HOME_IO, chain(e)), path, source),
         }
     }
 }
 
-/// Advice for a home without a zone.
-pub fn no_zone(home: &std::path::Path) -> String {
+/// Advice for a state directory without a zone.
+pub fn no_zone(home: &std::path::Path) -> Text {
     let help = "was its home lost? zoneward join brings this device back if others are left, and zoneward recover \
                 --target URL if none is. Is there no zone yet? zoneward init --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
-    if crate::homes::may_mean_service(home) {
-        return format!(
-            "the zone of this device's service needs root: type sudo before the command. Otherwise: {help}"
-        );
+    if crate::process::state_dirs::may_mean_service(home) {
+        return t!("the zone of this device's service needs root: type sudo before the command. Otherwise: {help:t}");
     }
     if std::env::var_os("SUDO_USER").is_some() && rustix::process::geteuid().is_root() {
-        return format!(
-            "sudo does not look in your own home; for that: sudo zoneward --home ~/.zoneward. Otherwise: {help}"
+        return t!(
+            "sudo does not look in your own home; for that: sudo zoneward --home ~/.zoneward. Otherwise: {help:t}"
         );
     }
-    help.to_owned()
+    Text::from(help)
 }
 
 /// The number under which an error is explained.
@@ -129,7 +128,7 @@ impl From<&ZoneError> for Failure {
                 Failure::new(table::BAD_TARGET_URL, text).help("zoneward target set NAME --url URL gives it another one")
             }
             ZoneError::Destination { why, .. } => {
-                Failure::new(table::RESTORE_INTO_TARGET_OR_HOME, e.to_string()).why(why.to_string()).help("give another place")
+                Failure::new(table::RESTORE_INTO_TARGET_OR_HOME, Text::of(e)).why(Text::of(why)).help("give another place")
             }
             ZoneError::SourceEmpty { .. } | ZoneError::SourceUnrestored { .. } | ZoneError::SourceMoved { .. } | ZoneError::DiskChanged { .. } | ZoneError::Source { .. } => of_source(e),
             ZoneError::Hook { .. }
@@ -154,7 +153,7 @@ impl From<&ZoneError> for Failure {
                  TPM is another one: zoneward key unseal",
             ),
             ZoneError::NotCovered { path, at_ms, before_ms, after_ms, seq, doubts } => {
-                not_covered(&crate::units::shown(path), *at_ms, [*before_ms, *after_ms], *seq, doubts)
+                not_covered(&crate::text::units::shown(path), *at_ms, [*before_ms, *after_ms], *seq, doubts)
             }
             ZoneError::NoTpm(_) => Failure::new(table::NO_TPM, text)
                 .help("nothing was changed. It needs systemd 250, a TPM 2.0, and the right to open /dev/tpmrm0"),
@@ -191,7 +190,7 @@ impl From<&ZoneError> for Failure {
                 Failure::new(table::DATA_UNREACHABLE, text)
                     .help("nothing is known to be damaged: try again when the target, or its disk, can be read. If the disk has bad blocks: zoneward sector salvage --to DIR")
             }
-            e => match of_target(e) {
+            e => match target_error(e) {
                 Some(t) => from_target(t),
                 None => Failure::new(table::WORK_FAILED, text)
                     .help("nothing that was acknowledged is lost; fix the cause and run it again"),
@@ -204,20 +203,20 @@ impl From<&ZoneError> for Failure {
 pub const OWNER_KEY: &str = "add --with-owner-key: it asks for the passphrase, or the 24 words of the recovery kit";
 
 /// The warning for a reason why a journal or a backup cannot be read.
-pub fn doubt_text(why: &str) -> String {
-    format!("some versions may be missing: {why}")
+pub fn doubt_text(why: &Text) -> Text {
+    t!("some versions may be missing: {why}")
 }
 
 /// Sources that are half of one state and half of another are not backed up.
-pub fn in_maintenance(why: String) -> Failure {
+pub fn in_maintenance(why: Text) -> Failure {
     Failure::new(table::IN_MAINTENANCE, "nothing is backed up now")
         .why(why)
         .help_elsewhere("zoneward rollback on that device shows the state of the rollback and how to end it")
 }
 
 /// A change that the zone's state refuses.
-fn refused(text: String) -> Failure {
-    if text.contains(zoneward_consensus::mirrors::MIRRORED) {
+fn refused(text: Text) -> Failure {
+    if text.english().contains(zoneward_model::sources::mirrors::MIRRORED) {
         return Failure::new(table::CHANGE_REFUSED, text).help(
             "zoneward mirror ls shows them; zoneward mirror switch or takeover moves the source, and zoneward mirror remove ends a mirror",
         );
@@ -226,7 +225,7 @@ fn refused(text: String) -> Failure {
 }
 
 /// Too few voters answer. `sent`: they went away while the command was under way.
-pub fn no_majority(text: String, sent: bool) -> Failure {
+pub fn no_majority(text: Text, sent: bool) -> Failure {
     let cure =
         "switch these devices on and start zoneward up there. If they are lost for good: zoneward zone recover-quorum";
     match sent {
@@ -239,7 +238,7 @@ pub fn no_majority(text: String, sent: bool) -> Failure {
 
 /// A change on a node that waits for `zone upgrade`. It has no leader until then.
 pub fn awaits_upgrade() -> Failure {
-    Failure::new(table::NO_LEADER, StoreError::AwaitsUpgrade.to_string())
+    Failure::new(table::NO_LEADER, Text::of(&StoreError::AwaitsUpgrade))
         .help("update and start all devices, then run on one of them: zoneward zone upgrade")
 }
 
@@ -269,14 +268,14 @@ fn of_command(e: &CommandError) -> Failure {
 pub fn of_source(e: &ZoneError) -> Failure {
     let text = chain(e);
     match e {
-        ZoneError::SourceEmpty { path, .. } => Failure::new(table::SOURCE_EMPTY, text).help(format!(
+        ZoneError::SourceEmpty { path, .. } => Failure::new(table::SOURCE_EMPTY, text).help(t!(
             "is its disk mounted? Stored data stays. If it should be empty: zoneward backup {} --allow-empty",
             named(path)
         )),
         ZoneError::SourceUnrestored { .. } => Failure::new(table::SOURCE_EMPTY, text)
             .help("zoneward restore latest --in-place brings them back. Stored data stays"),
         ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, text),
-        ZoneError::DiskChanged { path, .. } => Failure::new(table::SOURCE_MOVED, text).help(format!(
+        ZoneError::DiskChanged { path, .. } => Failure::new(table::SOURCE_MOVED, text).help(t!(
             "mount the right disk. Stored data stays. If this one is right: zoneward backup {} --allow-empty",
             named(path)
         )),
@@ -286,7 +285,7 @@ pub fn of_source(e: &ZoneError) -> Failure {
             "fix the command, or set another one: zoneward source set PATH --snapshot-command CMD. Stored data stays",
         ),
         ZoneError::Workload { path, source } => match source {
-            WorkloadError::Empty(_) => Failure::new(table::SOURCE_EMPTY, text).help(format!(
+            WorkloadError::Empty(_) => Failure::new(table::SOURCE_EMPTY, text).help(t!(
                 "its stored backups are untouched. If it is right as it is: zoneward backup {} --allow-empty",
                 named(path)
             )),
@@ -299,20 +298,20 @@ pub fn of_source(e: &ZoneError) -> Failure {
             }
             WorkloadError::Asleep(_) => Failure::new(table::TOOL_FAILED, text)
                 .help("its stored backups are untouched. It is backed up when it answers again"),
-            _ => Failure::new(table::TOOL_FAILED, text).help(format!(
+            _ => Failure::new(table::TOOL_FAILED, text).help(t!(
                 "its stored backups are untouched; zoneward explain ZW-{} says what to do",
                 table::TOOL_FAILED.number
             )),
         },
         ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
             .help("to read the live files when no snapshot can be made: zoneward source set PATH --snapshot auto"),
-        ZoneError::ChosenAway { path, .. } => Failure::new(table::NO_USABLE_TARGET, text).help(format!(
+        ZoneError::ChosenAway { path, .. } => Failure::new(table::NO_USABLE_TARGET, text).help(t!(
             "bring one of them back, or let it use any target: zoneward source set {} --target all",
             named(path)
         )),
         ZoneError::NoBase { path, source } => {
             let kind = if source.is_damage() { table::DATA_DAMAGED } else { table::DATA_UNREACHABLE };
-            Failure::new(kind, text).help(format!(
+            Failure::new(kind, text).help(t!(
                 "try again when its target can be read, or store all of it again: zoneward backup --full {}",
                 named(path)
             ))
@@ -322,7 +321,7 @@ pub fn of_source(e: &ZoneError) -> Failure {
         ZoneError::Unmapped { .. } => {
             Failure::new(table::DFS_UNMAPPED, text).help("set its path: zoneward dfs map NAME PATH --node NODE")
         }
-        ZoneError::OwnSource { path, .. } => Failure::new(table::SOURCE_IS_HOME_OR_KIT, text).help(format!(
+        ZoneError::OwnSource { path, .. } => Failure::new(table::SOURCE_IS_HOME_OR_KIT, text).help(t!(
             "every backup already holds what is needed from it; remove the source: zoneward source remove {}",
             named(path)
         )),
@@ -330,18 +329,18 @@ pub fn of_source(e: &ZoneError) -> Failure {
             Failure::new(table::SOURCE_IN_MIRROR, text).help("zoneward mirror ls shows which folder is live")
         }
         ZoneError::Pattern { path, .. } => Failure::new(table::SOURCE_PATTERN_UNUSABLE, text)
-            .help(format!("remove the pattern: zoneward source set {} --no-exclude PATTERN", named(path))),
+            .help(t!("remove the pattern: zoneward source set {} --no-exclude PATTERN", named(path))),
         ZoneError::Elsewhere { .. } => Failure::new(table::SOURCE_NEEDS_DAEMON, text)
             .help("its own device backs it up; zoneward up lets the devices speak with each other"),
         ZoneError::PathNotAllowed { path, .. } => Failure::new(table::SOURCE_NOT_ALLOWED, text)
-            .help(format!("another device added it. If the zone may read it: zoneward source allow {}", named(path))),
+            .help(t!("another device added it. If the zone may read it: zoneward source allow {}", named(path))),
         ZoneError::WasWriteOnly { path, .. } => Failure::new(table::SOURCE_WAS_WRITE_ONLY, text)
-            .help(format!("to keep other devices from reading it: zoneward source set {} --write-only", named(path))),
-        ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text).help_elsewhere(format!(
+            .help(t!("to keep other devices from reading it: zoneward source set {} --write-only", named(path))),
+        ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text).help_elsewhere(t!(
             "check the command, then allow it on that device: zoneward source allow {}",
             named(path)
         )),
-        ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(format!(
+        ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(t!(
             "is its disk mounted, and may this user read it? To stop backing it up: zoneward source remove {}",
             named(path)
         )),
@@ -352,26 +351,6 @@ pub fn of_source(e: &ZoneError) -> Failure {
 /// A path as it is typed.
 fn named(path: &Path) -> String {
     typed(&path.display().to_string())
-}
-
-/// The target's own error, where one lies at the bottom of another: a full or read-only target says so.
-fn of_target<'e>(e: &'e (dyn std::error::Error + 'static)) -> Option<&'e TargetError> {
-    let mut next = Some(e);
-    while let Some(e) = next {
-        if let Some(t) = e.downcast_ref::<TargetError>() {
-            return Some(t);
-        }
-        // Transparent: it hides what it holds from those who ask for its source.
-        if let Some(ZoneError::Target(t)) = e.downcast_ref::<ZoneError>() {
-            return Some(t);
-        }
-        let inner = e.downcast_ref::<std::io::Error>().and_then(|io| io.get_ref());
-        if let Some(t) = inner.and_then(|x| x.downcast_ref::<TargetError>()) {
-            return Some(t);
-        }
-        next = inner.map(|x| x as &(dyn std::error::Error + 'static)).or_else(|| e.source());
-    }
-    None
 }
 
 /// A target's trouble.
@@ -404,7 +383,7 @@ pub fn from_target(e: &TargetError) -> Failure {
         ),
         (TargetError::FilesEnd { .. }, _) => f.help("run the command again"),
         (TargetError::OtherTarget { op: Op::CreateTarget, what, .. }, _) => f.help(taken(what)),
-        (TargetError::Full { .. }, _) => f.help(crate::room_advice::make_room()),
+        (TargetError::Full { .. }, _) => f.help(crate::text::space_advice::make_space()),
         (TargetError::Denied { source, .. }, _) if source.raw_os_error() == Some(Errno::ROFS.raw_os_error()) => {
             f.help("its disk is read-only, perhaps after a disk error (dmesg says more): mount it for writing")
         }
@@ -420,10 +399,10 @@ pub fn from_target(e: &TargetError) -> Failure {
     }
 }
 
-/// A place that was to become a target holds somebody's backups: perhaps those of a zone whose home burnt.
-fn taken(place: &str) -> String {
+/// A place that was to become a target holds somebody's backups: perhaps those of a zone whose state directory burnt.
+fn taken(place: &str) -> Text {
     let place = typed(place);
-    format!(
+    t!(
         "if these backups are yours and their zone's home is lost: zoneward recover --target {place}. Otherwise name another place"
     )
 }
@@ -437,7 +416,7 @@ impl From<NoSuchCheckpoint> for Failure {
             }
             _ => "zoneward checkpoints lists them",
         };
-        Failure::new(table::NO_SUCH_CHECKPOINT, e.to_string()).help(help)
+        Failure::new(table::NO_SUCH_CHECKPOINT, Text::of(&e)).help(help)
     }
 }
 
@@ -458,10 +437,10 @@ impl From<ServeError> for Failure {
 impl From<TokenError> for Failure {
     fn from(e: TokenError) -> Self {
         match &e {
-            TokenError::BadName => Failure::new(table::TARGET_TOKENS_UNUSABLE.with_exit(exit::USAGE), e.to_string())
+            TokenError::BadName => Failure::new(table::TARGET_TOKENS_UNUSABLE.with_exit(exit::USAGE), Text::of(&e))
                 .help("as in --account ann"),
             TokenError::NoSuchToken(_) => {
-                Failure::new(table::TARGET_TOKENS_UNUSABLE, e.to_string()).help("zoneward target token ls lists them")
+                Failure::new(table::TARGET_TOKENS_UNUSABLE, Text::of(&e)).help("zoneward target token ls lists them")
             }
             _ => Failure::new(table::TARGET_TOKENS_UNUSABLE, chain(&e))
                 .help("run it as the user who serves this folder, or as root; --data names the folder of the server"),
@@ -475,8 +454,8 @@ mod tests {
 
     #[test]
     fn help_for_a_failed_command_names_the_option_that_sets_it() {
-        let help = |what| of_source(&ZoneError::Hook { path: "/a".into(), what, why: String::new() }).help.unwrap();
-        assert!(help("before").contains("--before CMD"));
-        assert!(help("that makes a snapshot of").contains("--snapshot-command CMD"));
+        let help = |what| of_source(&ZoneError::Hook { path: "/a".into(), what, why: Text::default() }).help.unwrap();
+        assert!(help("before").english().contains("--before CMD"));
+        assert!(help("that makes a snapshot of").english().contains("--snapshot-command CMD"));
     }
 }

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use zoneward_consensus::{Refusal, RefusalCode};
+use zoneward_base::message::Text;
+use zoneward_model::{Refusal, RefusalCode};
 use zoneward_zone::errors::{CommandError, ZoneError};
 
 use super::Failure;
@@ -13,7 +14,7 @@ use super::Failure;
 pub struct RefusedField {
     /// A JSON Pointer into the body, or the name of a parameter.
     pub name: String,
-    pub detail: String,
+    pub detail: Text,
 }
 
 #[derive(Clone, Debug)]
@@ -23,11 +24,11 @@ pub enum RequestFault {
     /// The value of this field is not valid, and the failure's own number and texts say why.
     Field(String),
     /// The request conflicts with the zone's state.
-    Conflict { why: String, field: Option<RefusedField> },
+    Conflict { why: Text, field: Option<RefusedField> },
     /// The request is about a record that does not exist.
-    Missing(String),
+    Missing(Text),
     /// Only the owner may do this, by typing `command`.
-    Owner { why: String, command: String },
+    Owner { why: Text, command: Text },
     /// The request was in order, and the zone failed or refused.
     Zone(Arc<ZoneError>),
 }
@@ -36,7 +37,7 @@ impl Failure {
     /// The zone's own refusal of a value, for an operation that checks the value first in order to name its field.
     pub(crate) fn out_of_range(subject: &'static str) -> Self {
         let refusal = Refusal::Range(subject);
-        ZoneError::from(CommandError::Refused { code: refusal.code(), text: refusal.to_string() }).into()
+        ZoneError::from(CommandError::Refused { code: refusal.code(), text: Text::of(&refusal) }).into()
     }
 
     /// The kind of refusal, if the zone refused a command.
@@ -48,7 +49,7 @@ impl Failure {
     }
 
     /// Marks the failure as [`RequestFault::Value`].
-    pub fn at(self, field: impl Into<String>, detail: impl Into<String>) -> Self {
+    pub fn at(self, field: impl Into<String>, detail: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Value(RefusedField { name: field.into(), detail: detail.into() }))
     }
 
@@ -58,23 +59,23 @@ impl Failure {
     }
 
     /// Marks the failure as [`RequestFault::Conflict`].
-    pub fn conflict(self, why: impl Into<String>) -> Self {
+    pub fn conflict(self, why: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Conflict { why: why.into(), field: None })
     }
 
     /// Like [`Self::conflict`], and names the field.
-    pub fn conflict_at(self, why: impl Into<String>, field: impl Into<String>, detail: impl Into<String>) -> Self {
+    pub fn conflict_at(self, why: impl Into<Text>, field: impl Into<String>, detail: impl Into<Text>) -> Self {
         let field = Some(RefusedField { name: field.into(), detail: detail.into() });
         self.with_fault(RequestFault::Conflict { why: why.into(), field })
     }
 
     /// Marks the failure as [`RequestFault::Missing`].
-    pub fn missing(self, why: impl Into<String>) -> Self {
+    pub fn missing(self, why: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Missing(why.into()))
     }
 
     /// Marks the failure as [`RequestFault::Owner`].
-    pub fn for_owner(self, why: impl Into<String>, command: impl Into<String>) -> Self {
+    pub fn for_owner(self, why: impl Into<Text>, command: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Owner { why: why.into(), command: command.into() })
     }
 
@@ -86,6 +87,6 @@ impl Failure {
 /// Marks a failure as a conflict with the zone's state, explained by the sentences that it has so far.
 pub(crate) fn as_conflict(failure: Failure) -> Failure {
     let sentences = [Some(&failure.what), failure.why.as_ref(), failure.help.as_ref()];
-    let why = sentences.into_iter().flatten().cloned().collect::<Vec<_>>().join(": ");
+    let why = Text::join(sentences.into_iter().flatten().cloned(), ": ");
     failure.conflict(why)
 }

@@ -2,11 +2,12 @@
 //! work (decision 0305).
 //!
 //! So the mirror is brought on to the last moment on the targets. A moment in which the folder is emptied is left out,
-//! and so is a ruined one unless the person asks for it. The live device is lost, so a journal that cannot be read only
-//! gives a warning.
+//! and so is a corrupted one unless the person asks for it. The live device is lost, so a journal that cannot be read
+//! only gives a warning.
 
 use zoneward_backup::repack::readers::ReaderLock;
-use zoneward_consensus::mirrors::MirrorVersion;
+use zoneward_base::message::Text;
+use zoneward_model::sources::mirrors::MirrorVersion;
 use zoneward_restore::mirror::{MirrorTrees, UpdateTrail};
 use zoneward_restore::moment::{self, ZoneAtTime};
 use zoneward_sectors::ids::SourceId;
@@ -17,15 +18,15 @@ use super::{MirrorObserver, in_brief, known, own_mirror, word};
 use crate::errors::convert::doubt_text;
 use crate::errors::{Failure, exit};
 use crate::moments::TakenView;
-use crate::typed_time::exact;
-use crate::units::count;
+use crate::text::time_input::exact;
+use crate::text::units::count;
 use crate::{OpContext, OpOutcome};
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct TakeoverMoment {
     /// Its time, if the mirror is brought to it.
     pub at_ms: Option<u64>,
-    /// The files that look ruined in it.
+    /// The files that look corrupted in it.
     pub ruined: u64,
 }
 
@@ -37,17 +38,17 @@ struct CatchUp<'a, 'c> {
     backup: MirrorVersion,
     /// The mirror's folder, as a word of a command. After the takeover it is the source's name.
     folder: String,
-    takes_ruin: bool,
+    takes_corruption: bool,
     ruined: u64,
-    warnings: Vec<String>,
+    warnings: Vec<Text>,
 }
 
-/// Brings a mirror from a backup to the last moment on the targets; to a ruined one only with `takes_ruin`. Without
+/// Brings a mirror from a backup to the last moment on the targets; to a corrupted one only with `takes_ruin`. Without
 /// `trees` it is a dry run. The warnings name what is left out.
 pub(super) fn catch_up(
     cx: &OpContext,
     (source, backup): (SourceId, MirrorVersion),
-    takes_ruin: bool,
+    takes_corruption: bool,
     trees: Option<&mut MirrorTrees>,
     watch: &MirrorObserver,
 ) -> Result<OpOutcome<TakeoverMoment>, Failure> {
@@ -57,13 +58,13 @@ pub(super) fn catch_up(
     }
     let _reader = ReaderLock::in_home(cx.home());
     let folder = word(&own_mirror(&state, known(&state, source)?, cx.me())?.path);
-    let mut work = CatchUp { cx, watch, source, backup, folder, takes_ruin, ruined: 0, warnings: Vec::new() };
+    let mut work = CatchUp { cx, watch, source, backup, folder, takes_corruption, ruined: 0, warnings: Vec::new() };
     let at_ms = match cx.read_zone(|zone| work.run(zone, trees)) {
         Ok(at_ms) => at_ms,
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
         Err(e) => {
-            work.warnings.push(format!("the moments after backup {} are left out: {}", backup.seq, in_brief(&e)));
-            work.warnings.push(format!("to see them after the takeover: zoneward versions {}", work.folder));
+            work.warnings.push(t!("the moments after backup {} are left out: {}", backup.seq, in_brief(&e)));
+            work.warnings.push(t!("to see them after the takeover: zoneward versions {}", work.folder));
             None
         }
     };
@@ -73,7 +74,7 @@ pub(super) fn catch_up(
 impl CatchUp<'_, '_> {
     fn run(&mut self, zone: &Zone, trees: Option<&mut MirrorTrees>) -> Result<Option<u64>, Failure> {
         for target in zone.unreachable() {
-            self.warnings.push(format!("target {} cannot be reached, and may have later moments", target.name));
+            self.warnings.push(t!("target {} cannot be reached, and may have later moments", target.name));
         }
         let Some(view) = moment::newest(zone, &[self.source], &self.watch.progress.stop)? else { return Ok(None) };
         let view = view.beside(zone.state());
@@ -93,24 +94,22 @@ impl CatchUp<'_, '_> {
         let time = exact(at_ms);
         let mut left_out = None;
         if self.ruined > 0 {
-            self.warnings.push(format!(
+            self.warnings.push(t!(
                 "the last moment of {} has files that look ruined, as by ransomware: {}",
                 self.folder,
                 count(self.ruined)
             ));
-            if !self.takes_ruin {
-                left_out = Some(format!("so the moment {time} is left out"));
+            if !self.takes_corruption {
+                left_out = Some(t!("so the moment {time} is left out"));
             }
         } else if taken.iter().any(|taken| taken.is_emptied) {
             // A dying device or a mistake may have emptied the folder.
-            left_out = Some(format!("the moment {time} is left out, because most files are gone in it"));
+            left_out = Some(t!("the moment {time} is left out, because most files are gone in it"));
         }
         if let Some(why) = left_out {
             self.warnings.push(why);
-            self.warnings.push(format!(
-                "to get it after the takeover: zoneward restore latest:{} --at {time} --to DIR",
-                self.folder
-            ));
+            self.warnings
+                .push(t!("to get it after the takeover: zoneward restore latest:{} --at {time} --to DIR", self.folder));
             return Ok(None);
         }
         if let Some(trees) = trees {

@@ -11,11 +11,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::gate::AwaitedWork;
-use zoneward_consensus::mirrors::{MirrorChange, MirrorVersion, MoveReason};
-use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, Standing, State, TaskState};
+use zoneward_base::message::Text;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::planning::gate::AwaitedWork;
+use zoneward_model::records::{CheckpointKind, MemberState, RefusedSource, Source, State, TaskState};
+use zoneward_model::sources::mirrors::{MirrorChange, MirrorVersion, MoveReason};
 use zoneward_restore::mirror::moving::Readiness;
 use zoneward_restore::mirror::{MirrorTrees, UpdateTrail};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
@@ -23,13 +24,14 @@ use zoneward_zone::home::mirrors::{MirrorLock, MirrorRecords};
 
 use super::last_moment::{TakeoverMoment, catch_up};
 use super::program::{self, ProgramCommands};
+use super::ransomware_check::{SuspectFiles, alarm_in, finding};
 use super::setup::refuse_overlap;
-use super::suspect::{SuspectFiles, alarm_in, finding};
 use super::update::{bring, newest, outcome};
-use super::{MirrorObserver, change, in_brief, is_heard, known, own_mirror, path_of, refused, travel, word};
+use super::{MirrorObserver, change, in_brief, is_heard, known, own_mirror, path_of, portability, refused, word};
 use crate::errors::{Failure, exit, table};
-use crate::units::{plural, show_path};
-use crate::{OpContext, OpOutcome, alarms};
+use crate::health::alarms;
+use crate::text::units::{plural, show_path};
+use crate::{OpContext, OpOutcome};
 
 /// How long a mirror may fail before a switch gives up: it may have to wait for a copy on a target that it reaches.
 const FAILING: Duration = Duration::from_secs(30);
@@ -64,7 +66,7 @@ pub struct Takeover {
     pub sources: Vec<SourceId>,
     /// `None`: the newest that can be had, and the moments after it.
     pub checkpoint: Option<CheckpointId>,
-    /// Takes the moments also if they look ruined.
+    /// Takes the moments also if they look corrupted.
     pub newest: bool,
     /// Without it, the result only says what would be done.
     pub apply: bool,
@@ -82,7 +84,7 @@ fn answers(cx: &OpContext, node: NodeId) -> bool {
     false
 }
 
-fn not_moved(why: impl Into<String>) -> Failure {
+fn not_moved(why: impl Into<Text>) -> Failure {
     Failure::new(table::NOT_MOVED, "nothing has moved").why(why)
 }
 
@@ -100,7 +102,7 @@ impl MoveWaiter<'_, '_> {
         &self,
         deadline: Option<Instant>,
         mut is_done: impl FnMut(&State) -> Result<bool, Failure>,
-    ) -> Result<Result<Arc<State>, String>, Failure> {
+    ) -> Result<Result<Arc<State>, Text>, Failure> {
         let mut asked = Instant::now();
         loop {
             let state = self.cx.newest_state();
@@ -108,14 +110,14 @@ impl MoveWaiter<'_, '_> {
                 return Ok(Ok(state));
             }
             if deadline.is_some_and(|deadline| Instant::now() > deadline) {
-                return Ok(Err(format!("it took longer than {} s", program::LIMIT.as_secs())));
+                return Ok(Err(t!("it took longer than {} s", program::LIMIT.as_secs())));
             }
             if asked.elapsed() > ASK {
                 for source in self.sources {
                     self.cx.ask_for(AwaitedWork::Move { source: *source, to: self.to }, state.revision)?;
                 }
                 if self.to != self.cx.me() && !answers(self.cx, self.to) {
-                    return Ok(Err(format!("{} does not answer", state.label(self.to))));
+                    return Ok(Err(t!("{} does not answer", state.label(self.to))));
                 }
                 asked = Instant::now();
             }
@@ -182,7 +184,7 @@ impl MoveWaiter<'_, '_> {
                 return Ok(is_ready);
             };
             if failing_since.get_or_insert_with(Instant::now).elapsed() > FAILING {
-                return Err(not_moved(format!("the mirror on {} is behind: {why}", state.label(self.to))));
+                return Err(not_moved(t!("the mirror on {} is behind: {why}", state.label(self.to))));
             }
             Ok(is_ready)
         };
@@ -208,7 +210,7 @@ impl MoveWaiter<'_, '_> {
     }
 
     /// Waits for the program, and adds the warnings of suspect files. Those may be why it does not start.
-    fn finish(&self, moved: &[MovedSource], warnings: &mut Vec<String>) -> Result<(), Failure> {
+    fn finish(&self, moved: &[MovedSource], warnings: &mut Vec<Text>) -> Result<(), Failure> {
         let state = self.cx.newest_state();
         for one in moved {
             let source = known(&state, one.source)?;
@@ -216,12 +218,12 @@ impl MoveWaiter<'_, '_> {
             let task = state.checkpoints.get(&one.version.checkpoint).and_then(|c| c.task(one.source));
             if let Some(torn) = task.map(|task| task.stats.unsteady).filter(|count| *count > 0) {
                 let path = word(&one.path);
-                warnings.push(format!("{path} has files that changed during their backup, and may be corrupt: {torn}"));
+                warnings.push(t!("{path} has files that changed during their backup, and may be corrupt: {torn}"));
             }
-            let advice = format!("to get their good versions: zoneward undo {}", word(&one.path));
-            let has_ruined_moments = one.suspect.as_ref().is_some_and(|suspect| suspect.ruined_in_moments > 0);
-            let took_ruin = one.moment_ms.is_some() && has_ruined_moments;
-            if took_ruin && !warnings.contains(&advice) {
+            let advice = t!("to get their good versions: zoneward undo {}", word(&one.path));
+            let has_corrupted_moments = one.suspect.as_ref().is_some_and(|suspect| suspect.corrupted_in_moments > 0);
+            let took_corruption = one.moment_ms.is_some() && has_corrupted_moments;
+            if took_corruption && !warnings.contains(&advice) {
                 warnings.push(advice);
             }
         }
@@ -295,7 +297,7 @@ pub fn switch(
     }
     let name = state.label(to);
     if !answers(cx, to) {
-        return Err(not_moved(format!("{name} does not answer")));
+        return Err(not_moved(t!("{name} does not answer")));
     }
     let mut warnings = check_new_device(cx, &state, &folders, to)?;
     // The warnings come before the slow steps, so that a person can still interrupt the move.
@@ -304,7 +306,7 @@ pub fn switch(
     }
     // The slow steps come while the program still runs. Nobody can interrupt a daemon, so its switch has a timeout.
     let deadline = if how == MoveReason::Check { Some(Instant::now() + program::LIMIT) } else { None };
-    (watch.say)(format!("bringing the mirror on {name} up to date"));
+    (watch.say)(t!("bringing the mirror on {name} up to date"));
     waiter.judge(&waiter.back_up(deadline)?.0, how)?;
     waiter.mirrors(deadline)?;
 
@@ -329,7 +331,7 @@ fn check_new_device(
     state: &State,
     folders: &[LiveFolder<'_>],
     to: NodeId,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<Text>, Failure> {
     let name = state.label(to);
     let mut warnings = Vec::new();
     let theirs = cx.reports().and_then(|reports| Some(reports.get(&to)?.mirrors.clone()));
@@ -337,7 +339,7 @@ fn check_new_device(
         let source = known(state, id)?;
         let ready = theirs.as_ref().and_then(|all| all.get(&id).copied());
         if let Some(ready) = ready
-            && let Some(why) = travel::obstacle(state, source, to, ready)
+            && let Some(why) = portability::obstacle(state, source, to, ready)
         {
             return Err(not_moved(why));
         }
@@ -347,9 +349,9 @@ fn check_new_device(
             Some(ready) => (ready.as_stored, ready.starts),
             None => (true, true),
         };
-        warnings.extend(travel::losses(cx, source, to, own.as_stored && keeps_rights, Some(path)));
+        warnings.extend(portability::losses(cx, source, to, own.as_stored && keeps_rights, Some(path)));
         if own.start.is_some() && !starts {
-            warnings.push(format!("{name} has no --start command for {}, so no program runs there", path.display()));
+            warnings.push(t!("{name} has no --start command for {}, so no program runs there", path.display()));
         }
     }
     Ok(warnings)
@@ -360,14 +362,14 @@ fn hand_over(
     waiter: &MoveWaiter<'_, '_>,
     folders: &[LiveFolder<'_>],
     how: MoveReason,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Text>,
 ) -> Result<Vec<MovedSource>, Failure> {
     let cx = waiter.cx;
-    (waiter.watch.say)("stopping the program, and bringing its last changes".into());
+    (waiter.watch.say)(t!("stopping the program, and bringing its last changes"));
     for folder in folders {
         let settings = folder.records.settings()?;
         if settings.stop.is_none() {
-            warnings.push(format!("{} has no --stop command, so nothing was stopped", folder.path.display()));
+            warnings.push(t!("{} has no --stop command, so nothing was stopped", folder.path.display()));
         }
         ProgramCommands { records: &folder.records, settings: &settings, folder: folder.path }.stop()?;
     }
@@ -382,12 +384,12 @@ fn hand_over(
         let Some(task) = state.checkpoints.get(&checkpoint).and_then(|c| c.content_of(folder.id)) else { continue };
         let path = folder.path.display();
         if task.stats.unsteady > 0 {
-            return Err(not_moved(format!("something still writes in {path}")));
+            return Err(not_moved(t!("something still writes in {path}")));
         }
         let left = task.stats.excluded + task.stats.unread;
         if left > 0 {
             let left = plural(left, "path", "paths");
-            warnings.push(format!("excluded or unreadable, and so put aside on this device: {left} of {path}"));
+            warnings.push(t!("excluded or unreadable, and so put aside on this device: {left} of {path}"));
         }
     }
     let state = waiter.mirrors(deadline)?;
@@ -404,21 +406,18 @@ fn hand_over(
 fn check_switch<'s>(cx: &OpContext, state: &State, source: &'s Source, to: NodeId) -> Result<&'s Path, Failure> {
     let shown = show_path(&source.path);
     if !source.is_live_on(cx.me()) {
-        return Err(refused(format!("{shown} is not live on this device")).help(format!(
-            "type this on its device. If that is dead: zoneward mirror takeover {}",
-            word(&source.path)
-        )));
+        return Err(refused(t!("{shown} is not live on this device"))
+            .help(t!("type this on its device. If that is dead: zoneward mirror takeover {}", word(&source.path))));
     }
-    let takes_work = state.nodes.get(&to).is_some_and(|node| node.standing == Standing::Member);
-    let none =
-        || refused(format!("{} has no mirror of {shown}", state.label(to))).help("zoneward mirror ls lists them");
+    let takes_work = state.nodes.get(&to).is_some_and(|node| node.standing == MemberState::Member);
+    let none = || refused(t!("{} has no mirror of {shown}", state.label(to))).help("zoneward mirror ls lists them");
     if !takes_work || source.mirror_on(to).is_none() {
         return Err(none());
     }
     let path = path_of(source.mirrors.folders.get(&cx.me()).ok_or_else(none)?);
     refuse_overlap(cx, state, source, path)?;
     if path.is_symlink() || !path.is_dir() {
-        return Err(refused(format!("{shown} cannot be a mirror")).why("it is a link, or is missing"));
+        return Err(refused(t!("{shown} cannot be a mirror")).why("it is a link, or is missing"));
     }
     MirrorTrees::prepare(path)?;
     Ok(path)
@@ -453,18 +452,18 @@ pub fn takeover(
         {
             let live = state.label(live);
             let me = crate::errors::typed(&state.label(me));
-            return Err(refused(format!("{live} answers, and a takeover would lose its last work"))
-                .help(format!("on {live}: zoneward mirror switch {} --to {me}", word(&source.path))));
+            return Err(refused(t!("{live} answers, and a takeover would lose its last work"))
+                .help(t!("on {live}: zoneward mirror switch {} --to {me}", word(&source.path))));
         }
         let version = match request.checkpoint.and_then(|id| state.checkpoints.get(&id)) {
             None => newest(&state, source)?,
             Some(c) => c.version_of(*id).ok_or_else(|| {
-                Failure::new(table::NO_SUCH_PATH, format!("backup {} does not hold {}", c.seq, show_path(&source.path)))
+                Failure::new(table::NO_SUCH_PATH, t!("backup {} does not hold {}", c.seq, show_path(&source.path)))
             })?,
         };
         // The live device is lost, so an obstacle is only a warning here.
         let ready = Readiness::of(cx.home(), source, path_of(own_mirror(&state, source, me)?))?;
-        warnings.extend(travel::obstacle(&state, source, me, ready));
+        warnings.extend(portability::obstacle(&state, source, me, ready));
         planned.push(MovedSource { source: *id, path, version, moment_ms: None, suspect: None });
         turns.push((*id, source.mirrors.turn));
     }
@@ -500,7 +499,7 @@ pub fn takeover(
         && let Err(failure) = waiter.back_up(Some(Instant::now() + program::LIMIT))
     {
         let why = failure.why.unwrap_or(failure.what);
-        warnings.push(format!("the live files are not backed up yet: {why}"));
+        warnings.push(t!("the live files are not backed up yet: {why}"));
     }
     Ok(OpOutcome::with_warnings(moved, warnings))
 }
@@ -515,7 +514,7 @@ fn fetch_backup(
     planned: &MovedSource,
     trees: &mut MirrorTrees,
     watch: &MirrorObserver,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<Text>, Failure> {
     let version = planned.version;
     let may_stay = request.checkpoint.is_none() && trees.report().holds.is_some();
     let failure = match bring(cx, trees, planned.source, Some(version), &mut UpdateTrail::default(), watch) {
@@ -532,7 +531,7 @@ fn fetch_backup(
         warnings.push(in_brief(&not_whole));
     }
     let why = in_brief(&failure);
-    warnings.push(format!("backup {} cannot be fetched, so the files stay as they are: {why}", version.seq));
+    warnings.push(t!("backup {} cannot be fetched, so the files stay as they are: {why}", version.seq));
     Ok(warnings)
 }
 
@@ -545,7 +544,7 @@ fn add_last_moment(
     one: &mut MovedSource,
     trees: Option<&mut MirrorTrees>,
     watch: &MirrorObserver,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<Text>, Failure> {
     let mut done = match request.checkpoint {
         Some(_) => OpOutcome::new(TakeoverMoment::default()),
         None => catch_up(cx, (one.source, one.version), request.newest, trees, watch)?,
@@ -566,13 +565,13 @@ fn with_way_out(failure: Failure, trees: &MirrorTrees, wanted: MirrorVersion, pa
     if held.layer == wanted.layer || failure.exit == exit::INTERRUPTED {
         return failure;
     }
-    let way = format!(
+    let way = t!(
         "to take over with the older files that are there: zoneward mirror takeover {} --checkpoint {} --apply",
         word(path),
         held.seq
     );
     let help = match &failure.help {
-        Some(help) => format!("{help}; {way}"),
+        Some(help) => t!("{help}; {way}"),
         None => way,
     };
     failure.help(help)

@@ -5,10 +5,10 @@ use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use zoneward_consensus::limits::HOOK_S;
+use zoneward_model::limits::HOOK_S;
 use zoneward_sectors::child::{ChildRole, run};
 use zoneward_zone::home::mirrors::{MirrorRecords, MirrorSettings, ProgramState};
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use crate::errors::{Failure, table};
 
@@ -36,7 +36,7 @@ impl ProgramCommands<'_> {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", text]).env("ZONEWARD_SOURCE", self.folder);
         run(ChildRole::Personal, &mut shell, limit, stop).map(drop).map_err(|e| {
-            Failure::new(table::PROGRAM_FAILED, format!("the {option} command of {} failed", self.folder.display()))
+            Failure::new(table::PROGRAM_FAILED, t!("the {option} command of {} failed", self.folder.display()))
                 .why(chain(&e))
         })
     }

@@ -1,30 +1,31 @@
 //! Adds, changes and removes a device's mirror of a source.
 //!
 //! Each update rewrites the mirror's folder, and puts aside whatever else it finds there. So a new folder must be empty
-//! unless it is adopted, and must not overlap a home, a target, another source or another mirror.
+//! unless it is adopted, and must not overlap a state directory, a target, another source or another mirror.
 //!
-//! The commands of a folder are stored only in the home. Its `--auto` time is in the home and in the zone, and while it
-//! changes, this device must obey the shorter one.
+//! The commands of a folder are stored only in the state directory. Its `--auto` time is in the state directory and in
+//! the zone, and while it changes, this device must obey the shorter one.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::{AUTO_S, HOOK_LEN_MAX};
-use zoneward_consensus::mirrors::MirrorChange;
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::{AUTO_S, HOOK_LEN_MAX};
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::mirrors::MirrorChange;
 use zoneward_restore::mirror::moving::Readiness;
 use zoneward_restore::mirror::{MirrorTrees, work_path};
-use zoneward_sectors::homes;
 use zoneward_sectors::ids::{NodeId, SourceId};
-use zoneward_sources::folder::mounts::has_mount_point;
+use zoneward_sectors::scan::state_dirs;
+use zoneward_sources::kinds::folder::mounts::has_mount_point;
 use zoneward_zone::home::mirrors::{MirrorLock, MirrorRecords, MirrorSettings, ProgramState};
 use zoneward_zone::home::real;
 
-use super::{MirrorObserver, change, known, own_mirror, path_of, program, refused, travel, word};
+use super::{MirrorObserver, change, known, own_mirror, path_of, portability, program, refused, word};
 use crate::errors::{Failure, table};
-use crate::source_paths::targets_met;
-use crate::units::show_path;
+use crate::paths::source_paths::targets_met;
+use crate::text::units::show_path;
 use crate::{OpContext, OpOutcome};
 
 /// The settings that were named. An empty command, and 0 seconds, remove the setting.
@@ -59,19 +60,17 @@ impl SettingsChange {
             auto_s: self.auto_s.or(old.auto_s).filter(|seconds| *seconds > 0),
             as_stored: self.as_stored.unwrap_or(old.as_stored),
         };
-        let bad = |what: String| Err(Failure::new(table::BAD_COMMAND_LINE, what));
+        let bad = |what: Text| Err(Failure::new(table::BAD_COMMAND_LINE, what));
         let commands = [&new.start, &new.stop, &new.check];
         if commands.into_iter().flatten().any(|text| text.len() > HOOK_LEN_MAX) {
-            return bad(format!("a command may have {HOOK_LEN_MAX} bytes: put a longer one into a script"));
+            return bad(t!("a command may have {HOOK_LEN_MAX} bytes: put a longer one into a script"));
         }
         match new.auto_s {
-            None if new.check.is_some() => bad("--check works only with --auto".into()),
+            None if new.check.is_some() => bad(t!("--check works only with --auto")),
             Some(seconds) if !AUTO_S.contains(&seconds) => {
-                bad(format!("--auto takes from {} to {} seconds", AUTO_S.start(), AUTO_S.end()))
+                bad(t!("--auto takes from {} to {} seconds", AUTO_S.start(), AUTO_S.end()))
             }
-            Some(_) if new.stop.is_none() => {
-                bad("--auto needs --stop, or the program could run on both devices".into())
-            }
+            Some(_) if new.stop.is_none() => bad(t!("--auto needs --stop, or the program could run on both devices")),
             Some(_) if self.auto_s.is_some() && votes(cx)? < 3 => Err(refused("--auto needs three devices that vote")
                 .help("add a third one, or a witness: zoneward node invite --witness")),
             _ => Ok(new),
@@ -96,12 +95,12 @@ pub(super) fn shorter_auto_s(one: Option<u32>, other: Option<u32>) -> Option<u32
 
 fn live_device(source: &Source) -> Result<NodeId, Failure> {
     source.live_device().ok_or_else(|| {
-        refused(format!("{} cannot have a mirror", show_path(&source.path)))
+        refused(t!("{} cannot have a mirror", show_path(&source.path)))
             .why("only a folder of one device can, and only if it is not write-only")
     })
 }
 
-/// Refuses a folder that updates would share with a home, a target, another source or another mirror.
+/// Refuses a folder that updates would share with a state directory, a target, another source or another mirror.
 pub(super) fn refuse_overlap(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Result<(), Failure> {
     let me = cx.me();
     let own = [path.to_owned(), work_path(path)];
@@ -110,7 +109,7 @@ pub(super) fn refuse_overlap(cx: &OpContext, state: &State, source: &Source, pat
     let mut sources = others().filter_map(|other| state.folder_read_by(me, other));
     let folders = others().filter_map(|other| other.mirrors.folders.get(&me)).map(path_of);
     let mut mirrors = folders.flat_map(|other| [other.to_owned(), work_path(other)]);
-    let mut home = homes::around(path);
+    let mut home = state_dirs::around(path);
     if home.is_none() {
         let own_home = real(cx.home());
         if meets(&own_home) {
@@ -118,17 +117,17 @@ pub(super) fn refuse_overlap(cx: &OpContext, state: &State, source: &Source, pat
         }
     }
     let why = if let Some(home) = home {
-        format!("it overlaps the home {}", home.display())
+        t!("it overlaps the home {}", home.display())
     } else if let Some(target) = targets_met(state, path, |target| cx.reaches(target)).pop() {
-        format!("it overlaps the target {target}")
+        t!("it overlaps the target {target}")
     } else if let Some(other) = sources.find(|other| meets(&real(other))) {
-        format!("it overlaps the source {}", other.display())
+        t!("it overlaps the source {}", other.display())
     } else if let Some(other) = mirrors.find(|other| meets(other)) {
-        format!("it overlaps the mirror {}", other.display())
+        t!("it overlaps the mirror {}", other.display())
     } else {
         return Ok(());
     };
-    Err(refused(format!("{} cannot be a mirror", path.display())).why(why))
+    Err(refused(t!("{} cannot be a mirror", path.display())).why(why))
 }
 
 /// Refuses a target in a mirror of this device: the next update would put it aside.
@@ -138,8 +137,7 @@ pub fn refuse_target(cx: &OpContext, target: &Path) -> Result<(), Failure> {
     let mut mirrors = followers.filter_map(|source| source.mirrors.folders.get(&cx.me())).map(path_of);
     let is_around = |mirror: &&Path| [mirror, &*work_path(mirror)].iter().any(|own| real(target).starts_with(own));
     let Some(mirror) = mirrors.find(is_around) else { return Ok(()) };
-    Err(refused(format!("{} cannot be a target", target.display()))
-        .why(format!("it overlaps the mirror {}", mirror.display())))
+    Err(refused(t!("{} cannot be a target", target.display())).why(t!("it overlaps the mirror {}", mirror.display())))
 }
 
 /// Makes a folder of this device follow a source. Returns its path. A daemon fills it.
@@ -149,7 +147,7 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     let path = real(&request.to);
     let source = known(&state, request.source)?;
     if live_device(source)? == me {
-        return Err(refused(format!("{} is live on this device", show_path(&source.path)))
+        return Err(refused(t!("{} is live on this device", show_path(&source.path)))
             .help("type this command on the device that is to have the mirror"));
     }
     let own = source.mirrors.folders.get(&me);
@@ -158,11 +156,11 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
         && (own.is_apart || path_of(own) != path || !request.adopt)
     {
         own_mirror(&state, source, me)?;
-        return Err(refused(format!("this device has a mirror of that source already: {}", show_path(&own.path)))
+        return Err(refused(t!("this device has a mirror of that source already: {}", show_path(&own.path)))
             .help("zoneward mirror set changes its settings; zoneward mirror remove ends it"));
     }
     if path.components().any(|part| part == std::path::Component::ParentDir) {
-        return Err(Failure::new(table::BAD_PATH, format!("{} is not a path", request.to.display())));
+        return Err(Failure::new(table::BAD_PATH, t!("{} is not a path", request.to.display())));
     }
     refuse_overlap(cx, &state, source, &path)?;
     let is_empty_or_missing = match std::fs::read_dir(&path) {
@@ -171,7 +169,7 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     };
     let is_adopted = request.adopt && path.is_dir();
     if !is_empty_or_missing && !is_adopted {
-        return Err(refused(format!("{} is no empty folder", path.display()))
+        return Err(refused(t!("{} is no empty folder", path.display()))
             .help("--adopt uses the files in a folder, and puts aside those that the backup does not have"));
     }
     let records = MirrorRecords::of(cx.home(), source.id);
@@ -236,27 +234,27 @@ pub fn inherit(
 }
 
 /// Warnings of all that could keep this device from taking over.
-fn weaknesses(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Result<Vec<String>, Failure> {
+fn weaknesses(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Result<Vec<Text>, Failure> {
     let mut all = Vec::new();
     let live = live_device(source)?;
     let name = state.label(live);
     if votes(cx)? < 3 {
-        all.push("with fewer than three votes, a takeover may need zoneward zone recover-quorum first. A witness spares that: zoneward node invite --witness".into());
+        all.push(t!("with fewer than three votes, a takeover may need zoneward zone recover-quorum first. A witness spares that: zoneward node invite --witness"));
     }
     if !state.targets.keys().any(|target| cx.reaches(*target)) {
-        all.push(format!("this device reaches no target by itself: without {name}, it may be unable to back up"));
+        all.push(t!("this device reaches no target by itself: without {name}, it may be unable to back up"));
     }
     let is_bound = |pattern: &&String| pattern.as_bytes().starts_with(&source.path);
     if let Some(pattern) = source.excludes.iter().find(is_bound)
         && path.as_os_str().as_bytes() != source.path
     {
-        all.push(format!("the pattern {pattern} names the live folder, so it excludes nothing here after a move"));
+        all.push(t!("the pattern {pattern} names the live folder, so it excludes nothing here after a move"));
     }
     let ready = Readiness::of(cx.home(), source, path)?;
-    all.extend(travel::obstacle(state, source, cx.me(), ready));
-    all.extend(travel::losses(cx, source, cx.me(), ready.as_stored, None));
+    all.extend(portability::obstacle(state, source, cx.me(), ready));
+    all.extend(portability::losses(cx, source, cx.me(), ready.as_stored, None));
     if source.grounds.get(&live).is_some_and(has_mount_point) {
-        all.push(format!(
+        all.push(t!(
             "on {name}, a file system is mounted on the source or in it. So it cannot switch, and after a takeover {name} needs a new mirror in a folder of that disk"
         ));
     }
@@ -302,13 +300,12 @@ pub fn set(
     let mut warnings = Vec::new();
     let automatic_folders = folders.values().filter(|folder| folder.auto_s.is_some()).count();
     if new.auto_s.is_some() && automatic_folders < 2 {
-        warnings.push("--auto takes effect once it is set on the live device and on a mirror's".to_owned());
+        warnings.push(t!("--auto takes effect once it is set on the live device and on a mirror's"));
     }
     let has_moved_here = is_live && !source.mirrors.moves.is_empty();
     let gets_start = old.start.is_none() && new.start.is_some();
     if has_moved_here && gets_start {
-        warnings
-            .push("--start runs at the next move or boot: start the program yourself if it does not run".to_owned());
+        warnings.push(t!("--start runs at the next move or boot: start the program yourself if it does not run"));
     }
     Ok(OpOutcome::with_warnings((), warnings))
 }
@@ -322,11 +319,11 @@ pub fn remove(
 ) -> Result<OpOutcome<PathBuf>, Failure> {
     let state = cx.confirmed_state()?;
     let source = known(&state, id)?;
-    let none = || refused(format!("{} has no mirror of {}", state.label(node), show_path(&source.path)));
+    let none = || refused(t!("{} has no mirror of {}", state.label(node), show_path(&source.path)));
     let folder = source.mirrors.folders.get(&node).ok_or_else(|| none().help("zoneward mirror ls lists them"))?;
     if source.is_live_on(node) && source.mirrors.folders.len() > 1 {
-        return Err(refused(format!("{} is the live folder", show_path(&folder.path)))
-            .help(format!("name the device of a mirror: zoneward mirror remove {} --node NAME", word(&folder.path))));
+        return Err(refused(t!("{} is the live folder", show_path(&folder.path)))
+            .help(t!("name the device of a mirror: zoneward mirror remove {} --node NAME", word(&folder.path))));
     }
     let records = MirrorRecords::of(cx.home(), id);
     let starts = node == cx.me() && source.is_live_on(node) && records.settings()?.start.is_some();
@@ -337,7 +334,7 @@ pub fn remove(
     }
     let mut warnings = Vec::new();
     if starts {
-        warnings.push("Zoneward no longer starts the program: let it start by itself again".to_owned());
+        warnings.push(t!("Zoneward no longer starts the program: let it start by itself again"));
     }
     Ok(OpOutcome::with_warnings(path_of(folder).to_owned(), warnings))
 }

@@ -7,8 +7,8 @@
 use std::path::Path;
 
 use zoneward_backup::repack::readers::ReaderLock;
-use zoneward_consensus::mirrors::{MirrorChange, MirrorFolder, MirrorReport, MirrorVersion};
-use zoneward_consensus::model::{Source, State};
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::mirrors::{MirrorChange, MirrorFolder, MirrorReport, MirrorVersion};
 use zoneward_restore::mirror::{
     self, Divergence, MirrorTrees, MirrorUpdate, UpdateRequest, UpdateTrail, VersionRetention,
 };
@@ -17,16 +17,17 @@ use zoneward_zone::Zone;
 use zoneward_zone::home::mirrors::{MirrorLock, MirrorRecords, ProgramState};
 
 use super::program::ProgramCommands;
+use super::ransomware_check::last_good;
 use super::setup::refuse_overlap;
-use super::suspect::last_good;
 use super::{MirrorObserver, change, in_brief, known, own_mirror, path_of, refused, require_folder, word};
 use crate::errors::{Failure, exit, table};
-use crate::units::show_path;
-use crate::{OpContext, OpOutcome, alarms};
+use crate::health::alarms;
+use crate::text::units::show_path;
+use crate::{OpContext, OpOutcome};
 
 pub(super) fn newest(state: &State, source: &Source) -> Result<MirrorVersion, Failure> {
     state.newest_version(source.id).ok_or_else(|| {
-        Failure::new(table::NO_SUCH_CHECKPOINT, format!("{} has no backup yet", show_path(&source.path)))
+        Failure::new(table::NO_SUCH_CHECKPOINT, t!("{} has no backup yet", show_path(&source.path)))
             .help("the mirror is filled after the first one: zoneward backup")
     })
 }
@@ -63,7 +64,7 @@ pub fn update(
     warnings.extend(alarms::warnings(&cx.state(), cx.me(), value.0.checkpoint, &[source]));
     match keep_good(cx, &mut trees, id, watch) {
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
-        Err(e) => warnings.push(format!("the last good version may be missing beside the mirror: {}", in_brief(&e))),
+        Err(e) => warnings.push(t!("the last good version may be missing beside the mirror: {}", in_brief(&e))),
         Ok(()) => {}
     }
     Ok(OpOutcome::with_warnings(Some(value), warnings))
@@ -85,7 +86,7 @@ pub(super) fn keep_good(
     told
 }
 
-/// Reports the older versions and the put-aside files that lie beside the folder.
+/// Reports the older versions and the put-aside files that are beside the folder.
 pub(super) fn tell_aside(cx: &OpContext, trees: &MirrorTrees, id: SourceId) -> Result<(), Failure> {
     let state = cx.newest_state();
     let Some(own) = known(&state, id)?.mirrors.folders.get(&cx.me()) else { return Ok(()) };
@@ -103,10 +104,10 @@ type Brought = (MirrorVersion, MirrorUpdate, Result<(), Failure>);
 pub(super) fn outcome((version, updated, told): Brought) -> OpOutcome<(MirrorVersion, MirrorUpdate)> {
     let mut warnings = Vec::new();
     if let Err(failure) = told {
-        warnings.push(format!("the zone is told of the update later: {}", failure.what));
+        warnings.push(t!("the zone is told of the update later: {}", failure.what));
     }
     if let Some(why) = &updated.untidy {
-        warnings.push(format!("an older version is not tidied yet: {why}"));
+        warnings.push(t!("an older version is not tidied yet: {why}"));
     }
     OpOutcome::with_warnings((version, updated), warnings)
 }
@@ -121,7 +122,7 @@ pub(super) fn request(
     let settings = MirrorRecords::of(cx.home(), id).settings()?;
     let good = last_good(zone.state(), id).map(|good| good.layer);
     let keep = VersionRetention { newest: settings.keep.into(), before_seq: first_sudden(zone.state(), id), good };
-    let threads = zone.pace().threads(crate::machine::threads());
+    let threads = zone.pace().threads(crate::process::machine::threads());
     Ok(UpdateRequest { version, keep, as_stored: settings.as_stored, threads })
 }
 
@@ -164,7 +165,7 @@ pub(super) fn bring(
 fn apart(source: &Source, me: NodeId) -> Result<&MirrorFolder, Failure> {
     match source.mirrors.folders.get(&me) {
         Some(folder) if folder.is_apart => Ok(folder),
-        _ => Err(refused(format!("no other device has taken over {} from this one", show_path(&source.path)))
+        _ => Err(refused(t!("no other device has taken over {} from this one", show_path(&source.path)))
             .help("zoneward mirror ls shows each folder")),
     }
 }
@@ -182,7 +183,7 @@ fn check_rejoin(cx: &OpContext, state: &State, source: &Source, path: &Path) -> 
     MirrorTrees::check_place(path).map_err(|e| {
         let name = word(&state.full_name(source));
         let inside = word(path.join("mirror").as_os_str().as_encoded_bytes());
-        Failure::from(e).help(format!(
+        Failure::from(e).help(t!(
             "its files stay. For a new mirror beside them: zoneward mirror remove {name} && zoneward mirror add {name} --to {inside}"
         ))
     })

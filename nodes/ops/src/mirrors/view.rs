@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::NodeReport;
-use zoneward_consensus::levels::SILENT_MS;
-use zoneward_consensus::mirrors::{MirrorFolder, MirrorMove};
-use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::health::safety_rating::SILENT_MS;
+use zoneward_model::records::{Checkpoint, Source, State};
+use zoneward_model::sources::mirrors::{MirrorFolder, MirrorMove};
 use zoneward_sectors::ids::NodeId;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
-use crate::units::{local_time, show_path, utc_time};
+use crate::text::units::{local_time, show_path, utc_time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -54,7 +55,8 @@ pub struct MirrorView {
     pub path: String,
     pub state: FolderState,
     /// Why it gets no update. For the live folder: why its program does not work.
-    pub why: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub why: Option<Text>,
     /// The number of the checkpoint that it holds. For a folder that is live or apart: of its last backup.
     pub seq: Option<u64>,
     /// The moment that this checkpoint is of.
@@ -127,7 +129,7 @@ impl MirrorView {
         let is_live = source.is_live_on(node);
         let is_current = state.is_current(source, folder);
         let is_due = source.mirror_on(node).is_some() && !is_current;
-        let off = (is_due && !is_heard).then(|| format!("{device} does not answer"));
+        let off = (is_due && !is_heard).then(|| t!("{device} does not answer"));
         let why = off.or_else(|| report.failure.clone());
         let shown = match report.holds {
             _ if is_live => FolderState::Live,
@@ -177,20 +179,20 @@ impl MoveView {
 }
 
 /// One line for each folder that is not live, and one for each source's last move.
-pub fn status_lines(state: &State, is_heard: &dyn Fn(NodeId) -> bool) -> Vec<String> {
+pub fn status_lines(state: &State, is_heard: &dyn Fn(NodeId) -> bool) -> Vec<Text> {
     let mut lines = Vec::new();
     for source in state.sources.values() {
         let folders = MirrorView::all(state, source, is_heard).into_iter().filter(|m| m.state != FolderState::Live);
         lines.extend(folders.map(
             |MirrorView { source, device, state, as_of_ms, .. }| match as_of_ms.map(local_time) {
                 Some(time) => {
-                    format!("the mirror of {source} on {device} is {}, with the files of {time}", state.name())
+                    t!("the mirror of {source} on {device} is {:t}, with the files of {time}", state.name())
                 }
-                None => format!("the mirror of {source} on {device} has no files yet"),
+                None => t!("the mirror of {source} on {device} has no files yet"),
             },
         ));
         lines.extend(MoveView::all(state, source).first().map(|MoveView { source, from, to, at_ms, .. }| {
-            format!("{source} moved from {from} to {to} on {}", local_time(*at_ms))
+            t!("{source} moved from {from} to {to} on {}", local_time(*at_ms))
         }));
     }
     lines

@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::continuous::TimeSpan;
-use zoneward_consensus::model::Source;
+use zoneward_model::records::Source;
+use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_restore::history::{History, NameFilter, QueryProgress};
-use zoneward_sectors::entry::EntryKind;
-use zoneward_sources::database::stored::StoredDump;
+use zoneward_sectors::tree::entry::EntryKind;
+use zoneward_sources::kinds::database::stored::StoredDump;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-use crate::units::{show_path, utc_time};
+use crate::text::units::{show_path, utc_time};
 
 /// The number of slots in a stretch. All changes in one slot are shown as one.
 const SLOTS: u64 = 120;

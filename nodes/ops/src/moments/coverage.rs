@@ -1,25 +1,26 @@
 //! A continuous source can be restored at any time that its journals cover, but journals have gaps, and their newest
 //! part may be only on the device itself.
 //!
-//! This file joins the covered spans from the zone's state, the home's journals and the daemons' reports, without
-//! asking a target. It must not promise a time that would be lost with the device: it warns of changes that are held
-//! up, and leaves out the times of a journal that the targets have lost.
+//! This file joins the covered spans from the zone's state, the state directory's journals and the daemons' reports,
+//! without asking a target. It must not promise a time that would be lost with the device: it warns of changes that are
+//! held up, and leaves out the times of a journal that the targets have lost.
 
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_backup::journal::survey::has_lost_changes;
 use zoneward_backup::journal::timeline::{Timeline, joined, stored_times};
-use zoneward_consensus::continuous::TimeSpan;
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::Zone;
-use zoneward_zone::following::FollowStatus;
-use zoneward_zone::log::dropped;
+use zoneward_zone::follow_status::FollowStatus;
+use zoneward_zone::util::log::dropped;
 
-use crate::status::NodeStatus;
-use crate::typed_time::exact;
-use crate::units::{plural, show_path, utc_time};
-use crate::words::next;
+use crate::health::status::NodeStatus;
+use crate::i18n::next_commands;
+use crate::text::time_input::exact;
+use crate::text::units::{plural, show_path, utc_time};
 
 /// The warning for a source whose journal is whole on no target.
 const JOURNAL_LOST: &str =
@@ -51,7 +52,8 @@ pub struct CoveredTimes {
 }
 
 impl CoveredTimes {
-    /// The home may still have the `recorded` times of a journal that the targets have lost. A fire would take them.
+    /// The state directory may still have the `recorded` times of a journal that the targets have lost. A fire would
+    /// take them.
     pub fn of(state: &State, source: SourceId, mut recorded: Vec<TimeSpan>) -> Self {
         if has_lost_changes(state, source) {
             return Self { spans: stored_times(state, source), warning: Some(JOURNAL_LOST) };
@@ -93,7 +95,7 @@ pub struct CoverageView {
     #[serde(skip)]
     pub unsent_since_ms: Option<u64>,
     #[serde(skip)]
-    unsent_why: Option<String>,
+    unsent_why: Option<Text>,
     #[serde(skip)]
     warning: Option<&'static str>,
     #[serde(skip)]
@@ -109,7 +111,7 @@ impl CoverageView {
         Some(Self::with(Vec::new(), state, me, source, following))
     }
 
-    /// Of all continuous sources, with the journals in this home.
+    /// Of all continuous sources, with the journals in this state directory.
     pub fn all(zone: &Zone, daemon: Option<&NodeStatus>) -> Vec<Self> {
         let sources: Vec<_> = zone.state().sources.values().filter(|source| source.continuous).collect();
         let mut timeline = Timeline::default();
@@ -143,35 +145,35 @@ impl CoverageView {
         }
     }
 
-    /// The lines of `status`. A time that only the home covers is lost with the device.
-    pub fn lines(&self) -> impl Iterator<Item = String> {
+    /// The lines of `status`. A time that only the state directory covers is lost with the device.
+    pub fn lines(&self) -> impl Iterator<Item = Text> {
         let mut lines = vec![self.text()];
         if let Some(since_ms) = self.unsent_since_ms
             && let Some(why) = &self.unsent_why
         {
             let since = exact(since_ms / 1000 * 1000);
-            lines.push(format!("but no target has its changes since {since}: {why}"));
+            lines.push(t!("but no target has its changes since {since}: {why}"));
         }
         if let Some(warning) = self.warning {
-            lines.push(warning.to_owned());
+            lines.push(Text::from(warning));
         }
         lines.into_iter()
     }
 
-    fn text(&self) -> String {
+    fn text(&self) -> Text {
         let source = &self.source;
-        let path = next::path(&self.name);
+        let path = next_commands::path(&self.name);
         let gaps = plural(self.gaps as u64, "gap", "gaps");
         let Some(newest) = self.newest else {
-            return format!("no moment of {source} is known here. To ask the targets: zoneward versions {path}");
+            return t!("no moment of {source} is known here. To ask the targets: zoneward versions {path}");
         };
         let newest = in_seconds(newest);
         let from = exact(newest.from_ms);
         let until = exact(newest.until_ms);
         if self.gaps == 0 {
-            format!("{source} is covered from {from} until {until}")
+            t!("{source} is covered from {from} until {until}")
         } else {
-            format!("{source} is covered from {from} until {until}, after {gaps}: zoneward versions {path}")
+            t!("{source} is covered from {from} until {until}, after {gaps}: zoneward versions {path}")
         }
     }
 }

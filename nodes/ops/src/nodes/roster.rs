@@ -1,24 +1,25 @@
 //! Changes the list of devices, with the owner's signature if they are there.
 
 use zoneward_backup::journal::survey;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::journals::JournalRecord;
-use zoneward_consensus::model::{Node, Source, State};
-use zoneward_consensus::roster::by_owner;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::membership::roster::by_owner;
+use zoneward_model::records::{Node, Source, State};
+use zoneward_model::sources::journals::JournalRecord;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
-use zoneward_zone::paths::typed;
+use zoneward_zone::util::paths::typed;
 
 use crate::errors::{Failure, table};
 
 /// Signs the list that the person was `shown`. Another one is not signed, however long they took.
 pub fn sign(zone: &mut Zone, shown: &State, owner: &dyn Signer) -> Result<(), Failure> {
-    let signed = by_owner(shown, owner, zone.node(), None).map_err(|e| changed(e.to_string()))?;
-    zone.propose(signed).map_err(|e| if e.is_refusal() { changed(e.to_string()) } else { e.into() })
+    let signed = by_owner(shown, owner, zone.node(), None).map_err(|e| changed(Text::of(&e)))?;
+    zone.propose(signed).map_err(|e| if e.is_refusal() { changed(Text::of(&e)) } else { e.into() })
 }
 
-fn changed(why: String) -> Failure {
+fn changed(why: Text) -> Failure {
     Failure::new(table::ROSTER_CHANGED, "the list of devices changed meanwhile, and is not signed")
         .why(why)
         .help("look at it again: zoneward node confirm")
@@ -37,13 +38,14 @@ pub fn remove(
     node: NodeId,
     moments: LastMomentsPolicy,
     owner: Option<&dyn Signer>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<Text>, Failure> {
     let warning = measure_journals(zone, node, moments)?;
     change(zone, Command::RemoveNode { node }, owner).map(|()| warning)
 }
 
-/// Marks a node for a wipe. With a roster, it wipes its home only by the owner's signature. Returns a warning.
-pub fn wipe(zone: &mut Zone, node: &Node, owner: Option<&dyn Signer>) -> Result<Option<String>, Failure> {
+/// Marks a node for a wipe. With a roster, it wipes its state directory only by the owner's signature. Returns a
+/// warning.
+pub fn wipe(zone: &mut Zone, node: &Node, owner: Option<&dyn Signer>) -> Result<Option<Text>, Failure> {
     if owner.is_none() && node.wipe.is_some() {
         return Ok(None);
     }
@@ -53,7 +55,7 @@ pub fn wipe(zone: &mut Zone, node: &Node, owner: Option<&dyn Signer>) -> Result<
 
 /// Records how far the journals of a device go, because nothing counts that it appends later. Fails if none of their
 /// targets answers, and returns a warning if some do not.
-pub fn measure_journals(zone: &mut Zone, node: NodeId, moments: LastMomentsPolicy) -> Result<Option<String>, Failure> {
+pub fn measure_journals(zone: &mut Zone, node: NodeId, moments: LastMomentsPolicy) -> Result<Option<Text>, Failure> {
     let state = zone.shared_state();
     let is_read_last = |source: &&Source| state.bases(source.id).last().is_some_and(|last| last.2.node == node);
     let sources: Vec<&Source> = state.sources_ever().filter(is_read_last).collect();
@@ -77,17 +79,15 @@ pub fn measure_journals(zone: &mut Zone, node: NodeId, moments: LastMomentsPolic
     {
         return Err(Failure::new(
             table::MOMENTS_AWAY,
-            format!("the last moments of {device} may lie on targets that do not answer: {names}"),
+            t!("the last moments of {device} may lie on targets that do not answer: {names}"),
         )
         .why("only the moments count that are seen when a device leaves")
-        .help(format!(
+        .help(t!(
             "plug in or start the target, and try again. To give them up: zoneward node remove {} --yes --lose-moments",
             typed(&device)
         )));
     }
-    Ok(Some(format!(
-        "these targets did not answer, so moments of {device} that only they have no longer count: {names}"
-    )))
+    Ok(Some(t!("these targets did not answer, so moments of {device} that only they have no longer count: {names}")))
 }
 
 fn change(zone: &mut Zone, command: Command, owner: Option<&dyn Signer>) -> Result<(), Failure> {

@@ -5,18 +5,19 @@
 
 use std::path::PathBuf;
 
-use zoneward_consensus::devices::split;
-use zoneward_sectors::glob::Excludes;
+use zoneward_base::message::Text;
+use zoneward_model::sources::path_clashes::split;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::scan::glob::Excludes;
 use zoneward_zone::Zone;
-use zoneward_zone::paths::is_within as within;
+use zoneward_zone::util::paths::is_within as within;
 
 use crate::errors::{Failure, table};
-use crate::stored_names::{first_missing, meant, name, patterns, refuse_database};
+use crate::paths::stored_names::{first_missing, meant, name, patterns, refuse_database};
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     Excludes::new(patterns, false).map_err(|e| {
-        Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(crate::patterns::HELP)
+        Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(Text::of(&e)).help(crate::paths::patterns::HELP)
     })
 }
 
@@ -28,7 +29,7 @@ pub struct FileSelection {
 }
 
 impl FileSelection {
-    /// Typed paths, and patterns for what lies below them.
+    /// Typed paths, and patterns for what is below them.
     pub fn new(
         zone: &Zone,
         checkpoint: CheckpointId,
@@ -43,7 +44,7 @@ impl FileSelection {
         Ok(Self { paths, include, exclude })
     }
 
-    /// These paths and what lies below them; everything if there are none.
+    /// These paths and what is below them; everything if there are none.
     pub fn of_paths(zone: &Zone, checkpoint: CheckpointId, paths: &[PathBuf]) -> Result<Self, Failure> {
         let names = paths.iter().map(|path| meant(zone, &[checkpoint], path));
         Ok(Self::of_names(names.collect::<Result<Vec<_>, _>>()?.concat()))

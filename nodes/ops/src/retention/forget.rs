@@ -12,19 +12,20 @@ use jiff::tz::TimeZone;
 use zoneward_backup::retention::{
     FORMER, JudgedCheckpoint, UNDELETED, judge, judge_by_policy, kept_by_former, own_rules, would_keep,
 };
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::FORGET_MAX;
-use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::owner::OwnerAct;
-use zoneward_consensus::retention_rules::{RetentionRules, held_back};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::owner_approval::OwnerAction;
+use zoneward_model::limits::FORGET_MAX;
+use zoneward_model::records::{Checkpoint, State};
+use zoneward_model::retention::retention_policy::{RetentionPolicy, held_back};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use super::owner::{OwnerKeyPrompt, owner_word};
 use super::tags::{kept_tag_warnings, tags_command, unused_tag_warnings};
-use super::{credit_time, halves, in_grace, numbers, propose_in_order, records, tell};
+use super::{credit_time, in_grace, numbers, older_half, propose_in_order, records, tell};
 use crate::errors::{Failure, as_conflict, table};
-use crate::notices::changes::ChangeKind;
-use crate::words::holds::hold_text;
+use crate::i18n::retention_holds::hold_text;
+use crate::notifications::alerts::changes::ChangeKind;
 use crate::{OpContext, OpOutcome};
 
 const LIST_FORGOTTEN: &str = "zoneward checkpoints --forgotten lists the forgotten ones";
@@ -33,7 +34,7 @@ const LIST_FORGOTTEN: &str = "zoneward checkpoints --forgotten lists the forgott
 pub enum ForgetSelection {
     Named(Vec<CheckpointId>),
     /// All that these rules do not keep. Rules that keep nothing mean that the zone's own apply.
-    Unkept(RetentionRules),
+    Unkept(RetentionPolicy),
     OlderHalf,
 }
 
@@ -43,11 +44,11 @@ pub struct ForgetPlan {
     /// The judgement of each checkpoint, if rules chose them.
     pub judged: Vec<JudgedCheckpoint>,
     /// The reason why the owner must confirm it.
-    pub needs_owner: Option<String>,
+    pub needs_owner: Option<Text>,
 }
 
 /// Finds the checkpoints of a selection, and changes nothing. With `now`, rules also choose those that are in their
-/// grace.
+/// grace period.
 pub fn plan(cx: &OpContext, selection: ForgetSelection, now: bool) -> Result<OpOutcome<ForgetPlan>, Failure> {
     let state = cx.state();
     let mut warnings = Vec::new();
@@ -57,14 +58,14 @@ pub fn plan(cx: &OpContext, selection: ForgetSelection, now: bool) -> Result<OpO
             warnings = unused_tag_warnings(&state, &rules.tags);
             by_rules(&state, rules, now)?
         }
-        ForgetSelection::OlderHalf => cx.read_zone(|zone| Ok(halves::older(zone, now)))?,
+        ForgetSelection::OlderHalf => cx.read_zone(|zone| Ok(older_half::older(zone, now)))?,
     };
     refuse_newest(&state, &checkpoints)?;
     warnings.extend(kept_tag_warnings(&state, &checkpoints));
     let for_moments = state.for_moments();
     let needed: Vec<_> = checkpoints.iter().copied().filter(|id| for_moments.contains(id)).collect();
     if !needed.is_empty() {
-        warnings.push(format!("the moments before and after these backups go with them: {}", numbers(&state, &needed)));
+        warnings.push(t!("the moments before and after these backups go with them: {}", numbers(&state, &needed)));
     }
     let needs_owner = needs_owner(&state, &checkpoints);
     Ok(OpOutcome::with_warnings(ForgetPlan { checkpoints, judged, needs_owner }, warnings))
@@ -73,7 +74,7 @@ pub fn plan(cx: &OpContext, selection: ForgetSelection, now: bool) -> Result<OpO
 /// The checkpoints that the rules do not keep, and the judgement of each one that is not forgotten yet.
 fn by_rules(
     state: &State,
-    given: RetentionRules,
+    given: RetentionPolicy,
     now: bool,
 ) -> Result<(Vec<CheckpointId>, Vec<JudgedCheckpoint>), Failure> {
     let uses_own_rules = !given.keep_something();
@@ -110,14 +111,14 @@ fn refuse_newest(state: &State, ids: &[CheckpointId]) -> Result<(), Failure> {
 }
 
 /// The reason why only the owner may forget these checkpoints, if there is one.
-fn needs_owner(state: &State, ids: &[CheckpointId]) -> Option<String> {
+fn needs_owner(state: &State, ids: &[CheckpointId]) -> Option<Text> {
     if ids.is_empty() {
         return None;
     }
     held_back(state, ids).map(|hold| hold_text(state, &hold))
 }
 
-/// Whether forgetting would change a checkpoint. With `now`, it ends the grace of one that is forgotten already.
+/// Whether forgetting would change a checkpoint. With `now`, it ends the grace period of one that is forgotten already.
 pub fn can_forget(checkpoint: &Checkpoint, now: bool) -> bool {
     match checkpoint.forgotten {
         None => true,
@@ -129,7 +130,7 @@ pub fn can_forget(checkpoint: &Checkpoint, now: bool) -> bool {
 #[derive(Default)]
 pub struct ForgetRequest<'a> {
     pub checkpoints: Vec<CheckpointId>,
-    /// Skips the grace, or ends one that is running. This needs the owner.
+    /// Skips the grace period, or ends one that is running. This needs the owner.
     pub now: bool,
     pub owner: Option<OwnerKeyPrompt<'a>>,
     /// If the request names one checkpoint: the hash of its settings, as the asker saw them.
@@ -148,7 +149,7 @@ pub fn forget(
             return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the backup is not complete")));
         }
         if !can_forget(checkpoint, now) {
-            let what = format!("backup {} is forgotten already", checkpoint.seq);
+            let what = t!("backup {} is forgotten already", checkpoint.seq);
             return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)).help(LIST_FORGOTTEN));
         }
     }
@@ -159,7 +160,7 @@ pub fn forget(
         return Err(Failure::new(table::FORGET_NEEDS_OWNER, "the owner must confirm this")
             .why(&why)
             .help("confirm with the owner's passphrase: add --owner")
-            .for_owner(why, format!("zoneward forget {seqs} --apply --owner")));
+            .for_owner(why, t!("zoneward forget {seqs} --apply --owner")));
     }
     let keys = match owner {
         Some(unlock) => Some(cx.read_zone(unlock)?),
@@ -169,7 +170,7 @@ pub fn forget(
     let mut state = cx.state();
     for batch in batches(&checkpoints) {
         // A signature counts once, so each batch is signed for the state that the last one left.
-        let act = OwnerAct::Forget { checkpoints: batch, now };
+        let act = OwnerAction::Forget { checkpoints: batch, now };
         let owner = match &keys {
             Some(keys) => Some(owner_word(keys, &state, act)?),
             None => None,
@@ -203,7 +204,7 @@ pub fn undelete(
 ) -> Result<OpOutcome<Vec<CheckpointId>>, Failure> {
     let state = cx.state();
     if let Some(checkpoint) = records(&state, ids).find(|checkpoint| checkpoint.forgotten.is_none()) {
-        let what = format!("backup {} is not forgotten", checkpoint.seq);
+        let what = t!("backup {} is not forgotten", checkpoint.seq);
         return Err(as_conflict(Failure::new(table::NOT_FORGOTTEN, what)).help(LIST_FORGOTTEN));
     }
     let kept_anyway = BTreeSet::from_iter(match own_rules(&state) {

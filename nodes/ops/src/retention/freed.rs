@@ -1,42 +1,43 @@
-//! Backups share data, so their sizes do not tell how much room forgetting them frees.
+//! Backups share data, so their sizes do not tell how much space forgetting them frees.
 //!
-//! This file estimates it by a preview of the prune that would follow their grace. If the catalogs cannot be read, it
-//! counts only the sectors that no other checkpoint needs, and says that the real figure may be higher.
+//! This file estimates it by a preview of the prune that would follow their grace period. If the catalogs cannot be
+//! read, it counts only the sectors that no other checkpoint needs, and says that the real figure may be higher.
 
 use std::collections::{BTreeSet, HashMap};
 
 use zoneward_backup::repack::{MAX_WASTE, PrunePreview, outlook_without};
-use zoneward_consensus::model::State;
-use zoneward_consensus::retention_rules::needed;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
+use zoneward_model::retention::retention_policy::needed;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 /// Bytes of all copies together.
 #[derive(Clone, Copy)]
-pub struct RoomEstimate {
-    /// The room that `prune` frees.
+pub struct SpaceEstimate {
+    /// The space that `prune` frees.
     pub freed: u64,
-    /// The room that it frees with `--max-waste 0`.
+    /// The space that it frees with `--max-waste 0`.
     pub dead: u64,
 }
 
-impl RoomEstimate {
+impl SpaceEstimate {
     fn of(state: &State, outlook: &PrunePreview) -> Self {
         let dead_by_sector: HashMap<_, _> = outlook.sectors.iter().map(|s| (s.sector, s.dead)).collect();
-        let mut room = Self { freed: 0, dead: 0 };
+        let mut space = Self { freed: 0, dead: 0 };
         for copy in state.copies.values().filter(|c| c.is_stored()) {
             if outlook.unneeded.contains(&copy.sector) {
-                room.dead += copy.stored_len;
-                room.freed += copy.stored_len;
+                space.dead += copy.stored_len;
+                space.freed += copy.stored_len;
             } else if let Some(dead) = dead_by_sector.get(&copy.sector) {
-                room.dead += *dead;
+                space.dead += *dead;
                 if outlook.leave.contains(&copy.sector) {
-                    room.freed += *dead;
+                    space.freed += *dead;
                 }
             }
         }
-        room
+        space
     }
 }
 
@@ -53,24 +54,24 @@ fn of_whole_sectors(state: &State, ids: &[CheckpointId]) -> u64 {
     state.copies.values().filter(|c| c.is_stored() && is_freed(&c.sector)).map(|c| c.stored_len).sum()
 }
 
-/// Why the freed room may be more than the estimate.
+/// Why the freed space may be more than the estimate.
 pub enum EstimateGap {
     /// The catalogs cannot be read, for this reason.
-    Catalogs(String),
+    Catalogs(Text),
     /// Only the owner can read the catalogs of some sources.
     WriteOnly,
 }
 
-/// The room that forgetting these checkpoints would free. This reads all catalogs.
-pub fn freed_by(zone: &Zone, ids: &[CheckpointId]) -> (RoomEstimate, Option<EstimateGap>) {
+/// The space that forgetting these checkpoints would free. This reads all catalogs.
+pub fn freed_by(zone: &Zone, ids: &[CheckpointId]) -> (SpaceEstimate, Option<EstimateGap>) {
     match outlook_without(zone, ids, MAX_WASTE) {
         Ok(outlook) => {
             let unknown = if outlook.closed.is_empty() { None } else { Some(EstimateGap::WriteOnly) };
-            (RoomEstimate::of(zone.state(), &outlook), unknown)
+            (SpaceEstimate::of(zone.state(), &outlook), unknown)
         }
         Err(e) => {
             let freed = of_whole_sectors(zone.state(), ids);
-            (RoomEstimate { freed, dead: freed }, Some(EstimateGap::Catalogs(chain(&e))))
+            (SpaceEstimate { freed, dead: freed }, Some(EstimateGap::Catalogs(chain(&e))))
         }
     }
 }

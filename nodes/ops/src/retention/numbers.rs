@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::model::{Checkpoint, NoSuchCheckpoint, State};
+use zoneward_model::records::{Checkpoint, NoSuchCheckpoint, State};
 use zoneward_sectors::ids::CheckpointId;
 
 use super::records;
@@ -66,7 +66,7 @@ fn end_of_range(state: &State, word: &str) -> Result<u64, NoSuchCheckpoint> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::troubles::fixtures::add_checkpoint;
+    use crate::health::issues::fixtures::add_checkpoint;
 
     #[test]
     fn the_number_of_a_deleted_backup_is_not_taken_for_the_beginning_of_an_id() {

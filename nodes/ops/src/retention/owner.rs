@@ -1,18 +1,19 @@
 //! Some changes let data be deleted sooner, and no device may decide them alone: it may be stolen.
 //!
-//! Their commands carry an [`OwnerWord`]: the owner's signature of that one act, valid for ten minutes. The owner's
+//! Their commands carry an [`OwnerApproval`]: the owner's signature of that one act, valid for ten minutes. The owner's
 //! keys are unlocked only by the command line, and never travel over HTTP.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
-use zoneward_consensus::owner::{OwnerAct, OwnerWord, message};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::owner_approval::{OwnerAction, OwnerApproval, message};
+use zoneward_model::records::State;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::errors::{Failure, table};
 use crate::{OpContext, OpOutcome};
@@ -23,11 +24,15 @@ const WORD_MS: u64 = 600_000;
 /// Asks the owner for their keys. Only the command line can: the keys never go over HTTP.
 pub type OwnerKeyPrompt<'a> = &'a dyn Fn(&Zone) -> Result<OwnerKeys, Failure>;
 
-pub(super) fn ask_owner(cx: &OpContext, unlock: OwnerKeyPrompt<'_>, act: OwnerAct<'_>) -> Result<OwnerWord, Failure> {
+pub(super) fn ask_owner(
+    cx: &OpContext,
+    unlock: OwnerKeyPrompt<'_>,
+    act: OwnerAction<'_>,
+) -> Result<OwnerApproval, Failure> {
     cx.read_zone(|zone| owner_word(&unlock(zone)?, zone.state(), act))
 }
 
-/// Lets graces and rules go on without a device, until it is back.
+/// Lets grace periods and rules go on without a device, until it is back.
 pub fn excuse(cx: &OpContext, node: NodeId, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<()>, Failure> {
     let state = cx.state();
     if node == cx.me() {
@@ -36,7 +41,7 @@ pub fn excuse(cx: &OpContext, node: NodeId, unlock: OwnerKeyPrompt<'_>) -> Resul
     if let Some(record) = state.nodes.get(&node)
         && record.counts_time()
     {
-        let owner = ask_owner(cx, unlock, OwnerAct::Excuse { node })?;
+        let owner = ask_owner(cx, unlock, OwnerAction::Excuse { node })?;
         cx.propose(Command::Excuse { node, owner })?;
     }
     Ok(OpOutcome::new(()))
@@ -46,7 +51,7 @@ pub fn excuse(cx: &OpContext, node: NodeId, unlock: OwnerKeyPrompt<'_>) -> Resul
 pub(super) fn keys_at_hand(
     cx: &OpContext,
     unlock: Option<OwnerKeyPrompt<'_>>,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Text>,
 ) -> Option<OwnerKeys> {
     match cx.read_zone(unlock?) {
         Ok(keys) => Some(keys),
@@ -58,15 +63,15 @@ pub(super) fn keys_at_hand(
 }
 
 /// The warning for a change that could not be signed.
-pub(super) fn unsigned(failure: &Failure) -> String {
-    format!("the change counts as made without the passphrase: {}", failure.what)
+pub(super) fn unsigned(failure: &Failure) -> Text {
+    t!("the change counts as made without the passphrase: {}", failure.what)
 }
 
 /// Signs one act for the zone as it is in `state`.
-pub fn owner_word(keys: &OwnerKeys, state: &State, act: OwnerAct<'_>) -> Result<OwnerWord, Failure> {
+pub fn owner_word(keys: &OwnerKeys, state: &State, act: OwnerAction<'_>) -> Result<OwnerApproval, Failure> {
     let record = state.zone.as_ref().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
     // The zone's time may be ahead of this machine's.
     let expires_ms = now_ms().max(state.last_time_ms) + WORD_MS;
     let signature = STANDARD.encode(keys.signing_key().sign(&message(record, act, expires_ms)));
-    Ok(OwnerWord { expires_ms, signature })
+    Ok(OwnerApproval { expires_ms, signature })
 }

@@ -5,17 +5,21 @@
 
 use std::path::Path;
 
+use zoneward_backup::repack::PrunePreview;
 use zoneward_backup::repack::readers;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::owner::OwnerWord;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::owner_approval::OwnerApproval;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
-use zoneward_sources::shared::image::stored::is_served;
-use zoneward_zone::clock::now_ms;
+use zoneward_sources::kinds::shared::image::stored::is_served;
 use zoneward_zone::home::Home;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::OpContext;
 use crate::backups::separate;
 use crate::errors::{Failure, table};
+use crate::text::units::bytes;
 
 pub fn refuse_while_served(home: &Path) -> Result<(), Failure> {
     if is_served(home) {
@@ -28,8 +32,22 @@ pub fn refuse_while_served(home: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Refuses a prune that deletes much, unless the owner confirms it.
+pub fn demand_owner(preview: &PrunePreview, has_owner: bool) -> Result<(), Failure> {
+    if preview.is_much() && !has_owner {
+        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
+            .why(t!("{} of {} would be deleted", bytes(preview.freed()), bytes(preview.bytes())))
+            .help("confirm with the owner's passphrase: add --owner"));
+    }
+    Ok(())
+}
+
+pub fn is_given_up(state: &State, checkpoint: CheckpointId) -> bool {
+    !state.checkpoints.get(&checkpoint).is_some_and(|c| c.is_running() || c.is_complete())
+}
+
 /// One sentence for each device whose reading keeps freed files on the targets.
-pub fn awaited_readers(cx: &OpContext) -> Vec<String> {
+pub fn awaited_readers(cx: &OpContext) -> Vec<Text> {
     let state = cx.state();
     let reading: Vec<NodeId> = match cx.reports() {
         Some(reports) => reports.values().filter(|r| r.is_waited_for(now_ms())).map(|r| r.node).collect(),
@@ -37,7 +55,7 @@ pub fn awaited_readers(cx: &OpContext) -> Vec<String> {
         None => Vec::new(),
     };
     let line = |device: NodeId| {
-        format!(
+        t!(
             "the files stay on the targets while {} reads from a backup, as a started copy or a restore does",
             state.label(device)
         )
@@ -50,7 +68,7 @@ pub fn begin(
     cx: &OpContext,
     checkpoint: CheckpointId,
     max_waste: Option<u8>,
-    owner: Option<OwnerWord>,
+    owner: Option<OwnerApproval>,
 ) -> Result<(), Failure> {
     separate(cx)?;
     cx.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;

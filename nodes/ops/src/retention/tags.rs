@@ -8,18 +8,19 @@
 use std::collections::BTreeSet;
 
 use zoneward_backup::retention::own_rules;
-use zoneward_consensus::alarms::{AlarmAnswer, AlarmVerdict, THAT_WAS_ME};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::former_rules::ConfirmedChanges;
-use zoneward_consensus::limits::{TAG_LEN_MAX, TAGS_MAX};
-use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::owner::OwnerAct;
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::owner_approval::OwnerAction;
+use zoneward_model::limits::{TAG_LEN_MAX, TAGS_MAX};
+use zoneward_model::records::{Checkpoint, State};
+use zoneward_model::retention::alarms::{AlarmAnswer, AlarmVerdict, THAT_WAS_ME};
+use zoneward_model::retention::previous_policy::ConfirmedChanges;
 use zoneward_sectors::ids::{CheckpointId, Digest, SourceId};
 
 use super::owner::{OwnerKeyPrompt, keys_at_hand, owner_word, unsigned};
-use super::{credit_time, former, propose_in_order, records, tell};
+use super::{credit_time, previous_policy, propose_in_order, records, tell};
 use crate::errors::{Failure, as_conflict, table, typed};
-use crate::notices::changes::ChangeKind;
+use crate::notifications::alerts::changes::ChangeKind;
 use crate::{OpContext, OpOutcome};
 
 /// Refuses invalid tags. Commas are reserved for lists. `field` is the list's place in the request.
@@ -27,7 +28,7 @@ pub fn check_tags<'a>(tags: impl IntoIterator<Item = &'a String>, field: &str) -
     let rule = "a tag is 1 to 100 bytes of text without commas and control characters";
     for (i, tag) in tags.into_iter().enumerate() {
         if !is_valid_tag(tag) {
-            return Err(Failure::new(table::BAD_TAG, format!("{tag:?} cannot be a tag"))
+            return Err(Failure::new(table::BAD_TAG, t!("{tag:?} cannot be a tag"))
                 .why(rule)
                 .at(format!("{field}/{i}"), rule));
         }
@@ -46,7 +47,7 @@ pub fn check_new_tags(tags: &[String]) -> Result<(), Failure> {
     check_tags(tags, "")?;
     let count = BTreeSet::from_iter(tags).len();
     if count > TAGS_MAX {
-        return Err(Failure::new(table::BAD_TAG, format!("a backup may have {TAGS_MAX} tags, and these are {count}")));
+        return Err(Failure::new(table::BAD_TAG, t!("a backup may have {TAGS_MAX} tags, and these are {count}")));
     }
     Ok(())
 }
@@ -106,13 +107,13 @@ pub fn tag_as_owner(
         let gains_kept_tag = new.difference(&checkpoint.tags).any(|tag| kept_tags.contains(tag));
         let is_forgotten = checkpoint.forgotten.is_some();
         let command = tags_command(checkpoint, new);
-        commands.push(command.map_err(|failure| failure.at("/tags", format!("at most {TAGS_MAX}")))?);
+        commands.push(command.map_err(|failure| failure.at("/tags", t!("at most {TAGS_MAX}")))?);
         if is_forgotten && gains_kept_tag {
             commands.push(Command::Remember { checkpoints: vec![checkpoint.id] });
             back.push(checkpoint.id);
         } else if is_forgotten && !added.is_empty() {
             let seq = checkpoint.seq;
-            warnings.push(format!("backup {seq} is forgotten, and this tag does not keep it: zoneward undelete {seq}"));
+            warnings.push(t!("backup {seq} is forgotten, and this tag does not keep it: zoneward undelete {seq}"));
         }
     }
     let untagged =
@@ -126,7 +127,7 @@ pub fn tag_as_owner(
             Some(keys) => {
                 let confirmed =
                     ConfirmedChanges { untagged: untagged.into_iter().collect(), ..ConfirmedChanges::default() };
-                former::confirm(cx, &keys, confirmed, &state.policy)?;
+                previous_policy::confirm(cx, &keys, confirmed, &state.policy)?;
             }
             None => tell(cx, ChangeKind::Untagged, &untagged),
         }
@@ -142,13 +143,13 @@ pub fn tag_as_owner(
 }
 
 /// Warns of tags that are both added and removed, and of removed ones that none of the checkpoints has.
-fn removal_warnings(state: &State, ids: &[CheckpointId], added: &[&String], removed: &[String]) -> Vec<String> {
+fn removal_warnings(state: &State, ids: &[CheckpointId], added: &[&String], removed: &[String]) -> Vec<Text> {
     let mut warnings = Vec::new();
     for tag in removed {
         if added.contains(&tag) {
-            warnings.push(format!("the tag {} is both added and removed: it is removed", typed(tag)));
+            warnings.push(t!("the tag {} is both added and removed: it is removed", typed(tag)));
         } else if !records(state, ids).any(|c| c.tags.contains(tag)) {
-            warnings.push(format!("none of these backups has the tag {}", typed(tag)));
+            warnings.push(t!("none of these backups has the tag {}", typed(tag)));
         }
     }
     warnings
@@ -183,7 +184,9 @@ pub fn that_was_me(
     let mut owner = None;
     if let Some(unlock) = unlock {
         owner =
-            Some(cx.read_zone(|zone| owner_word(&unlock(zone)?, zone.state(), OwnerAct::Alarm { source, until_seq }))?);
+            Some(cx.read_zone(|zone| {
+                owner_word(&unlock(zone)?, zone.state(), OwnerAction::Alarm { source, until_seq })
+            })?);
     }
     cx.propose(Command::AnswerAlarm { source, until_seq, is_undone: false, owner })?;
     Ok(OpOutcome::new(()))
@@ -191,8 +194,8 @@ pub fn that_was_me(
 
 pub(super) fn tags_command(checkpoint: &Checkpoint, tags: BTreeSet<String>) -> Result<Command, Failure> {
     if tags.len() > TAGS_MAX {
-        let failure = Failure::new(table::BAD_TAG, format!("backup {} would have too many tags", checkpoint.seq))
-            .help(format!("it may have {TAGS_MAX}; remove one: zoneward tag {} --remove TAG", checkpoint.seq));
+        let failure = Failure::new(table::BAD_TAG, t!("backup {} would have too many tags", checkpoint.seq))
+            .help(t!("it may have {TAGS_MAX}; remove one: zoneward tag {} --remove TAG", checkpoint.seq));
         return Err(as_conflict(failure));
     }
     Ok(Command::SetTags { checkpoint: checkpoint.id, tags })
@@ -204,37 +207,37 @@ fn similar<'a>(all: impl IntoIterator<Item = &'a String>, tag: &str) -> Option<&
 }
 
 /// Warns of a new tag that the zone's rules almost keep.
-fn near_miss_warning(state: &State, tag: &str) -> Option<String> {
+fn near_miss_warning(state: &State, tag: &str) -> Option<Text> {
     let rules = state.policy.retention.as_ref()?;
     if rules.tags.contains(tag) {
         return None;
     }
     let kept = similar(&rules.tags, tag)?;
-    Some(format!("the zone's rules keep the tag {}, but not {}", typed(kept), typed(tag)))
+    Some(t!("the zone's rules keep the tag {}, but not {}", typed(kept), typed(tag)))
 }
 
 /// Warns of tags in rules that no checkpoint has, or that some spell differently.
-pub(super) fn unused_tag_warnings(state: &State, kept: &BTreeSet<String>) -> Vec<String> {
+pub(super) fn unused_tag_warnings(state: &State, kept: &BTreeSet<String>) -> Vec<Text> {
     let used: BTreeSet<&String> = state.complete().into_iter().flat_map(|c| &c.tags).collect();
     let mut warnings = Vec::new();
     for tag in kept {
         let name = typed(tag);
         let unkept = used.iter().copied().filter(|other| !kept.contains(*other));
         if let Some(other) = similar(unkept, tag) {
-            warnings.push(format!("--keep-tag {name} does not keep the tag {}: spell it the same", typed(other)));
+            warnings.push(t!("--keep-tag {name} does not keep the tag {}: spell it the same", typed(other)));
         } else if !used.contains(tag) {
-            warnings.push(format!("no backup has the tag {name}, so it keeps none now"));
+            warnings.push(t!("no backup has the tag {name}, so it keeps none now"));
         }
     }
     warnings
 }
 
 /// Warns of checkpoints that go although the zone's own rules keep a tag of theirs.
-pub(super) fn kept_tag_warnings(state: &State, ids: &[CheckpointId]) -> Vec<String> {
+pub(super) fn kept_tag_warnings(state: &State, ids: &[CheckpointId]) -> Vec<Text> {
     let Some(rules) = own_rules(state) else { return Vec::new() };
     let warning = |checkpoint: &Checkpoint| {
         let tag = checkpoint.tags.intersection(&rules.tags).next()?;
-        Some(format!("this includes backup {}, whose tag {} the zone's rules keep", checkpoint.seq, typed(tag)))
+        Some(t!("this includes backup {}, whose tag {} the zone's rules keep", checkpoint.seq, typed(tag)))
     };
     records(state, ids).filter_map(warning).collect()
 }

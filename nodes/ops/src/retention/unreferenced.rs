@@ -1,19 +1,20 @@
 //! Frees the sectors that nothing refers to, such as those of a prune that was running when the zone was lost.
 //!
-//! Each run checks all targets afresh. It marks the unreferenced files that it finds, and releases those that an earlier
-//! run marked at least one grace period ago. A file that has gained a reference loses its mark.
+//! Each run checks all targets afresh. It marks the unreferenced files that it finds, and releases those that an
+//! earlier run marked at least one grace period ago. A file that has gained a reference loses its mark.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_backup::heads::freshness::demand_own_head;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::unreferenced::{LEVEL, MarkChange, ReleasedFile};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::retention::unreferenced::{LEVEL, MarkChange, ReleasedFile};
 use zoneward_restore::unreferenced::{FileStatus, TargetScan, UnknownFile};
 use zoneward_sectors::ids::{CopyId, NodeId, TargetId};
-use zoneward_sectors::owner::OwnerKeys;
-use zoneward_zone::clock::now_ms;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_zone::home::Home;
-use zoneward_zone::side_state;
+use zoneward_zone::state::offline_state;
+use zoneward_zone::util::clock::now_ms;
 
 use super::owner::{OwnerKeyPrompt, owner_word};
 use crate::errors::{Failure, table};
@@ -28,7 +29,7 @@ pub struct TargetReport {
     /// Each file with its status before this run.
     pub files: Vec<(UnknownFile, FileStatus)>,
     /// Why this target was skipped.
-    pub error: Option<String>,
+    pub error: Option<Text>,
 }
 
 /// Reports the unknown files of each target. With `apply`, it also marks and releases them.
@@ -44,7 +45,7 @@ pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<O
     let state = cx.confirmed_state()?;
     if let Some(id) = scan.failed_with_unknown_head(&state) {
         let name = state.targets.get(&id).map_or_else(|| id.to_string(), |target| target.name.clone());
-        let what = format!("target {name} cannot be checked, and its backups may need sectors on the other targets");
+        let what = t!("target {name} cannot be checked, and its backups may need sectors on the other targets");
         return Err(Failure::new(table::TARGET_FAILED, what)
             .why(scan.failed[&id].clone())
             .help("connect that target and run a backup, or remove the target from the zone"));
@@ -83,7 +84,7 @@ pub fn cancel(cx: &OpContext) -> Result<OpOutcome<u64>, Failure> {
 /// The nodes that answer now. Fails if one of them has backups that the zone has yet to adopt.
 fn present_nodes(cx: &OpContext) -> Result<BTreeSet<NodeId>, Failure> {
     let asked_ms = now_ms();
-    let mut answers = BTreeMap::from([(cx.me(), side_state::has_kept(&Home::guest(cx.home())))]);
+    let mut answers = BTreeMap::from([(cx.me(), offline_state::has_kept(&Home::guest(cx.home())))]);
     if let Some(reports) = cx.reports() {
         for report in reports.values().filter(|report| report.at_ms >= asked_ms) {
             answers.insert(report.node, report.has_unadopted_backups);
@@ -91,7 +92,7 @@ fn present_nodes(cx: &OpContext) -> Result<BTreeSet<NodeId>, Failure> {
     }
     for (node, has_unadopted_backups) in &answers {
         if *has_unadopted_backups {
-            let what = format!("device {} has backups that the zone has not adopted yet", cx.state().label(*node));
+            let what = t!("device {} has backups that the zone has not adopted yet", cx.state().label(*node));
             return Err(Failure::new(table::CHANGE_REFUSED, what).help("run a backup on that device, and try again"));
         }
     }

@@ -1,16 +1,18 @@
-//! Limits on uploads, downloads and CPU use in some hours of the day. The first limit whose window holds the hour counts.
+//! Limits on uploads, downloads and CPU use in some hours of the day. The first limit whose window holds the hour
+//! counts.
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::LIMITS_MAX;
-use zoneward_consensus::policy::{DAY_MIN, WorkLimit};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::limits::LIMITS_MAX;
+use zoneward_model::records::policy::{DAY_MIN, WorkLimit};
 use zoneward_sectors::ids::Digest;
 
 use super::window_at;
 use crate::errors::Failure;
-use crate::units::bytes;
-use crate::window::show_window;
+use crate::text::units::bytes;
+use crate::text::window::show_window;
 use crate::{OpContext, OpOutcome};
 
 #[derive(Debug)]
@@ -50,8 +52,7 @@ fn changed(old: &[WorkLimit], request: &SetLimits) -> Result<OpOutcome<Vec<WorkL
                 all.insert(0, limit);
                 warnings = lifted(old, &limit);
             } else if all == old {
-                warnings
-                    .push(format!("no limit has the window {}, so none is removed: zoneward schedule ls", new.window));
+                warnings.push(t!("no limit has the window {}, so none is removed: zoneward schedule ls", new.window));
             }
             check_count(all.len())?;
             Ok(OpOutcome::with_warnings(all, warnings))
@@ -61,7 +62,7 @@ fn changed(old: &[WorkLimit], request: &SetLimits) -> Result<OpOutcome<Vec<WorkL
 
 fn check_count(count: usize) -> Result<(), Failure> {
     if count > LIMITS_MAX {
-        return Err(Failure::out_of_range("the number of limits").at("/limits", format!("at most {LIMITS_MAX}")));
+        return Err(Failure::out_of_range("the number of limits").at("/limits", t!("at most {LIMITS_MAX}")));
     }
     Ok(())
 }
@@ -89,7 +90,7 @@ fn checked(i: usize, new: &NewLimit) -> Result<WorkLimit, Failure> {
 }
 
 /// Warns of the older limits that a new one lifts in its hours, since it has no value of their kind.
-fn lifted(old: &[WorkLimit], new: &WorkLimit) -> Vec<String> {
+fn lifted(old: &[WorkLimit], new: &WorkLimit) -> Vec<Text> {
     let counts = |minute: u16| old.iter().position(|l| l.window.holds(minute));
     let met: BTreeSet<usize> = (0..DAY_MIN).filter(|minute| new.window.holds(*minute)).filter_map(counts).collect();
     let lost = met.into_iter().filter_map(|i| old.get(i)).map(|l| WorkLimit {
@@ -102,20 +103,18 @@ fn lifted(old: &[WorkLimit], new: &WorkLimit) -> Vec<String> {
     let texts = lost.map(|l| text(&l)).filter(|text| !text.is_empty());
     texts
         .map(|text| {
-            format!(
-                "in {hours} this no longer counts: {text}. Give --upload, --download and --cpu together to keep each"
-            )
+            t!("in {hours} this no longer counts: {text}. Give --upload, --download and --cpu together to keep each")
         })
         .collect()
 }
 
 /// The values of a limit, in words.
-pub fn text(l: &WorkLimit) -> String {
+pub fn text(l: &WorkLimit) -> Text {
     let mut what = Vec::new();
-    what.extend(l.upload_bytes_s.map(|n| format!("at most {}/s to targets", bytes(n))));
-    what.extend(l.download_bytes_s.map(|n| format!("at most {}/s from targets", bytes(n))));
-    what.extend(l.cpu_percent.map(|p| format!("at most {p} % of the cores")));
-    what.join(", ")
+    what.extend(l.upload_bytes_s.map(|n| t!("at most {}/s to targets", bytes(n))));
+    what.extend(l.download_bytes_s.map(|n| t!("at most {}/s from targets", bytes(n))));
+    what.extend(l.cpu_percent.map(|p| t!("at most {p} % of the cores")));
+    Text::join(what.iter(), ", ")
 }
 
 #[cfg(test)]

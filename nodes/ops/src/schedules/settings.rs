@@ -1,8 +1,8 @@
 //! The conditions for scheduled work, and the times of audits.
 
-use zoneward_consensus::audits::AuditPolicy;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::policy::Conditions;
+use zoneward_model::commands::Command;
+use zoneward_model::health::audits::AuditPolicy;
+use zoneward_model::records::policy::Conditions;
 use zoneward_sectors::ids::Digest;
 
 use crate::errors::{Failure, table};

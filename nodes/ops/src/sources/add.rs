@@ -8,18 +8,19 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{Source, Standing, State};
-use zoneward_consensus::names::SourceName;
+use zoneward_base::message::Text;
+use zoneward_model::records::{MemberState, Source, State};
+use zoneward_model::sources::names::SourceName;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::devices_of;
-use zoneward_sources::folder::mounts::share_of;
+use zoneward_sources::kinds::folder::mounts::share_of;
 
 use super::change::{ChangedSource, SourceNote, SourcePut, check_here, refuse_own};
 use super::settings::{SourceSettings, checked_readers};
 use crate::errors::{Failure, table};
-use crate::source_paths;
-use crate::units::show_path;
-use crate::words::next;
+use crate::i18n::next_commands;
+use crate::paths::source_paths;
+use crate::text::units::show_path;
 use crate::{OpContext, OpOutcome};
 
 #[derive(Debug)]
@@ -104,7 +105,7 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
     let mut notes: Vec<SourceNote> = targets.into_iter().map(SourceNote::HoldsTarget).collect();
     let old = match request.if_known {
         IfKnown::Refuse => {
-            refuse_known(&state, &new, link_warning.as_deref())?;
+            refuse_known(&state, &new, link_warning.as_ref())?;
             None
         }
         _ if is_named => state.sources_at(&new.path).pop(),
@@ -115,9 +116,9 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
         && let Some(old) = old
         && old.nodes != new.nodes
     {
-        return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(&state, old)).help(format!(
+        return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(&state, old)).help(t!(
             "choose another name, or change that source: zoneward source set {}",
-            next::path(&old.path)
+            next_commands::path(&old.path)
         )));
     }
     let source = match (old, &request.readers) {
@@ -156,36 +157,35 @@ fn dfs_path(state: &State, name: SourceName<'_>, typed: &Path) -> Result<Vec<u8>
     {
         return Ok(path);
     }
-    Err(Failure::new(table::BAD_DFS_NAME, format!("{} is not a dfs name that the zone knows", typed.display()))
+    Err(Failure::new(table::BAD_DFS_NAME, t!("{} is not a dfs name that the zone knows", typed.display()))
         .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them")
         .at("/path", "the zone does not know this dfs name"))
 }
 
 /// The stored path of a folder on this device, and a warning if it is a link that is not followed later.
-fn resolved(state: &State, me: NodeId, typed: &Path) -> Result<(Vec<u8>, Option<String>), Failure> {
+fn resolved(state: &State, me: NodeId, typed: &Path) -> Result<(Vec<u8>, Option<Text>), Failure> {
     let (path, warning) = source_paths::kept(state, me, typed).map_err(|e| {
-        let detail = format!("this device cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
+        let detail = t!("this device cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
         e.at("/path", detail)
     })?;
     Ok((path.into_os_string().into_encoded_bytes(), warning))
 }
 
-fn whose(state: &State, source: &Source) -> String {
-    format!("{} is a source of {}", show_path(&source.path), devices_of(state, source))
+fn whose(state: &State, source: &Source) -> Text {
+    t!("{} is a source of {}", show_path(&source.path), devices_of(state, source))
 }
 
 /// Fails if the readers of `new` have a source at its path already.
-fn refuse_known(state: &State, new: &Source, link_warning: Option<&str>) -> Result<(), Failure> {
+fn refuse_known(state: &State, new: &Source, link_warning: Option<&Text>) -> Result<(), Failure> {
     let Some(old) = state.sources_at(&new.path).into_iter().find(|old| !old.clashes(new)) else { return Ok(()) };
     let what = if old.nodes.is_empty() {
-        "there is a source of this path".to_owned()
+        t!("there is a source of this path")
     } else {
-        format!("there is a source of this path: {} reads it", devices_of(state, old))
+        t!("there is a source of this path: {} reads it", devices_of(state, old))
     };
     let mut why = what.clone();
     if let Some(warning) = link_warning {
-        why.push_str("; ");
-        why.push_str(warning);
+        why = t!("{why}; {warning}");
     }
     Err(Failure::new(table::CONFLICT, what).conflict(why))
 }
@@ -201,13 +201,13 @@ fn known<'s>(
     let mut there = state.sources_at(&new.path);
     there.sort_by_key(|s| !s.is_on(me));
     let are_named = matches!(readers, SourceReaders::These(nodes) if !nodes.is_empty());
-    let is_member = |id: &NodeId| state.nodes.get(id).is_some_and(|node| node.standing == Standing::Member);
+    let is_member = |id: &NodeId| state.nodes.get(id).is_some_and(|node| node.standing == MemberState::Member);
     if let Some(old) = there.iter().find(|old| !old.clashes(new)) {
         let drops_a_reader = old.nodes.iter().any(|id| is_member(id) && !new.nodes.contains(id));
         if are_named && drops_a_reader {
-            let set = format!("zoneward source set {}", next::path(&state.full_name(old)));
+            let set = t!("zoneward source set {}", next_commands::path(&state.full_name(old)));
             return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(state, old))
-                .help(format!("name all of them, or change its devices: {set} --node NAME")));
+                .help(t!("name all of them, or change its devices: {set} --node NAME")));
         }
         return Ok(Some(old));
     }

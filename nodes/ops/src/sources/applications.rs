@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sources::discovery;
 

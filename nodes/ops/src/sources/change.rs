@@ -10,26 +10,28 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::RefusalCode;
+use zoneward_model::commands::Command;
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+use zoneward_sources::consent::{admission, allowed};
 use zoneward_sources::excludes::restricted;
-use zoneward_sources::folder::permitted::note_share;
-use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice, admission, allowed, companions};
+use zoneward_sources::kinds::folder::permitted::note_share;
+use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice, companions};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use super::devices;
 use super::settings::{SourceSettings, checked_readers};
 use super::{choice, continuous, drills, inherit, known, remote, workload};
 use crate::errors::{Failure, table, typed};
-use crate::notices::changes::{self, ChangeKind};
-use crate::patterns::escaped;
-use crate::patterns::resolver::PatternNotes;
-use crate::units::show_path;
-use crate::words::next;
-use crate::{Asker, OpContext, OpOutcome};
+use crate::i18n::next_commands;
+use crate::notifications::alerts::changes::{self, ChangeKind};
+use crate::paths::patterns::escaped;
+use crate::paths::patterns::resolver::PatternNotes;
+use crate::text::units::show_path;
+use crate::{Caller, OpContext, OpOutcome};
 
 /// How long this node may take to learn of a source that the leader has.
 const CATCH_UP: Duration = Duration::from_secs(10);
@@ -65,13 +67,13 @@ pub enum SourceNote {
     /// The folder holds files of the target of this name.
     HoldsTarget(String),
     /// The path is another device's source on the same network share, and that source was taken. The text names both.
-    SameShare(String),
+    SameShare(Text),
     /// Another device has a source of this path too. The text names both.
-    SamePath(String),
+    SamePath(Text),
     /// A finding about a workload's server or containers. The text is the whole warning.
-    Workload(String),
+    Workload(Text),
     /// A consequence of its choice of targets. The text is the whole note.
-    Choice(String),
+    Choice(Text),
     /// The source has become continuous. `is_missing`: it is this device's, and no daemon runs here.
     NeedsDaemon { is_missing: bool },
 }
@@ -127,7 +129,7 @@ pub fn remove(cx: &OpContext, id: SourceId, seen: Option<Digest>) -> Result<OpOu
     for (name, schedule) in before.policy.schedules.iter() {
         let had_only_this = !schedule.sources.is_empty() && schedule.sources.iter().all(|source| *source == id);
         if had_only_this {
-            warnings.push(format!("schedule {name} had no other source, and is removed too"));
+            warnings.push(t!("schedule {name} had no other source, and is removed too"));
         }
     }
     let not_cleaned =
@@ -142,17 +144,17 @@ fn refuse_to_expose(state: &State, source: &Source) -> Result<(), Failure> {
     let Some(outer) = state.sources.values().find(|outer| restricted::path_in(state, outer, source).is_some()) else {
         return Ok(());
     };
-    let what = format!("the source {} would then back up this folder without its restrictions", show_path(&outer.path));
-    let [outer, inner] = [outer, source].map(|source| next::path(&state.full_name(source)));
+    let what = t!("the source {} would then back up this folder without its restrictions", show_path(&outer.path));
+    let [outer, inner] = [outer, source].map(|source| next_commands::path(&state.full_name(source)));
     let pattern = typed(&escaped(&show_path(&source.path)));
-    Err(Failure::new(table::CONFLICT, what).help(format!(
+    Err(Failure::new(table::CONFLICT, what).help(t!(
         "exclude it there first: zoneward source set {outer} --also-exclude {pattern}. Or lift its restrictions: zoneward source set {inner} --zone-readable --target all"
     )))
 }
 
 /// Removes from a live service what a source has set up there and no longer needs. Returns warnings of what stays for
 /// now.
-fn release(cx: &OpContext, before: &Source) -> Vec<String> {
+fn release(cx: &OpContext, before: &Source) -> Vec<Text> {
     if cx.is_rehearsal() {
         return Vec::new();
     }
@@ -193,7 +195,7 @@ pub fn forget_older_keys(cx: &OpContext, id: SourceId) -> Result<OpOutcome<()>, 
     let source = known(&state, id)?;
     if !source.write_only {
         let name = show_path(&state.name_on(cx.me(), source));
-        return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{name} is not write-only"))
+        return Err(Failure::new(table::NOT_WRITE_ONLY, t!("{name} is not write-only"))
             .why("the zone could still read its later backups")
             .help("first: zoneward source set PATH --write-only"));
     }
@@ -212,8 +214,8 @@ pub(super) fn check_here(cx: &OpContext, state: &State, source: &Source) -> Resu
     zoneward_sources::check(ReadingDevice { home: cx.home(), state, node: cx.me() }, source)
 }
 
-/// Like [`check_here`], for a source that need not be readable now: only a home or a recovery kit is refused. The other
-/// faults may pass, and each backup reports them.
+/// Like [`check_here`], for a source that need not be readable now: only a state directory or a recovery kit is
+/// refused. The other faults may pass, and each backup reports them.
 pub(super) fn refuse_own(cx: &OpContext, state: &State, source: &Source, field: &str) -> Result<(), Failure> {
     match check_here(cx, state, source) {
         Err(e @ ZoneError::OwnSource { .. }) => Err(Failure::from(e).in_field(field)),
@@ -255,7 +257,7 @@ impl SourcePut<'_> {
             Some(old) => source.is_on(cx.me()) && !old.is_on(cx.me()),
             None => false,
         };
-        if comes_here && matches!(cx.asker, Asker::Typed) && !cx.is_rehearsal() {
+        if comes_here && matches!(cx.asker, Caller::Typed) && !cx.is_rehearsal() {
             allowed::take_over(cx.home(), &source)?;
         }
         continuous::check(cx, &source)?;

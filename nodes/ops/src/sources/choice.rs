@@ -1,7 +1,8 @@
 //! The checks and warnings around a source's choice of targets.
 
-use zoneward_consensus::chosen::TargetChoice;
-use zoneward_consensus::model::{Source, State, Task};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State, Task};
+use zoneward_model::sources::target_choice::TargetChoice;
 use zoneward_sectors::ids::TargetId;
 use zoneward_sources::excludes::restricted::{self, EarlierCopies};
 use zoneward_zone::Zone;
@@ -9,7 +10,7 @@ use zoneward_zone::Zone;
 use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::targets::choice::unbound;
-use crate::units::show_path;
+use crate::text::units::show_path;
 
 /// Gives a source these targets, or all if the list is empty.
 pub(super) fn choose(cx: &OpContext, source: &mut Source, asked: &[TargetId]) -> Result<(), Failure> {
@@ -18,7 +19,7 @@ pub(super) fn choose(cx: &OpContext, source: &mut Source, asked: &[TargetId]) ->
         let field = format!("/targets/{i}");
         let target = crate::targets::known(&state, *id).map_err(|e| e.at(&field, "no target has this id"))?;
         if target.leaving {
-            let what = format!("target {} is being emptied, and takes no copies", target.name);
+            let what = t!("target {} is being emptied, and takes no copies", target.name);
             return Err(Failure::new(table::CHANGE_REFUSED, &what).at(field, what));
         }
     }
@@ -27,24 +28,22 @@ pub(super) fn choose(cx: &OpContext, source: &mut Source, asked: &[TargetId]) ->
 }
 
 /// The consequences of a source's new settings that a person may not expect.
-pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> Vec<String> {
+pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> Vec<Text> {
     let path = show_path(&source.path);
     let copies = state.copies_wanted(source);
     let mut notes = Vec::new();
     let is_new = before.is_none_or(|old| old.targets != source.targets);
     let is_limited = copies < state.copies_wanted(&Source { targets: TargetChoice::new(), ..source.clone() });
     if is_limited && (is_new || before.is_some_and(|old| old.copies != source.copies)) {
-        notes.push(format!("{path} gets one copy on each chosen target, so only {copies}"));
+        notes.push(t!("{path} gets one copy on each chosen target, so only {copies}"));
     }
     let layers = state.layers.values().filter(|l| l.source == source.id).map(|l| &l.id);
     let own = if is_new { state.needed_by(layers).0 } else { Default::default() };
     for target in state.targets_with(&own).into_iter().filter(|t| !state.is_chosen(&source.targets, t.id)) {
-        notes.push(format!("older data of {path} stays on target {} for as long as a backup needs it", target.name));
+        notes.push(t!("older data of {path} stays on target {} for as long as a backup needs it", target.name));
     }
     if !own.is_disjoint(&state.of_other_choice(source)) {
-        notes.push(format!(
-            "{path} shares stored data with sources of other targets: its next backup stores that again"
-        ));
+        notes.push(t!("{path} shares stored data with sources of other targets: its next backup stores that again"));
     }
     if is_new {
         notes.extend(unbound(state, source));
@@ -58,7 +57,7 @@ pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> 
 
 /// Names the checkpoints in which a source around this one may have stored its files under wider settings. This reads
 /// their catalogs.
-pub fn earlier_copies(zone: &Zone, source: &Source) -> Vec<String> {
+pub fn earlier_copies(zone: &Zone, source: &Source) -> Vec<Text> {
     let opener = zone.opener();
     let seeker = zone.catalogs(&opener).seeker();
     let holds =
@@ -66,10 +65,10 @@ pub fn earlier_copies(zone: &Zone, source: &Source) -> Vec<String> {
     notes_of_copies(source, restricted::earlier_copies(zone.state(), source, 0, &holds))
 }
 
-fn notes_of_copies(source: &Source, copies: Vec<EarlierCopies<'_>>) -> Vec<String> {
+fn notes_of_copies(source: &Source, copies: Vec<EarlierCopies<'_>>) -> Vec<Text> {
     let path = show_path(&source.path);
     let note = |EarlierCopies { outer, first, last }| {
-        format!(
+        t!(
             "the backups of {} numbered {first} to {last} may contain {path} without its restrictions. Those copies stay until you forget these backups and prune",
             show_path(&outer.path)
         )

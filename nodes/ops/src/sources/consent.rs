@@ -7,12 +7,12 @@
 use std::path::{Path, PathBuf};
 
 use zoneward_sectors::ids::SourceId;
-use zoneward_sources::allowed;
-use zoneward_sources::folder::permitted::is_permitted;
+use zoneward_sources::consent::allowed;
+use zoneward_sources::kinds::folder::permitted::is_permitted;
 
 use super::known;
 use crate::errors::{Failure, table};
-use crate::units::shown;
+use crate::text::units::shown;
 use crate::{OpContext, OpOutcome};
 
 #[derive(Debug)]
@@ -85,7 +85,7 @@ pub fn disallow(cx: &OpContext, typed: &Path, source: Option<SourceId>) -> Resul
     let meant = [of_source, std::path::absolute(typed).ok(), Some(zoneward_zone::home::real(typed))];
     let listed = consent.paths()?;
     let Some(path) = meant.into_iter().flatten().find(|path| listed.contains(path)) else {
-        return Err(Failure::new(table::NO_SUCH_SOURCE, format!("{} is not on this device's list", shown(typed)))
+        return Err(Failure::new(table::NO_SUCH_SOURCE, t!("{} is not on this device's list", shown(typed)))
             .help("zoneward source ls shows the allowed paths"));
     };
     consent.disallow(&path)?;
@@ -95,10 +95,9 @@ pub fn disallow(cx: &OpContext, typed: &Path, source: Option<SourceId>) -> Resul
     };
     let mut warnings = Vec::new();
     if is_still_permitted || consent.paths()?.iter().any(|above| path.starts_with(above)) {
-        warnings.push(
+        warnings.push(t!(
             "it can still be read: it lies in another allowed path, or on a share that another device has too"
-                .to_owned(),
-        );
+        ));
     }
     Ok(OpOutcome::with_warnings(path, warnings))
 }

@@ -1,13 +1,14 @@
 //! The rules for making a source continuous.
 
-use zoneward_consensus::model::Source;
-use zoneward_consensus::reading::SnapshotKind;
-use zoneward_sources::{ReadingDevice, allowed};
+use zoneward_model::records::Source;
+use zoneward_model::sources::consistency::SnapshotKind;
+use zoneward_sources::ReadingDevice;
+use zoneward_sources::consent::allowed;
 
 use super::SourceNote;
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::units::show_path;
+use crate::text::units::show_path;
 
 /// Refuses a continuous source that cannot be followed.
 pub(super) fn check(cx: &OpContext, source: &Source) -> Result<(), Failure> {
@@ -25,7 +26,7 @@ pub(super) fn check(cx: &OpContext, source: &Source) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::new(table::WORKLOAD_UNFIT, format!("{} cannot be continuous", show_path(&source.path)))
+    Err(Failure::new(table::WORKLOAD_UNFIT, t!("{} cannot be continuous", show_path(&source.path)))
         .why(why)
         .help("nothing was changed. With --continuous=no, a schedule can still back it up often")
         .at("/continuous", why))
@@ -48,9 +49,7 @@ pub(super) fn switch_on(cx: &OpContext, before: Option<&Source>, source: &Source
             &cx.stop(),
         )
         .map_err(|e| super::workload::unusable(e).in_field("/continuous"))?;
-        notes.extend(
-            found.iter().map(|warning| SourceNote::Workload(format!("{}: {warning}", show_path(&source.path)))),
-        );
+        notes.extend(found.iter().map(|warning| SourceNote::Workload(t!("{}: {warning}", show_path(&source.path)))));
     }
     if before.is_none_or(|old| !old.continuous) {
         notes.push(SourceNote::NeedsDaemon { is_missing: source.is_on(cx.me()) && !cx.has_workers() });

@@ -1,22 +1,22 @@
 //! Paths that several devices have: whether the zone can take one more.
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::NodeId;
 use zoneward_sources::devices_of;
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::units::show_path;
-use crate::words::next;
+use crate::i18n::next_commands;
+use crate::text::units::show_path;
 
 /// Checks a source against those of other devices, before it is added or gets other readers.
 pub(super) fn make_way(cx: &OpContext, source: &Source) -> Result<(), Failure> {
     let state = cx.state();
     check(&state, source).map_err(|e| {
-        let parts: Vec<&str> =
-            [Some(&e.what), e.why.as_ref(), e.help.as_ref()].into_iter().flatten().map(String::as_str).collect();
-        let why = parts.join("; ");
+        let parts: Vec<&Text> = [Some(&e.what), e.why.as_ref(), e.help.as_ref()].into_iter().flatten().collect();
+        let why = Text::join(parts, "; ");
         e.conflict(why)
     })?;
     if !state.separates_devices() && state.sources.values().any(|other| other.clashes(source)) {
@@ -27,20 +27,20 @@ pub(super) fn make_way(cx: &OpContext, source: &Source) -> Result<(), Failure> {
 
 fn check(state: &State, source: &Source) -> Result<(), Failure> {
     let taken = |s: &Source| {
-        let of = if s.nodes.is_empty() { "all devices".to_owned() } else { devices_of(state, s) };
-        Failure::new(table::SOURCE_OF_OTHER_DEVICE, format!("{} is a source of {of}", show_path(&s.path)))
+        let of = if s.nodes.is_empty() { t!("all devices") } else { Text::plain(devices_of(state, s)) };
+        Failure::new(table::SOURCE_OF_OTHER_DEVICE, t!("{} is a source of {of}", show_path(&s.path)))
     };
     if let Some(s) = state.sources_at(&source.path).into_iter().find(|s| s.id != source.id && !s.clashes(source)) {
-        let help = format!("remove that one first: zoneward source remove {}", next::path(&state.full_name(s)));
+        let help = t!("remove that one first: zoneward source remove {}", next_commands::path(&state.full_name(s)));
         return Err(taken(s).why("a device cannot read two sources of one path").help(help));
     }
     let old = state.sources.get(&source.id);
     if let Some((old, other)) = old.and_then(|old| Some((old, mixed_with(state, old, source)?))) {
         let name = show_path(&state.full_name(old));
-        let word = next::path(&state.full_name(old));
+        let word = next_commands::path(&state.full_name(old));
         return Err(taken(other)
-            .why(format!("stored backups would show its files and those of {name} as one tree"))
-            .help(format!("run zoneward source remove {word}, and add the path as a new source. The backups stay")));
+            .why(t!("stored backups would show its files and those of {name} as one tree"))
+            .help(t!("run zoneward source remove {word}, and add the path as a new source. The backups stay")));
     }
     Ok(())
 }
@@ -55,13 +55,13 @@ fn mixed_with<'s>(state: &'s State, old: &Source, new: &Source) -> Option<&'s So
 }
 
 /// The next step for a device that took over a source with backups. `before` are the earlier readers.
-pub fn restore_step(state: &State, source: &Source, before: &[NodeId]) -> Option<String> {
+pub fn restore_step(state: &State, source: &Source, before: &[NodeId]) -> Option<Text> {
     if source.workload().is_some() {
         return None;
     }
     let heir = source.nodes.iter().find(|n| !before.is_empty() && !before.contains(n))?;
     let device = state.label(*heir);
-    let path = crate::words::next::path(&source.path);
+    let path = crate::i18n::next_commands::path(&source.path);
     let is_stored = state.layers.values().any(|l| l.source == source.id);
-    is_stored.then(|| format!("next, on {device}, if it lacks the files: zoneward restore latest {path} --in-place"))
+    is_stored.then(|| t!("next, on {device}, if it lacks the files: zoneward restore latest {path} --in-place"))
 }

@@ -1,15 +1,15 @@
 //! The rules for the drills that a database gets without being asked.
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::Source;
-use zoneward_consensus::workloads::DrillsChange;
+use zoneward_model::commands::Command;
+use zoneward_model::records::Source;
+use zoneward_model::sources::workloads::DrillsChange;
 
 use super::SourceNote;
 use crate::errors::{Failure, table};
-use crate::units::show_path;
+use crate::text::units::show_path;
 
-/// The command that follows the other settings of a source, if one is needed. A new database of root gets drills unless `asked`
-/// says no.
+/// The command that follows the other settings of a source, if one is needed. A new database of root gets drills unless
+/// `asked` says no.
 pub(super) fn switch(
     is_new: bool,
     source: &Source,
@@ -18,7 +18,7 @@ pub(super) fn switch(
 ) -> Result<Option<Command>, Failure> {
     let name = show_path(&source.path);
     if !source.is_database() {
-        let what = format!("{name} is no database server, so it takes no --auto-drill");
+        let what = t!("{name} is no database server, so it takes no --auto-drill");
         return match asked {
             Some(true) => Err(Failure::new(table::WORKLOAD_UNFIT, &what).at("/auto_drill", what)),
             _ => Ok(None),
@@ -26,7 +26,7 @@ pub(super) fn switch(
     }
     // A dump can hold programs of any of the server's users, and only root can keep them from the zone's keys.
     if is_new && asked.is_none() && !rustix::process::geteuid().is_root() {
-        notes.push(SourceNote::Workload(format!(
+        notes.push(SourceNote::Workload(t!(
             "{name} is not drilled by itself, because programs in its databases would run with your rights. If you trust all its users, add --auto-drill"
         )));
         return Ok(None);

@@ -11,20 +11,21 @@ use std::time::UNIX_EPOCH;
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, civil};
-use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Source, State};
 use zoneward_sectors::ids::SourceId;
-use zoneward_sources::import::FolderStamp;
+use zoneward_sources::kinds::import::FolderStamp;
 use zoneward_sources::link::follow;
-use zoneward_zone::clock::now_ms;
 use zoneward_zone::mounts::{mount_of, mounts};
+use zoneward_zone::util::clock::now_ms;
 
 use self::series::BackupOutline;
 use super::change::{ChangedSource, SourcePut};
 use super::settings::SourceSettings;
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::typed_time;
-use crate::units::{show_path, shown};
+use crate::text::time_input;
+use crate::text::units::{show_path, shown};
 
 /// Where the date of a folder comes from, unless it is given as `DIR@TIME`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,12 +47,12 @@ pub struct OldBackup {
     stamps: Vec<FolderStamp>,
 }
 
-fn unfit(what: String) -> Failure {
+fn unfit(what: Text) -> Failure {
     Failure::new(table::BAD_COMMAND_LINE, what)
 }
 
 fn unreadable(folder: &Path) -> impl Fn(std::io::Error) -> Failure {
-    move |e| Failure::new(table::SOURCE_UNREADABLE, format!("cannot read {}", shown(folder))).why(e.to_string())
+    move |e| Failure::new(table::SOURCE_UNREADABLE, t!("cannot read {}", shown(folder))).why(Text::of(&e))
 }
 
 const GIVE_DATES: &str =
@@ -115,7 +116,7 @@ fn own_part<'a>(path: &'a Path, all: &[PathBuf]) -> &'a Path {
 
 fn date_of(path: &Path, all: &[PathBuf], dates: Dates) -> Result<u64, Failure> {
     let own = own_part(path, all);
-    let undated = || unfit(format!("{} has no date in its path", shown(path))).help(GIVE_DATES);
+    let undated = || unfit(t!("{} has no date in its path", shown(path))).help(GIVE_DATES);
     if dates == Dates::Mtime {
         let since =
             own.metadata().and_then(|meta| meta.modified()).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
@@ -125,9 +126,7 @@ fn date_of(path: &Path, all: &[PathBuf], dates: Dates) -> Result<u64, Failure> {
     let shared = if all.len() > 1 { own.components().count() - 1 } else { 0 };
     match Vec::from_iter(path.components().skip(shared).filter_map(|part| date_in(part.as_os_str())))[..] {
         [] => Err(undated()),
-        [_, _, ..] if all.len() == 1 => {
-            Err(unfit(format!("{} has two dates in its path", shown(path))).help(GIVE_DATES))
-        }
+        [_, _, ..] if all.len() == 1 => Err(unfit(t!("{} has two dates in its path", shown(path))).help(GIVE_DATES)),
         [first, ..] => Ok(first),
     }
 }
@@ -142,10 +141,11 @@ fn split(given: &Path) -> Result<(PathBuf, Option<u64>), Failure> {
         _ => (given, None),
     };
     let whole = folder.read_dir().and_then(|_| std::path::absolute(folder)).map_err(unreadable(folder))?;
-    Ok((whole, time.map(|time| typed_time::parse(&time).map_err(unfit)).transpose()?))
+    Ok((whole, time.map(|time| time_input::parse(&time).map_err(unfit)).transpose()?))
 }
 
-/// The outermost folder of a path that belongs to an old backup: it has a date in its name, or tells that one from the others.
+/// The outermost folder of a path that belongs to an old backup: it has a date in its name, or tells that one from the
+/// others.
 fn top_of<'a>(path: &'a Path, all: &[PathBuf]) -> &'a Path {
     let is_dated = |above: &Path| above.file_name().and_then(date_in).is_some();
     let is_own = |above: &Path| all.iter().any(|other| !other.starts_with(above));
@@ -158,7 +158,7 @@ fn place_of(path: &Path, all: &[PathBuf]) -> Result<PathBuf, Failure> {
     // A slash at its end would have the last link followed.
     for inside in PathBuf::from_iter(path).ancestors().take_while(|above| above.starts_with(top)) {
         if let Ok(to) = inside.read_link() {
-            return Err(unfit(format!("{} is a link to {}, and an import follows none", shown(inside), shown(&to)))
+            return Err(unfit(t!("{} is a link to {}, and an import follows none", shown(inside), shown(&to)))
                 .help("leave that date out, or name the folder in the old backup that has its files"));
         }
     }
@@ -178,14 +178,14 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
         }
         let taken_ms = time.map_or_else(|| date_of(folder, &folders, dates), Ok)?;
         if taken_ms > now_ms() {
-            return Err(unfit(format!("the date of {} lies in the future", shown(folder))).help(GIVE_DATES));
+            return Err(unfit(t!("the date of {} lies in the future", shown(folder))).help(GIVE_DATES));
         }
         all.push(OldBackup { taken_ms, folder: folder.clone(), place, series: 1, stamps });
     }
     all.sort_by_key(|old| old.taken_ms);
     all.dedup();
     if let Some([one, other]) = all.windows(2).find(|pair| pair[0].taken_ms == pair[1].taken_ms) {
-        let what = format!("{} and {} have the same date", shown(&one.folder), shown(&other.folder));
+        let what = t!("{} and {} have the same date", shown(&one.folder), shown(&other.folder));
         return Err(unfit(what).help(GIVE_DATES));
     }
     let mut outlines = Vec::new();
@@ -196,7 +196,8 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
     let mut older = None;
     for (old, series) in all.iter_mut().zip(series::numbers(&outlines)) {
         old.series = series;
-        // rsnapshot may write into `daily.0` in place, and date it only at its end. But it has moved `daily.1` before that.
+        // rsnapshot may write into `daily.0` in place, and date it only at its end. But it has moved `daily.1` before
+        // that.
         if own_part(&old.folder, &folders).file_name().and_then(date_in).is_none() {
             let before = std::mem::replace(&mut older, old.stamps.first().cloned());
             old.stamps.extend(before);
@@ -206,13 +207,14 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
     Ok(all)
 }
 
-/// Borg's mount hides ACLs. Without its ACL, a file gives its group the rights of the ACL's mask, which may be far more.
+/// Borg's mount hides ACLs. Without its ACL, a file gives its group the rights of the ACL's mask, which may be far
+/// more.
 pub fn refuse_borg_mount(all: &[OldBackup]) -> Result<(), Failure> {
     let mounts = mounts().map_err(unreadable(Path::new("/proc/self/mountinfo")))?;
     let is_of_borg =
         |old: &&OldBackup| mount_of(&mounts, &old.place).is_some_and(|mount| mount.device == Path::new("borgfs"));
     let Some(old) = all.iter().find(is_of_borg) else { return Ok(()) };
-    Err(Failure::new(table::CONFLICT, format!("{} is in a mount of BorgBackup, which hides ACLs", shown(&old.folder)))
+    Err(Failure::new(table::CONFLICT, t!("{} is in a mount of BorgBackup, which hides ACLs", shown(&old.folder)))
         .why("without its ACL, a private file can become readable by its group")
         .help("import the archives with borg extract, as docs/moving-in.md shows. If no file has an ACL, add --without-acls"))
 }
@@ -222,11 +224,11 @@ pub fn name(state: &State, typed_name: &Path) -> Result<Vec<u8>, Failure> {
     let is_plain = typed_name.is_absolute() && typed_name.components().all(|part| part != Component::ParentDir);
     let path = PathBuf::from_iter(typed_name.components());
     if !is_plain {
-        return Err(unfit("the name is an absolute path, as in /old/laptop. It need not exist".into()));
+        return Err(unfit(t!("the name is an absolute path, as in /old/laptop. It need not exist")));
     }
     match state.sources.values().find(|source| source.path == path.as_os_str().as_bytes() && source.taken_ms.is_none())
     {
-        Some(source) => Err(Failure::new(table::CONFLICT, format!("{} is a source", show_path(&source.path)))
+        Some(source) => Err(Failure::new(table::CONFLICT, t!("{} is a source", show_path(&source.path)))
             .help("its own backups would mix with the old ones: choose another name, as in /old/laptop")),
         None => Ok(path.into_os_string().into_encoded_bytes()),
     }
@@ -266,7 +268,7 @@ pub fn point_at(
     let state = cx.state();
     let before = unfinished(&state, name).cloned();
     let source = before.clone().unwrap_or_else(|| Source::new(SourceId::random(), name.to_vec(), vec![cx.me()]));
-    zoneward_sources::import::point_at(cx.home(), source.id, &old.place, old.taken_ms, &old.stamps)?;
+    zoneward_sources::kinds::import::point_at(cx.home(), source.id, &old.place, old.taken_ms, &old.stamps)?;
     settings.taken_ms = Some(old.taken_ms);
     SourcePut { settings: &settings, dry_run: false, seen: None, notes: Vec::new() }.run(cx, before, source)
 }

@@ -1,7 +1,9 @@
-//! A source inside a folder source stores the same data, and so does a database server that runs there. So both take the
-//! folder's restrictions: write-only, and the choice of targets. Only a command for the inner source itself lifts them.
+//! A source inside a folder source stores the same data, and so does a database server that runs there. So both take
+//! the folder's restrictions: write-only, and the choice of targets. Only a command for the inner source itself lifts
+//! them.
 
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::NodeId;
 use zoneward_sources::companions::{folder_of, was_found_in};
 use zoneward_sources::discovery::{self, Running};
@@ -10,7 +12,7 @@ use zoneward_sources::excludes::restricted::{is_stricter, path_in, place_in};
 use super::{ChangeSource, SourceSettings};
 use crate::OpContext;
 use crate::errors::Failure;
-use crate::units::show_path;
+use crate::text::units::show_path;
 
 /// Gives a new source the restrictions of the sources around it.
 pub(super) fn restrict_new(state: &State, source: &mut Source) {
@@ -25,7 +27,7 @@ pub(super) fn restrict_new(state: &State, source: &mut Source) {
 }
 
 /// Passes a folder's new settings on to the sources inside it. Returns a note for each that has changed.
-pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &Source) -> Result<Vec<String>, Failure> {
+pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &Source) -> Result<Vec<Text>, Failure> {
     let state = cx.state();
     let is_tightened = before.is_none_or(|before| is_stricter(folder, before));
     let has_new_patterns = before.is_some_and(|before| before.excludes != folder.excludes);
@@ -35,7 +37,7 @@ pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &So
         let name = show_path(&inner.path);
         if is_own_database && has_new_patterns && is_excluded(&state, cx.me(), inner) {
             super::remove(cx, inner.id, None)?;
-            notes.push(format!("the source {name} is removed, because its data is excluded now. Its backups stay"));
+            notes.push(t!("the source {name} is removed, because its data is excluded now. Its backups stay"));
             continue;
         }
         let settings = match before {
@@ -50,7 +52,7 @@ pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &So
         };
         if settings.write_only.is_some() || settings.targets.is_some() || settings.copies.is_some() {
             super::change(cx, ChangeSource { id: inner.id, readers: None, settings, seen: None })?;
-            notes.push(format!("the source {name} is inside this one, and has taken its settings"));
+            notes.push(t!("the source {name} is inside this one, and has taken its settings"));
         }
     }
     Ok(notes)

@@ -1,18 +1,19 @@
 //! A source on another computer or a cloud drive has an address and a login. This file checks both, and seals the login
 //! for the zone's state. A stored login must never be sent to a new address, so changing the address drops it.
 
-use zoneward_consensus::model::Source;
-use zoneward_consensus::workloads::{Protocol, Workload};
-use zoneward_sources::remote;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::workloads::{Protocol, Workload};
+use zoneward_sources::kinds::remote;
 use zoneward_targets::Credentials;
 use zoneward_targets::remote::RemoteAddress;
 
 use super::settings::SourceSettings;
 use super::workload::unfit;
 use crate::errors::{Failure, table};
-use crate::units::show_path;
-use crate::words::next;
-use crate::{Asker, OpContext};
+use crate::i18n::next_commands;
+use crate::text::units::show_path;
+use crate::{Caller, OpContext};
 
 /// Gives a new source the usual patterns, before its own are applied.
 pub(super) fn begin(source: &mut Source) {
@@ -22,7 +23,7 @@ pub(super) fn begin(source: &mut Source) {
 }
 
 pub fn parse(protocol: Protocol, from: Option<&str>) -> Result<RemoteAddress, Failure> {
-    remote::parse(protocol, from.unwrap_or_default()).map_err(|e| unfit("/from", format!("--from: {e}")))
+    remote::parse(protocol, from.unwrap_or_default()).map_err(|e| unfit("/from", t!("--from: {e}")))
 }
 
 /// Fails unless there are credentials exactly if the protocol takes some.
@@ -34,7 +35,7 @@ pub fn require_login(protocol: Protocol, has_one: bool) -> Result<(), Failure> {
         _ => return Ok(()),
     };
     Err(Failure::new(table::CREDENTIALS_NEEDED, "this address needs credentials")
-        .help(format!("put {form} in a file that only you can read, and name it: --credentials-file FILE (docs/other-computers.md)"))
+        .help(t!("put {form} in a file that only you can read, and name it: --credentials-file FILE (docs/other-computers.md)"))
         .in_field("/credentials"))
 }
 
@@ -48,16 +49,15 @@ pub(super) fn complete(
     let given = settings.reading.credentials.as_ref();
     let Some(Workload::Remote(protocol)) = source.workload() else {
         if given.is_some() {
-            let what = format!("this --credentials-file does not apply to {}", show_path(&source.path));
+            let what = t!("this --credentials-file does not apply to {}", show_path(&source.path));
             return Err(unfit("/credentials", what));
         }
         return Ok(());
     };
     if source.reading.from.is_none() {
         let name = show_path(&source.path);
-        let typed = next::path(&source.path);
-        return Err(unfit("/from", format!("{name} has no address"))
-            .help(format!("zoneward source add {typed} --from ADDRESS")));
+        let typed = next_commands::path(&source.path);
+        return Err(unfit("/from", t!("{name} has no address")).help(t!("zoneward source add {typed} --from ADDRESS")));
     }
     source.reading.from = Some(parse(protocol, source.reading.from.as_deref())?.to_string());
     let has_other_address = before.is_some_and(|old| old.reading.from != source.reading.from);
@@ -75,7 +75,7 @@ pub(super) fn complete(
 /// Whether a person in this device's console has given the login of another computer. That counts as consent, because
 /// reading it runs no program of their choice.
 pub(super) fn is_given_in_console(cx: &OpContext, login: Option<&Credentials>) -> bool {
-    matches!(cx.asker, Asker::Browser) && login.is_some()
+    matches!(cx.asker, Caller::Browser) && login.is_some()
 }
 
 /// Logs in with credentials that were just given, and gives the warnings about that server.
@@ -83,7 +83,7 @@ pub(super) fn try_login(
     cx: &OpContext,
     source: &Source,
     given: Option<&Credentials>,
-) -> Result<Vec<String>, zoneward_zone::errors::ZoneError> {
+) -> Result<Vec<Text>, zoneward_zone::errors::ZoneError> {
     let Some(credentials) = given else { return Ok(Vec::new()) };
     remote::try_source(cx.home(), source, credentials.clone(), &cx.stop())
 }

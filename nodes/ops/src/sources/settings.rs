@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::limits::{COPIES_MAX, HOOK_LEN_MAX};
-use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::reading::{ReadFault, ReadOptions, SnapshotKind};
-use zoneward_sectors::glob::{Excludes, PatternError};
+use zoneward_base::message::Text;
+use zoneward_model::limits::{COPIES_MAX, HOOK_LEN_MAX};
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::consistency::{ReadFault, ReadOptions, SnapshotKind};
 use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::scan::glob::{Excludes, PatternError};
 use zoneward_targets::Credentials;
 
 use crate::errors::{Failure, table};
-use crate::patterns::PatternRefusal;
-use crate::patterns::resolver::{PatternNotes, PatternResolver};
-use crate::{Asker, OpContext};
+use crate::paths::patterns::PatternRefusal;
+use crate::paths::patterns::resolver::{PatternNotes, PatternResolver};
+use crate::{Caller, OpContext};
 
 /// A setting that is `None` stays as it is, or gets the default in a new source.
 #[derive(Debug, Default)]
@@ -69,7 +70,7 @@ impl SourceSettings {
             return Err(Failure::out_of_range("the priority").at("/priority", "-50 … 50"));
         }
         if self.copies.flatten().is_some_and(|n| !(1..=COPIES_MAX).contains(&n)) {
-            return Err(Failure::out_of_range("the number of copies").at("/copies", format!("1 … {COPIES_MAX}")));
+            return Err(Failure::out_of_range("the number of copies").at("/copies", t!("1 … {COPIES_MAX}")));
         }
         Ok(())
     }
@@ -105,7 +106,7 @@ impl PatternChange {
             return Ok(PatternNotes::default());
         }
         let resolver = PatternResolver::of(&source.path, &source.nodes, cx.me());
-        let mut resolver = if matches!(cx.asker, Asker::Typed) { resolver } else { resolver.elsewhere() };
+        let mut resolver = if matches!(cx.asker, Caller::Typed) { resolver } else { resolver.elsewhere() };
         let mut take = |patterns: &[String]| {
             resolver.take(patterns).map_err(|e| match e {
                 PatternRefusal::Slip(e) => invalid(e),
@@ -121,7 +122,7 @@ impl PatternChange {
             let count = all.len();
             all.retain(|p| p != gone && *p != led && Some(p) != here.as_ref());
             if all.len() == count {
-                return Err(Failure::new(table::BAD_PATTERN, format!("{gone:?} is not a pattern of this source"))
+                return Err(Failure::new(table::BAD_PATTERN, t!("{gone:?} is not a pattern of this source"))
                     .help("zoneward source ls shows them; nothing was changed"));
             }
         }
@@ -135,9 +136,9 @@ impl PatternChange {
 
 fn invalid(e: PatternError) -> Failure {
     Failure::new(table::BAD_PATTERN, "a pattern is wrong")
-        .why(e.to_string())
-        .help(crate::patterns::HELP)
-        .at("/excludes", e.to_string())
+        .why(Text::of(&e))
+        .help(crate::paths::patterns::HELP)
+        .at("/excludes", Text::of(&e))
 }
 
 impl ReadChange {
@@ -179,8 +180,8 @@ impl ReadChange {
             Some(ReadFault::SnapshotCommand) => {
                 Err(Failure::new(table::BAD_HOOK, "--snapshot command and --snapshot-command CMD go together"))
             }
-            Some(fault) => Err(Failure::new(table::BAD_HOOK, format!("{} cannot be used", fault.subject()))
-                .why(format!("it may have at most {HOOK_LEN_MAX} bytes"))),
+            Some(fault) => Err(Failure::new(table::BAD_HOOK, t!("{:t} cannot be used", fault.subject()))
+                .why(t!("it may have at most {HOOK_LEN_MAX} bytes"))),
         }
     }
 }
@@ -188,7 +189,7 @@ impl ReadChange {
 /// The readers of a request as the state keeps them: sorted, and each once. A device that has left still counts.
 pub(super) fn checked_readers(state: &State, asked: &[NodeId]) -> Result<Vec<NodeId>, Failure> {
     if let Some((i, id)) = asked.iter().enumerate().find(|(_, id)| state.device_name(**id).is_none()) {
-        let failure = Failure::new(table::NO_SUCH_NODE, format!("no device is called {:?}", id.to_string()));
+        let failure = Failure::new(table::NO_SUCH_NODE, t!("no device is called {:?}", id.to_string()));
         return Err(failure.at(format!("/nodes/{i}"), "no device has this id"));
     }
     Ok(asked.iter().copied().collect::<BTreeSet<_>>().into_iter().collect())

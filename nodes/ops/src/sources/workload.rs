@@ -5,22 +5,24 @@
 //! the connection, but only for settings that were given on this device: otherwise a token could have any file sent to
 //! its own server.
 
-use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::names::SourceName;
-use zoneward_consensus::reading::SnapshotKind;
-use zoneward_consensus::workloads::{DatabaseFamily, Workload};
-use zoneward_sources::shared::server_address::ServerLogin;
-use zoneward_sources::{ReadingDevice, allowed};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::consistency::SnapshotKind;
+use zoneward_model::sources::names::SourceName;
+use zoneward_model::sources::workloads::{DatabaseFamily, Workload};
+use zoneward_sources::ReadingDevice;
+use zoneward_sources::consent::allowed;
+use zoneward_sources::kinds::shared::server_address::ServerLogin;
 use zoneward_zone::errors::{WorkloadError, ZoneError};
-use zoneward_zone::rehearsal::Rehearsal;
+use zoneward_zone::state::dry_run::DryRunDepth;
 
 use super::remote;
 use super::settings::ReadChange;
 use crate::errors::{Failure, table};
-use crate::units::show_path;
-use crate::{Asker, OpContext};
+use crate::text::units::show_path;
+use crate::{Caller, OpContext};
 
-pub(super) fn unfit(field: &str, what: impl Into<String>) -> Failure {
+pub(super) fn unfit(field: &str, what: impl Into<Text>) -> Failure {
     let what = what.into();
     Failure::new(table::WORKLOAD_UNFIT, &what).at(field, what)
 }
@@ -50,7 +52,7 @@ pub(super) fn path(name: SourceName<'_>) -> Result<Vec<u8>, Failure> {
 
 /// Makes a typed path of a disk or a QMP socket absolute.
 pub(super) fn complete_path(cx: &OpContext, source: &mut Source) {
-    let is_here = matches!(cx.asker, Asker::Typed) && source.has_images() && source.is_on(cx.me());
+    let is_here = matches!(cx.asker, Caller::Typed) && source.has_images() && source.is_on(cx.me());
     if is_here
         && let Some(from) = &mut source.reading.from
         && !from.contains("://")
@@ -74,7 +76,8 @@ pub fn has_parts(source: &Source) -> bool {
 pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
     let kind = source.workload();
     let reading = &source.reading;
-    let is_salvaged = kind == Some(Workload::Disk) && source.excludes == [zoneward_sources::disk::salvage::PATTERN];
+    let is_salvaged =
+        kind == Some(Workload::Disk) && source.excludes == [zoneward_sources::kinds::disk::salvage::PATTERN];
     let takes_snapshot = match reading.snapshot {
         SnapshotKind::Auto => true,
         _ if state.bucket_of(&source.path).is_some() || source.is_remote() => false,
@@ -98,7 +101,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         ("--expect-every", "/path", source.expect_every_s.is_some() && (source.is_dumped() || source.has_images())),
     ];
     if let Some((option, field, _)) = misfits.into_iter().find(|(.., is_misfit)| *is_misfit) {
-        return Err(unfit(field, format!("this {option} does not apply to {}", show_path(&source.path))));
+        return Err(unfit(field, t!("this {option} does not apply to {}", show_path(&source.path))));
     }
     if kind.is_some() && source.nodes.len() != 1 {
         return Err(unfit("/nodes", "a source of this kind belongs to exactly one device"));
@@ -112,7 +115,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         (Some(Workload::Disk), _) => {
             Err(unfit("/from", "a disk needs --from with the path of a device or an image file"))
         }
-        (Some(Workload::Vm), uri) if uri.is_none_or(|uri| zoneward_sources::vm::URIS.contains(&uri)) => Ok(()),
+        (Some(Workload::Vm), uri) if uri.is_none_or(|uri| zoneward_sources::kinds::vm::URIS.contains(&uri)) => Ok(()),
         (Some(Workload::Vm), _) => Err(unfit(
             "/from",
             "for a machine, --from is qemu:///system, qemu:///session or the path of a QMP socket. Zoneward must run on the machine's host",
@@ -130,7 +133,7 @@ pub(super) fn admit(
     before: Option<&Source>,
     source: &Source,
     typed: &ReadChange,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<Text>, Failure> {
     let is_password_file_typed = typed.password_file.is_some() || source.reading.password_file.is_none();
     let is_all_typed = typed.from.is_some() && is_password_file_typed;
     // Settings that stay from before may have come from another device.
@@ -138,10 +141,10 @@ pub(super) fn admit(
         Some(old) if !is_all_typed => allowed::has_workload(cx.home(), old, allowed::WorkloadUse::Read)?,
         _ => true,
     };
-    let is_trusted = matches!(cx.asker, Asker::Typed)
+    let is_trusted = matches!(cx.asker, Caller::Typed)
         || typed.is_found
         || remote::is_given_in_console(cx, typed.credentials.as_ref());
-    if !is_trusted || !is_known_here || cx.rehearsal() == Some(Rehearsal::Offline) {
+    if !is_trusted || !is_known_here || cx.rehearsal() == Some(DryRunDepth::Offline) {
         return Ok(Vec::new());
     }
     let is_new = before.is_none()
@@ -153,7 +156,7 @@ pub(super) fn admit(
     let can_try = is_new && source.is_on(cx.me()) && source.reading.before.is_none();
     let was_allowed = allowed::has_workload(cx.home(), source, allowed::WorkloadUse::Read)?;
     allowed::allow_typed_workload(cx.home(), cx.me(), source)?;
-    let probe = || -> Result<Vec<String>, ZoneError> {
+    let probe = || -> Result<Vec<Text>, ZoneError> {
         let mut warnings = remote::try_login(cx, source, typed.credentials.as_ref())?;
         let state = cx.state();
         let here = ReadingDevice { home: cx.home(), state: &state, node: cx.me() };
@@ -166,7 +169,7 @@ pub(super) fn admit(
         allowed::disallow_workload(cx.home(), source)?;
     }
     let warnings = tried.map_err(unusable)?;
-    Ok(warnings.iter().map(|warning| format!("{}: {warning}", show_path(&source.path))).collect())
+    Ok(warnings.iter().map(|warning| t!("{}: {warning}", show_path(&source.path))).collect())
 }
 
 /// The failure of a workload that was tried.

@@ -1,20 +1,21 @@
 //! Checks a new target, and adds it.
 
-use zoneward_backup::copies::found_again::{self, FoundAgain};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
+use zoneward_backup::copies::readded_target::{self, RediscoveredCopies};
+use zoneward_base::message::Text;
+use zoneward_model::commands::Command;
+use zoneward_model::records::State;
 use zoneward_sectors::ids::TargetId;
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_targets::{MARKER_NAME, Url};
 use zoneward_zone::Zone;
 use zoneward_zone::init::{TargetAccess, add_target, try_target};
-use zoneward_zone::rehearsal::Rehearsal;
+use zoneward_zone::state::dry_run::DryRunDepth;
 
-use super::folder::{self, FolderDoubt};
+use super::folder::{self, FolderWarning};
 use super::place::{check_answers, check_place};
 use super::{TargetAddress, check_domain, check_name};
 use crate::errors::{Failure, table};
-use crate::units::plural;
+use crate::text::units::plural;
 use crate::{OpContext, OpOutcome};
 
 /// A new target whose address, name and domain are in order. No server has been contacted yet.
@@ -40,9 +41,8 @@ impl TargetCandidate {
             let is_taken = t.pointer.is_some() && !is_emptied;
             let kind = if is_taken && !address.shared { table::OTHER_TARGET } else { table::CHANGE_REFUSED };
             let what = "the zone has this target";
-            let why = format!("the zone has it already, as {}", t.name);
-            let help =
-                t.is_disk().then(|| "another disk at the same mount point needs a folder of another name".into());
+            let why = t!("the zone has it already, as {}", t.name);
+            let help = t.is_disk().then(|| t!("another disk at the same mount point needs a folder of another name"));
             return Err(Failure { help, ..Failure::new(kind, what) }.why(&why).conflict_at(what, "/address", why));
         }
         if let Url::File(at) = url {
@@ -77,15 +77,15 @@ impl TargetCandidate {
 }
 
 /// The doubts about a new target, if it is a folder. This may wait for a disk.
-pub fn doubts(cx: &OpContext, url: &Url) -> Result<Vec<FolderDoubt>, Failure> {
+pub fn doubts(cx: &OpContext, url: &Url) -> Result<Vec<FolderWarning>, Failure> {
     let Url::File(at) = url else { return Ok(Vec::new()) };
     check_answers(cx, url)?;
     Ok(folder::doubts(at, cx.home(), &cx.state(), cx.me()))
 }
 
 /// The warning about a server that works, but lacks something.
-pub fn caveat(TargetAccess { url, credentials }: &TargetAccess) -> Option<String> {
-    zoneward_targets::caveat(url, credentials.as_ref()).map(|caveat| format!("target {url}: {caveat}"))
+pub fn caveat(TargetAccess { url, credentials }: &TargetAccess) -> Option<Text> {
+    zoneward_targets::caveat(url, credentials.as_ref()).map(|caveat| t!("target {url}: {caveat:t}"))
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -107,7 +107,7 @@ pub fn add(cx: &OpContext, new: TargetCandidate) -> Result<OpOutcome<Added>, Fai
     let added = cx.with_zone(move |zone| {
         let id = add_target(zone, &access, &name, domain, shared)?;
         // Only this handle has the target open yet. `check` names one that cannot be listed.
-        let has_old_copies = found_again::unknown_on(zone, id).is_ok_and(|files| !files.is_empty());
+        let has_old_copies = readded_target::unknown_on(zone, id).is_ok_and(|files| !files.is_empty());
         Ok(Added { id, has_old_copies })
     })?;
     Ok(OpOutcome::with_warnings(added, warnings))
@@ -118,7 +118,7 @@ fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<Added, Failure> {
     let TargetCandidate { address: TargetAddress { access, shared, .. }, name, domain } = new;
     let id = TargetId::random();
     let alias = cx.read_zone(|zone| {
-        if zone.rehearsal() == Some(Rehearsal::Online) {
+        if zone.rehearsal() == Some(DryRunDepth::Online) {
             try_target(zone.keys(), &access, shared, |_| ())?;
         }
         Ok(zone.keys().alias(id))
@@ -132,11 +132,11 @@ pub const OLD_COPIES_WAIT: &str = "this target was removed from this zone, and s
 
 /// Lets the copies on a target count that the zone has forgotten with it. Returns their number.
 pub fn take_old_copies(zone: &mut Zone, id: TargetId, owner: &OwnerKeys) -> Result<OpOutcome<u64>, Failure> {
-    let FoundAgain { taken, unopened } = found_again::take(zone, id, owner)?;
+    let RediscoveredCopies { taken, unopened } = readded_target::take(zone, id, owner)?;
     let mut warnings = Vec::new();
     if unopened > 0 {
         let name = zone.state().targets.get(&id).map_or("", |target| &target.name);
-        warnings.push(format!(
+        warnings.push(t!(
             "{} on target {name} cannot be opened, so the zone does not count on that",
             plural(unopened, "sector", "sectors")
         ));

@@ -1,39 +1,40 @@
 //! Parses a target's budget for audits, and shows how the target is audited.
 
-use zoneward_consensus::audits::AuditPace;
-use zoneward_consensus::audits::budget::BUDGET_MIN;
-use zoneward_consensus::levels::DAY_MS;
+use zoneward_base::message::Text;
+use zoneward_model::health::audits::AuditPace;
+use zoneward_model::health::audits::budget::BUDGET_MIN;
+use zoneward_model::health::safety_rating::DAY_MS;
 
-use crate::terms::TermInput;
-use crate::units::{bytes, parse_size, plural, span, utc_time};
+use crate::health::quotas::TermInput;
+use crate::text::units::{bytes, parse_size, plural, span, utc_time};
 
-pub fn parse_budget(text: &str) -> Result<TermInput<u64>, String> {
+pub fn parse_budget(text: &str) -> Result<TermInput<u64>, Text> {
     if text.is_empty() {
         return Ok(TermInput(None));
     }
     match parse_size(text)? {
-        ..BUDGET_MIN => Err(format!("audits need at least {} a month", bytes(BUDGET_MIN))),
+        ..BUDGET_MIN => Err(t!("audits need at least {} a month", bytes(BUDGET_MIN))),
         budget => Ok(TermInput(Some(budget))),
     }
 }
 
 /// The lines for `target ls`. A target without a budget has none.
-pub fn lines(pace: &AuditPace, now_ms: u64) -> Vec<String> {
+pub fn lines(pace: &AuditPace, now_ms: u64) -> Vec<Text> {
     let Some(budget) = pace.budget_bytes.map(bytes) else { return Vec::new() };
     let spent = bytes(pace.spent_bytes.unwrap_or(0));
-    let mut lines = vec![format!("audits read {spent} in the last 31 days, of a budget of {budget}")];
+    let mut lines = vec![t!("audits read {spent} in the last 31 days, of a budget of {budget}")];
     if pace.is_overruled {
-        lines.push("the audit times that you have set win over this budget".to_owned());
+        lines.push(t!("the audit times that you have set win over this budget"));
     }
-    let mut times = vec![format!("each copy is sampled every {}", span(pace.sample_every_ms / 1000))];
+    let mut times = vec![t!("each copy is sampled every {}", span(pace.sample_every_ms / 1000))];
     if let Some(every_ms) = pace.read_every_ms {
-        times.push(format!("read whole about every {}", span(every_ms / 1000)));
+        times.push(t!("read whole about every {}", span(every_ms / 1000)));
     }
     if let Some(at_ms) = pace.oldest_read_ms {
         let age = plural(now_ms.saturating_sub(at_ms) / DAY_MS, "day", "days");
-        times.push(format!("the oldest full reading or upload is {age} old"));
+        times.push(t!("the oldest full reading or upload is {age} old"));
     }
-    lines.push(times.join("; "));
+    lines.push(Text::join(times.iter(), "; "));
     lines
 }
 

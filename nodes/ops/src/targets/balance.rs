@@ -1,18 +1,19 @@
-//! Friends who store for each other: the room that each side uses.
+//! Friends who store for each other: the space that each side uses.
 
 use std::path::Path;
 
 use serde::Serialize;
 use zoneward_backup::health::proof::{ProofVerdict, TargetProof};
-use zoneward_consensus::model::{State, TargetRecord};
-use zoneward_consensus::terms::{InReturn, TargetOutlook};
+use zoneward_base::message::Text;
+use zoneward_model::health::quotas::{ReciprocalAccount, TargetOutlook};
+use zoneward_model::records::{State, TargetRecord};
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::server::{TokenFile, used_by};
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::units::utc_time;
+use crate::text::units::utc_time;
 
 #[derive(Debug, Serialize)]
 pub struct Balance {
@@ -25,8 +26,8 @@ pub struct Balance {
     pub given_bytes: Option<u64>,
     pub given_quota: Option<u64>,
     /// Why this device does not know the use of that account.
-    pub given_unknown: Option<String>,
-    /// The room that this zone will use there in a year, as far as its growth is known.
+    pub given_unknown: Option<Text>,
+    /// The space that this zone will use there in a year, as far as its growth is known.
     pub give_bytes: u64,
     pub proof: ProofVerdict,
     pub proved: Option<String>,
@@ -41,7 +42,7 @@ impl Balance {
         }
         let given = friend.map(|friend| match friend.node == me {
             true => usage(Path::new(&friend.data), &friend.account),
-            false => Err(format!("only {} sees that account", state.label(friend.node))),
+            false => Err(t!("only {} sees that account", state.label(friend.node))),
         });
         let known = given.clone().and_then(Result::ok);
         let proof = TargetProof::of(state, target.id);
@@ -61,23 +62,21 @@ impl Balance {
 }
 
 /// The bytes and the quota of an account.
-fn usage(data: &Path, account: &str) -> Result<(u64, Option<u64>), String> {
+fn usage(data: &Path, account: &str) -> Result<(u64, Option<u64>), Text> {
     let used = used_by(data, account).map_err(|e| chain(&e))?;
     let tokens = TokenFile::of(data).load().map_err(|e| chain(&e))?;
-    let known = tokens
-        .accounts
-        .get(account)
-        .ok_or_else(|| format!("the server in {} has no account {account}", data.display()))?;
+    let known =
+        tokens.accounts.get(account).ok_or_else(|| t!("the server in {} has no account {account}", data.display()))?;
     Ok((used, known.quota_bytes))
 }
 
 /// Checks an account of a server on this device.
-pub(super) fn in_return(cx: &OpContext, account: &str, data: &Path) -> Result<InReturn, Failure> {
+pub(super) fn in_return(cx: &OpContext, account: &str, data: &Path) -> Result<ReciprocalAccount, Failure> {
     let data = zoneward_zone::home::real(data).display().to_string();
     usage(Path::new(&data), account).map_err(|why| {
         Failure::new(table::TARGET_TOKENS_UNUSABLE, why).help(
             "type this on the device with your target server; zoneward target token ls --data DIR lists its accounts",
         )
     })?;
-    Ok(InReturn { account: account.to_owned(), node: cx.me(), data })
+    Ok(ReciprocalAccount { account: account.to_owned(), node: cx.me(), data })
 }

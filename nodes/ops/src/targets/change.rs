@@ -7,25 +7,25 @@
 //! target are reported in a notice, because each can end the backups there unseen.
 
 use zoneward_backup::journal::survey;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::edit_check::of_target;
-use zoneward_consensus::model::{State, TargetRecord};
-use zoneward_consensus::terms::Price;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::edit_conflicts::of_target;
+use zoneward_model::health::quotas::Price;
+use zoneward_model::records::{State, TargetRecord};
 use zoneward_sectors::ids::{Digest, TargetId};
 use zoneward_targets::code::TargetCode;
 use zoneward_targets::{Credentials, DirectoryTarget, Url};
-use zoneward_zone::archived;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::init::{TargetEdit, credentials_of, edit_target, set_credentials};
+use zoneward_zone::storage::archived;
 
 use super::choice::before_leaving;
 use super::code::merged;
 use super::place::{check_place, parse_url};
 use super::{check_domain, check_name, known, unusable_credentials};
 use crate::errors::{Failure, table};
-use crate::notices::changes::{self, ChangeKind};
-use crate::terms::{self, TermInput};
-use crate::units::{bytes, plural};
+use crate::health::quotas::{self, TermInput};
+use crate::notifications::alerts::changes::{self, ChangeKind};
+use crate::text::units::{bytes, plural};
 use crate::{OpContext, OpOutcome};
 
 /// A smaller quota is probably a number without its unit.
@@ -174,7 +174,7 @@ pub fn change(cx: &OpContext, target: TargetId, mut change: TargetChange) -> Res
     if let Some(TermInput(Some(len))) = quota
         && len < QUOTA_PLAUSIBLE_MIN
     {
-        warnings.push(format!("a quota of {} holds no backup: give it a unit, as in --quota 500GiB", bytes(len)));
+        warnings.push(t!("a quota of {} holds no backup: give it a unit, as in --quota 500GiB", bytes(len)));
     }
     warnings.extend(unbound);
 
@@ -208,7 +208,7 @@ pub fn change(cx: &OpContext, target: TargetId, mut change: TargetChange) -> Res
     if edits_terms {
         // The command replaces all terms, so it must never undo another person's change.
         let now = known(&cx.state(), target)?.clone();
-        let mut terms = terms::changed(now.terms.clone(), price, paid_until, quota);
+        let mut terms = quotas::changed(now.terms.clone(), price, paid_until, quota);
         if let Some(in_return) = in_return {
             terms.in_return = in_return;
         }
@@ -249,7 +249,7 @@ fn resolve(
     };
     match (&url, login) {
         (Url::File(_), _) if moved.is_some() => Ok(None),
-        (Url::File(_), _) => Err(unusable_credentials("a folder needs none")),
+        (Url::File(_), _) => Err(unusable_credentials(&t!("a folder needs none"))),
         (_, NewCredentials::Whole(all)) => Ok(Some(all)),
         (_, NewCredentials::Secrets(new)) => {
             let stored = cx.read_zone(|zone| Ok(credentials_of(zone, old.id)?))?;
@@ -271,9 +271,9 @@ fn open_with(cx: &OpContext, target: TargetId, credentials: Credentials) -> Resu
 pub enum CopiesPolicy {
     /// All must have been made again elsewhere. Until then the target is evacuated instead of removed.
     Evacuate,
-    /// They may be given up, unless one is the only copy of its sector.
+    /// They may be abandoned, unless one is the only copy of its sector.
     KeepOne,
-    /// They are given up, even the only ones.
+    /// They are abandoned, even the only ones.
     Lose,
 }
 
@@ -302,11 +302,9 @@ pub fn remove(
     if only > 0 && !may_lose {
         return Err(Failure::new(
             table::TARGET_HAS_ONLY_COPY,
-            format!("target {name} holds the only copy of {}", plural(only, "sector", "sectors")),
+            t!("target {name} holds the only copy of {}", plural(only, "sector", "sectors")),
         )
-        .help(format!(
-            "zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up"
-        )));
+        .help(t!("zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up")));
     }
     if let Some(journal) = state.journals_only_on(target).next()
         && !may_lose
@@ -314,17 +312,17 @@ pub fn remove(
         let device = state.label(journal.node);
         return Err(Failure::new(
             table::TARGET_HAS_ONLY_COPY,
-            format!("target {name} holds the only copy of the last moments of {device}"),
+            t!("target {name} holds the only copy of the last moments of {device}"),
         )
         .why("a running daemon stores them elsewhere once the target is being evacuated, and so does a backup of their source")
-        .help(format!(
+        .help(t!(
             "zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up"
         )));
     }
     match cx.propose_if(seen, Command::RemoveTarget { target, lose: may_lose }) {
         // The zone refuses to lose its last target. REST passes that refusal on, so its fault stays.
         Err(refusal) if refusal.is(table::CHANGE_REFUSED) && state.targets.len() == 1 => {
-            let last = Failure::new(table::LAST_TARGET, format!("target {name} is the zone's only one"))
+            let last = Failure::new(table::LAST_TARGET, t!("target {name} is the zone's only one"))
                 .help("add another one first: zoneward target add URL");
             Err(Failure { fault: refusal.fault, ..last })
         }

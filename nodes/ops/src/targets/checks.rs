@@ -1,11 +1,12 @@
 //! Tests a target step by step, and reports each step as it begins and ends.
 
+use zoneward_base::message::Text;
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
 use zoneward_targets::{Target, TargetError, Url};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::init::{TargetAccess, credentials_of, try_target};
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use super::place::check_answers;
 use super::probe::{ProbeFinding, ProbeStep, TargetProbe};
@@ -73,17 +74,17 @@ pub fn test_known(
             (Some(open), false) => Ok(run.probe(&**open)?),
             (None, false) => {
                 let why = zone.unreachable().iter().find(|u| u.target == id).map(|u| chain(&u.error));
-                Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", record.name))
+                Err(Failure::new(table::NO_USABLE_TARGET, t!("target {} cannot be reached", record.name))
                     .why(why.unwrap_or_default())
                     .help("zoneward target ls says more"))
             }
             // Only the device that lends it can log in.
-            (Some(lent), true) if lent.through().is_some() => {
+            (Some(lent), true) if lent.connection().through().is_some() => {
                 run.step(ProbeStep::Reach, || lent.list_zones().map(|_| ProbeFinding::Nothing))?;
                 Ok(run.probe(&**lent)?)
             }
             (_, true) => {
-                let url = Url::parse_or_path(&record.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
+                let url = Url::parse_or_path(&record.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
                 check_answers(cx, &url)?;
                 let opened = zoneward_targets::open(&url, Some(id), credentials_of(zone, id)?.as_ref());
                 let opened = opened.inspect_err(|e| run.unopened(&url, e)).map_err(ZoneError::from)?;

@@ -1,14 +1,15 @@
 //! A source may choose the targets that get its data, for example to keep it out of a cloud. These checks refuse to
 //! remove a source's last chosen target, and warn where older data is not bound by the choice.
 
-use zoneward_consensus::model::{Source, State, TargetRecord};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State, TargetRecord};
 
 use crate::errors::{Failure, table};
-use crate::units::{bytes, show_path};
-use crate::words::next;
+use crate::i18n::next_commands;
+use crate::text::units::{bytes, show_path};
 
-/// A warning if some of a source's data lies in sectors that any target gets, although the source has chosen.
-pub(crate) fn unbound(state: &State, source: &Source) -> Option<String> {
+/// A warning if some of a source's data is in sectors that any target gets, although the source has chosen.
+pub(crate) fn unbound(state: &State, source: &Source) -> Option<Text> {
     if source.targets.is_empty() {
         return None;
     }
@@ -20,7 +21,7 @@ pub(crate) fn unbound(state: &State, source: &Source) -> Option<String> {
     if len == 0 {
         return None;
     }
-    Some(format!(
+    Some(t!(
         "older backups mix {path} with other sources, in {}. Any target may get those, until they are forgotten and pruned",
         bytes(len)
     ))
@@ -28,17 +29,17 @@ pub(crate) fn unbound(state: &State, source: &Source) -> Option<String> {
 
 /// Refuses to take a source's last target away. Returns a warning if other data that has chosen only this target
 /// will go to any.
-pub(super) fn before_leaving(state: &State, target: &TargetRecord) -> Result<Option<String>, Failure> {
+pub(super) fn before_leaving(state: &State, target: &TargetRecord) -> Result<Option<Text>, Failure> {
     if let Some(source) = state.sources.values().find(|s| state.is_last_of(&s.targets, target.id)) {
         let name = state.full_name(source);
-        let what = format!("{} has chosen no other target than {}", show_path(&name), target.name);
+        let what = t!("{} has chosen no other target than {}", show_path(&name), target.name);
         return Err(Failure::new(table::LAST_TARGET, &what)
-            .help(format!("choose its new targets first: zoneward source set {} --target NAME", next::path(&name)))
+            .help(t!("choose its new targets first: zoneward source set {} --target NAME", next_commands::path(&name)))
             .conflict(what));
     }
     let len: u64 = state.sectors.values().filter(|s| state.is_last_of(&s.targets, target.id)).map(|s| s.raw_len).sum();
     if len == 0 {
         return Ok(None);
     }
-    Ok(Some(format!("{} of older backups had chosen only this target, and may now go to any", bytes(len))))
+    Ok(Some(t!("{} of older backups had chosen only this target, and may now go to any", bytes(len))))
 }

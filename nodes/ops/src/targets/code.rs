@@ -1,5 +1,6 @@
 //! The text that names a target: a path, a URL, or a code that another device has shown.
 
+use zoneward_base::message::Text;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::code::{TargetCode, is_code};
 use zoneward_targets::{Credentials, Url};
@@ -43,13 +44,13 @@ impl TargetAddress {
 
 /// Fails if the two together are too long: the zone could seal them, but never read them again.
 pub(super) fn merged(new: Credentials, known: &Credentials) -> Result<Credentials, Failure> {
-    Credentials::from_json(&new.or(known).to_json()).map_err(|e| unusable_credentials(&e.to_string()))
+    Credentials::from_json(&new.or(known).to_json()).map_err(|e| unusable_credentials(&Text::of(&e)))
 }
 
 fn parse_code(text: &str) -> Result<TargetCode, Failure> {
     TargetCode::parse(text).map_err(|e| {
         Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
-            .why(e.to_string())
+            .why(Text::of(&e))
             .help_elsewhere("copy the whole text that zoneward target qr shows on the other device")
     })
 }
@@ -64,18 +65,18 @@ pub fn code(cx: &OpContext, id: TargetId, with_credentials: bool) -> Result<OpOu
         (credentials, false) => TargetCode::plain(&url, credentials.as_ref()),
         (Some(credentials), true) => TargetCode::with_credentials(&url, &credentials),
         (None, true) => {
-            return Err(Failure::new(table::TARGET_HAS_NO_CREDENTIALS, format!("target {name} has no credentials"))
+            return Err(Failure::new(table::TARGET_HAS_NO_CREDENTIALS, t!("target {name} has no credentials"))
                 .help("zoneward target qr without --with-credentials"));
         }
     };
     let mut warnings = Vec::new();
     if code.secret {
-        warnings.push(format!(
+        warnings.push(t!(
             "whoever has this text can use target {name} as this zone does, but cannot read its backups. Show it to \
              nobody else. To revoke it, change the credentials on the server, then run zoneward target credentials"
         ));
     } else if matches!(code.url, Url::File(_)) {
-        warnings.push(format!(
+        warnings.push(t!(
             "{} is a folder of this machine: on another device this path may be a different folder, or missing",
             code.url
         ));

@@ -5,10 +5,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde::Deserialize;
+use zoneward_base::message::Text;
 use zoneward_sectors::child;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
-use crate::units::bytes;
+use crate::text::units::bytes;
 
 /// The folder of a disk in which its backups lie.
 const FOLDER: &str = "zoneward";
@@ -116,8 +117,8 @@ impl Device {
     }
 }
 
-fn parse(json: &[u8]) -> Result<Vec<AttachedDisk>, String> {
-    let listing = serde_json::from_slice::<Listing>(json).map_err(|e| e.to_string())?;
+fn parse(json: &[u8]) -> Result<Vec<AttachedDisk>, Text> {
+    let listing = serde_json::from_slice::<Listing>(json).map_err(|e| Text::of(&e))?;
     let mut all = Vec::new();
     for disk in listing.blockdevices.iter().filter(|disk| !disk.runs_system()) {
         disk.collect(None, &mut all);
@@ -127,7 +128,7 @@ fn parse(json: &[u8]) -> Result<Vec<AttachedDisk>, String> {
 }
 
 /// All of them, the mounted ones first. It may wait for a disk.
-pub fn all() -> Result<Vec<AttachedDisk>, String> {
+pub fn all() -> Result<Vec<AttachedDisk>, Text> {
     let columns = "PATH,TYPE,LABEL,MODEL,FSTYPE,SIZE,FSAVAIL,MOUNTPOINTS,RO,HOTPLUG";
     let mut lsblk = Command::new("lsblk");
     lsblk.args(["--json", "--bytes", "--tree", "--output", columns]);
@@ -136,15 +137,15 @@ pub fn all() -> Result<Vec<AttachedDisk>, String> {
     let done = child::output(&mut lsblk, Stdio::null(), LIMIT, None).map_err(|e| chain(&e))?;
     match done.status.success() {
         true => parse(&done.stdout),
-        false => Err(format!("lsblk ended with {}: {}", done.status, String::from_utf8_lossy(&done.stderr).trim())),
+        false => Err(t!("lsblk ended with {}: {}", done.status, String::from_utf8_lossy(&done.stderr).trim())),
     }
 }
 
 /// A line for each disk that is not mounted. These are hints, so there are none if the disks cannot be listed.
-pub fn not_mounted() -> Vec<String> {
+pub fn not_mounted() -> Vec<Text> {
     let waiting = all().unwrap_or_default().into_iter().filter(|disk| disk.state == MountState::NotMounted);
     waiting
-        .map(|disk| format!("the disk {} ({}) is plugged in, but not mounted", disk.name, bytes(disk.size_bytes)))
+        .map(|disk| t!("the disk {} ({}) is plugged in, but not mounted", disk.name, bytes(disk.size_bytes)))
         .collect()
 }
 

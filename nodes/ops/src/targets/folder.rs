@@ -2,18 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::Url;
 use zoneward_zone::home::real;
+use zoneward_zone::locations::on_disk_of;
 use zoneward_zone::mounts::{mount_of, mounts};
-use zoneward_zone::places::on_disk_of;
 
 use super::disks;
-use crate::Voice;
+use crate::Reporter;
 use crate::errors::{Failure, table};
-use crate::units::shown;
+use crate::text::units::shown;
 
 /// The folders in which disks are usually mounted.
 const FOR_DISKS: [&str; 3] = ["/mnt", "/media", "/run/media"];
@@ -21,10 +22,10 @@ const FSTAB_LEN_MAX: u64 = 1 << 20;
 
 /// One thing that was found, with the path that it is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FolderDoubt {
+pub enum FolderWarning {
     /// `/etc/fstab` names this mount point above the folder, and nothing is mounted there.
     NotMounted(String),
-    /// The folder lies in this place for disks, and on none that is mounted there.
+    /// The folder is in this place for disks, and on none that is mounted there.
     NoDisk(String),
     /// This folder above it is missing too.
     NoParent(String),
@@ -35,31 +36,31 @@ pub enum FolderDoubt {
     Missing,
 }
 
-impl FolderDoubt {
+impl FolderWarning {
     /// Whether a person has to confirm it.
     pub fn is_grave(&self) -> bool {
         *self != Self::Missing
     }
 
-    pub fn text(&self) -> String {
+    pub fn text(&self) -> Text {
         match self {
-            Self::NotMounted(point) => format!("/etc/fstab names a disk for {point}, and it is not mounted"),
-            Self::NoDisk(place) => format!("the folder lies in {place}, but on no disk that is mounted there"),
-            Self::NoParent(parent) => format!("neither the folder nor {parent} above it exists: both will be made"),
+            Self::NotMounted(point) => t!("/etc/fstab names a disk for {point}, and it is not mounted"),
+            Self::NoDisk(place) => t!("the folder lies in {place}, but on no disk that is mounted there"),
+            Self::NoParent(parent) => t!("neither the folder nor {parent} above it exists: both will be made"),
             Self::InSource(source) => {
-                format!("the folder lies in the source {source}: one failure takes both")
+                t!("the folder lies in the source {source}: one failure takes both")
             }
             Self::DiskOfSource(source) => {
-                format!("the folder lies on the same disk as the source {source}: one failure takes both")
+                t!("the folder lies on the same disk as the source {source}: one failure takes both")
             }
-            Self::DiskOfHome => "the folder lies on the same disk as Zoneward's own data".into(),
-            Self::Missing => "the folder does not exist, and will be made".into(),
+            Self::DiskOfHome => t!("the folder lies on the same disk as Zoneward's own data"),
+            Self::Missing => t!("the folder does not exist, and will be made"),
         }
     }
 }
 
 /// The doubts about a folder's own place. This may wait for its disk.
-pub fn of_place(folder: &Path) -> Vec<FolderDoubt> {
+pub fn of_place(folder: &Path) -> Vec<FolderWarning> {
     let folder = real(folder);
     // Without these tables there is nothing to compare.
     let fstab = fsx::read_limited(Path::new("/etc/fstab"), FSTAB_LEN_MAX).unwrap_or_default();
@@ -67,13 +68,13 @@ pub fn of_place(folder: &Path) -> Vec<FolderDoubt> {
     let missing = folder.ancestors().take_while(|above| !above.join(".").exists()).last();
     let mounted = mounts().ok().and_then(|all| mount_of(&all, &folder)).map(|mount| mount.point);
     let unmounted = mounted.and_then(|point| unmounted(&folder, &point, &String::from_utf8_lossy(&fstab), &real));
-    let missing =
-        missing.map(|first| if first == folder { FolderDoubt::Missing } else { FolderDoubt::NoParent(shown(first)) });
+    let missing = missing
+        .map(|first| if first == folder { FolderWarning::Missing } else { FolderWarning::NoParent(shown(first)) });
     unmounted.into_iter().chain(missing).collect()
 }
 
 /// All doubts about a folder of the node `me`, the worst first.
-pub fn doubts(folder: &Path, home: &Path, state: &State, me: NodeId) -> Vec<FolderDoubt> {
+pub fn doubts(folder: &Path, home: &Path, state: &State, me: NodeId) -> Vec<FolderWarning> {
     let mut all = of_place(folder);
     let folder = real(folder);
     let sources: Vec<PathBuf> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
@@ -81,16 +82,17 @@ pub fn doubts(folder: &Path, home: &Path, state: &State, me: NodeId) -> Vec<Fold
     let near = on_disk_of(there, &sources);
     // Only a source on the folder's own disk is touched: another may be a share that does not answer.
     all.extend(match near.iter().find(|source| folder.starts_with(real(source))) {
-        Some(source) => Some(FolderDoubt::InSource(shown(source))),
-        None if near.is_empty() => on_disk_of(there, &[real(home)]).first().map(|_| FolderDoubt::DiskOfHome),
-        None => near.first().map(|source| FolderDoubt::DiskOfSource(shown(source))),
+        Some(source) => Some(FolderWarning::InSource(shown(source))),
+        None if near.is_empty() => on_disk_of(there, &[real(home)]).first().map(|_| FolderWarning::DiskOfHome),
+        None => near.first().map(|source| FolderWarning::DiskOfSource(shown(source))),
     });
     all.sort_by_key(|doubt| !doubt.is_grave());
     all
 }
 
-/// The disk that is missing for a folder, which lies in the file system that is mounted at `mounted`. `follow` follows links.
-fn unmounted(folder: &Path, mounted: &Path, fstab: &str, follow: &dyn Fn(&Path) -> PathBuf) -> Option<FolderDoubt> {
+/// The disk that is missing for a folder, which is in the file system that is mounted at `mounted`. `follow` follows
+/// links.
+fn unmounted(folder: &Path, mounted: &Path, fstab: &str, follow: &dyn Fn(&Path) -> PathBuf) -> Option<FolderWarning> {
     let is_missed = |point: &Path| folder.starts_with(point) && !mounted.starts_with(point);
     let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
     let points = entries.filter_map(|line| Some(line.split_whitespace().nth(1)?.replace("\\040", " ")));
@@ -101,8 +103,8 @@ fn unmounted(folder: &Path, mounted: &Path, fstab: &str, follow: &dyn Fn(&Path) 
         places.iter().find_map(inside).unwrap_or_else(|| point.clone().into())
     };
     match points.map(followed).filter(|point| is_missed(point)).max() {
-        Some(point) => Some(FolderDoubt::NotMounted(shown(&point))),
-        None => places.iter().find(|(_, led)| is_missed(led)).map(|(place, _)| FolderDoubt::NoDisk(shown(place))),
+        Some(point) => Some(FolderWarning::NotMounted(shown(&point))),
+        None => places.iter().find(|(_, led)| is_missed(led)).map(|(place, _)| FolderWarning::NoDisk(shown(place))),
     }
 }
 
@@ -110,21 +112,21 @@ fn unmounted(folder: &Path, mounted: &Path, fstab: &str, follow: &dyn Fn(&Path) 
 /// has the mount point, and vanish from sight once the right one is mounted.
 pub fn refuse_unmounted(folder: &Path) -> Result<(), Failure> {
     let doubts = of_place(folder);
-    let Some(doubt) = doubts.iter().find(|doubt| matches!(doubt, FolderDoubt::NotMounted(_))) else { return Ok(()) };
-    Err(Failure::new(table::TARGET_NOT_MOUNTED, format!("the disk for the target {} is not mounted", shown(folder)))
+    let Some(doubt) = doubts.iter().find(|doubt| matches!(doubt, FolderWarning::NotMounted(_))) else { return Ok(()) };
+    Err(Failure::new(table::TARGET_NOT_MOUNTED, t!("the disk for the target {} is not mounted", shown(folder)))
         .why(doubt.text())
         .help("mount it, and try again. If that disk is no longer used, remove its line from /etc/fstab")
         .in_field("/address"))
 }
 
 /// Warns of the grave doubts about a folder that is about to become a target.
-pub fn warn_of_doubts(voice: &dyn Voice, url: &Url, doubts: &[FolderDoubt]) {
+pub fn warn_of_doubts(reporter: &dyn Reporter, url: &Url, doubts: &[FolderWarning]) {
     for doubt in doubts.iter().filter(|doubt| doubt.is_grave()) {
-        voice.warn(&format!("target {url}: {}", doubt.text()));
+        reporter.warn(&t!("target {url}: {}", doubt.text()));
     }
-    if doubts.iter().any(|doubt| matches!(doubt, FolderDoubt::NoDisk(_))) {
+    if doubts.iter().any(|doubt| matches!(doubt, FolderWarning::NoDisk(_))) {
         for line in disks::not_mounted() {
-            voice.warn(&line);
+            reporter.warn(&line);
         }
     }
 }
@@ -134,14 +136,14 @@ mod tests {
     use zoneward_sectors::ids::SourceId;
 
     use super::*;
-    use crate::troubles::fixtures::{node, source};
+    use crate::health::issues::fixtures::{node, source};
 
     #[test]
     fn a_disk_is_missed_where_fstab_or_custom_has_one() {
         let fstab = "UUID=1 / ext4 defaults 0 1\n# UUID=2 /old ext4\n/swap none swap sw\n\
                      LABEL=b /srv/my\\040disk/ xfs noauto\nnas:/a /mnt/nas nfs defaults\n";
-        let not_mounted = |point: &str| Some(FolderDoubt::NotMounted(point.into()));
-        let no_disk = |place: &str| Some(FolderDoubt::NoDisk(place.into()));
+        let not_mounted = |point: &str| Some(FolderWarning::NotMounted(point.into()));
+        let no_disk = |place: &str| Some(FolderWarning::NoDisk(place.into()));
         let follow = |path: &Path| if path == Path::new("/mnt") { "/var/mnt".into() } else { path.to_owned() };
         for (folder, mounted, wanted) in [
             ("/srv/my disk/backup", "/", not_mounted("/srv/my disk/")),
@@ -168,15 +170,15 @@ mod tests {
         ["home", "photos", "usb"].iter().for_each(|name| std::fs::create_dir(at(name)).unwrap());
         let mut state = State::default();
         let found = |name, state: &State| doubts(&at(name), &at("home"), state, node(2));
-        assert_eq!(found("usb", &state), [FolderDoubt::DiskOfHome]);
-        assert_eq!(found("usb/backup", &state), [FolderDoubt::DiskOfHome, FolderDoubt::Missing]);
-        assert_eq!(found("ubs/a/b", &state), [FolderDoubt::NoParent(shown(&at("ubs"))), FolderDoubt::DiskOfHome]);
+        assert_eq!(found("usb", &state), [FolderWarning::DiskOfHome]);
+        assert_eq!(found("usb/backup", &state), [FolderWarning::DiskOfHome, FolderWarning::Missing]);
+        assert_eq!(found("ubs/a/b", &state), [FolderWarning::NoParent(shown(&at("ubs"))), FolderWarning::DiskOfHome]);
         assert_eq!(doubts(&at("usb"), Path::new("/proc"), &state, node(2)), []);
 
         let photos = shown(&at("photos"));
         state.sources.insert(SourceId([2; 16]), source(2, &photos));
-        assert_eq!(found("usb", &state), [FolderDoubt::DiskOfSource(photos.clone())]);
-        assert_eq!(found("photos/backup", &state), [FolderDoubt::InSource(photos), FolderDoubt::Missing]);
+        assert_eq!(found("usb", &state), [FolderWarning::DiskOfSource(photos.clone())]);
+        assert_eq!(found("photos/backup", &state), [FolderWarning::InSource(photos), FolderWarning::Missing]);
         assert!(!at("ubs").exists() && !at("usb/backup").exists());
     }
 }

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use zoneward_base::message::Text;
 use zoneward_sectors::ids::TargetId;
-use zoneward_sources::bucket;
+use zoneward_sources::kinds::bucket;
 use zoneward_targets::Url;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{real, target_around};
@@ -11,7 +12,7 @@ use zoneward_zone::mounts::probe::refuse_silent;
 
 use crate::OpContext;
 use crate::errors::{Failure, table};
-use crate::units::show_path;
+use crate::text::units::show_path;
 
 pub fn parse_url(text: &str) -> Result<Url, Failure> {
     if zoneward_targets::code::is_code(text) {
@@ -22,24 +23,24 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
     Url::parse_or_path(text).map(Url::worked_out).map_err(|e| {
         // A URL that is refused may hold a password: standard error often ends in a log.
         let secret = text.contains("://") && text.contains(['@', '?', '#']);
-        let what = if secret { "this is not a target".to_owned() } else { format!("{text:?} is not a target") };
+        let what = if secret { t!("this is not a target") } else { t!("{text:?} is not a target") };
         Failure::new(table::BAD_TARGET_URL, what)
-            .why(e.to_string())
+            .why(Text::of(&e))
             .help("name a folder as /mnt/backup or file:///mnt/backup; docs/targets.md has the URLs of servers")
     })
 }
 
-/// Refuses a place that overlaps the home, another target, a disk of the store or a bucket that is a source.
-/// `moved` is the target that is to lie there, if the zone has it.
+/// Refuses a place that overlaps the state directory, another target, a disk of the store or a bucket that is a source.
+/// `moved` is the target that is to be there, if the zone has it.
 pub(super) fn check_place(cx: &OpContext, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
     check_answers(cx, url)?;
     let state = cx.state();
     if let Some(source) = state
         .sources
         .values()
-        .find(|s| bucket::overlaps(&state, &s.path, url) || zoneward_sources::remote::overlaps(s, url))
+        .find(|s| bucket::overlaps(&state, &s.path, url) || zoneward_sources::kinds::remote::overlaps(s, url))
     {
-        let text = format!("the target overlaps the source {}", show_path(&source.path));
+        let text = t!("the target overlaps the source {}", show_path(&source.path));
         return Err(Failure::new(table::TARGETS_NESTED, text)
             .help("choose another folder for one of them")
             .in_field("/address"));
@@ -47,7 +48,7 @@ pub(super) fn check_place(cx: &OpContext, url: &Url, moved: Option<TargetId>) ->
     let folder = if let Url::File(folder) = url { Some(real(folder)) } else { None };
     let meets = |disk: &&str| folder.as_ref().is_some_and(|f| f.starts_with(disk) || Path::new(disk).starts_with(f));
     if let Some(disk) = state.store_folders(cx.me()).find(meets) {
-        return Err(Failure::new(table::TARGETS_NESTED, format!("the target overlaps the store's disk {disk}"))
+        return Err(Failure::new(table::TARGETS_NESTED, t!("the target overlaps the store's disk {disk}"))
             .help("choose another folder for one of them")
             .in_field("/address"));
     }
@@ -65,8 +66,8 @@ pub(super) fn check_answers(cx: &OpContext, url: &Url) -> Result<(), Failure> {
         .map_err(|e| Failure::from(ZoneError::from(e)).in_field("/address"))
 }
 
-/// Refuses a home in a target, because a home keeps keys in the clear. Refuses a target in a home, because both would
-/// be lost together.
+/// Refuses a state directory in a target, because a state directory keeps keys in the clear. Refuses a target in a
+/// state directory, because both would be lost together.
 pub fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
     for url in targets {
         if let Url::File(folder) = url
@@ -74,7 +75,7 @@ pub fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
         {
             return Err(Failure::new(
                 table::HOME_OVERLAPS_TARGET,
-                format!("the target {} lies in the home", folder.display()),
+                t!("the target {} lies in the home", folder.display()),
             )
             .why("if the home is lost, its backups would be lost too")
             .help("choose another folder for one of them"));
@@ -83,14 +84,14 @@ pub fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
     match target_around(home, targets) {
         None => Ok(()),
         Some(target) => {
-            Err(Failure::new(table::HOME_OVERLAPS_TARGET, format!("the home {} lies in a target", home.display()))
-                .why(format!("whoever holds {} would hold the zone's keys with its backups", target.display()))
+            Err(Failure::new(table::HOME_OVERLAPS_TARGET, t!("the home {} lies in a target", home.display()))
+                .why(t!("whoever holds {} would hold the zone's keys with its backups", target.display()))
                 .help("choose another folder for one of them"))
         }
     }
 }
 
-/// Refuses targets that lie in each other.
+/// Refuses targets that are in each other.
 pub fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
     let folder = |url: &Url| match url {
         Url::File(folder) => Some(real(folder)),
@@ -101,7 +102,7 @@ pub fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
     match others.iter().filter_map(folder).find(nested) {
         None => Ok(()),
         Some(other) => {
-            let text = format!("the targets {} and {} overlap: one lies in the other", at.display(), other.display());
+            let text = t!("the targets {} and {} overlap: one lies in the other", at.display(), other.display());
             Err(Failure::new(table::TARGETS_NESTED, text)
                 .why("copies on both would be lost together")
                 .help("choose another folder for one of them"))

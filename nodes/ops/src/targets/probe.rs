@@ -118,7 +118,8 @@ impl<'a> TargetProbe<'a> {
         })
     }
 
-    /// Lists the zone's sectors, and fails if a stored copy is gone. A daemon then examines all copies that are not listed.
+    /// Lists the zone's sectors, and fails if a stored copy is gone. A daemon then examines all copies that are not
+    /// listed.
     fn list(&self) -> Result<ProbeFinding, TargetError> {
         let Self { zone, target, alias, .. } = *self;
         let begun = Instant::now();
@@ -134,8 +135,8 @@ impl<'a> TargetProbe<'a> {
         Ok(ProbeFinding::Listed { sectors: listing.sectors.len(), time })
     }
 
-    /// Reads from the middle of a sector, as a restore does. A target without one gets a small one for a moment. Returns
-    /// `false` if that cannot be done, because it could not be removed again.
+    /// Reads from the middle of a sector, as a restore does. A target without one gets a small one for a moment.
+    /// Returns `false` if that cannot be done, because it could not be removed again.
     fn range(&self) -> Result<bool, TargetError> {
         let Self { target, alias, largest, .. } = *self;
         if let Some(copy) = largest {
@@ -169,7 +170,7 @@ fn has_middle(target: &dyn Target, alias: ZoneAlias, copy: CopyId, start: &[u8])
     if middle == start[third..2 * third] {
         return Ok(());
     }
-    let source = std::io::Error::other("other bytes came back than were asked for");
+    let source = std::io::Error::other(t!("other bytes came back than were asked for"));
     Err(TargetError::Io { op: Op::Read, what: "a test sector".into(), source })
 }
 
@@ -211,7 +212,7 @@ fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<Moved, Targ
     let moved = done.and_then(|moved| cleared.map(|()| moved))?;
     // Writes overlap, so the last ones can fail without a word.
     if !takes_bytes(target, alias)? {
-        let source = std::io::Error::other("the bytes that were sent did not arrive");
+        let source = std::io::Error::other(t!("the bytes that were sent did not arrive"));
         return Err(TargetError::Denied { op: Op::Write, what: "a test sector".into(), source });
     }
     Ok(moved)

@@ -88,12 +88,12 @@ pub(super) fn lines(tree: &Command, page: HelpPage, is_short: bool) -> Vec<Strin
             lines.push(String::new());
         }
         if is_short && place > 0 {
-            lines.extend(page.names("", group.heading, &group.commands()));
+            lines.extend(page.names(group.heading, &group.commands()));
             continue;
         }
         lines.push(page.local(group.heading));
         for (name, text) in group.described {
-            lines.extend(page.row(&left(&format!("  {name}"), LABEL_WIDTH), &page.local(text)));
+            lines.extend(page.row(&left(&format!("  {name}"), LABEL_WIDTH), &page.local(*text)));
         }
         if !group.named.is_empty() {
             lines.extend(page.row("  ", &group.named.join(", ")));
@@ -102,7 +102,7 @@ pub(super) fn lines(tree: &Command, page: HelpPage, is_short: bool) -> Vec<Strin
     lines.push(String::new());
     if !is_short {
         let options = tree.get_arguments().filter_map(|arg| Some(format!("--{}", arg.get_long()?)));
-        lines.extend(page.names("", "Options:", &Vec::from_iter(options)));
+        lines.extend(page.names("Options:", &Vec::from_iter(options)));
     }
     lines.push(page.local("zoneward help COMMAND describes a command and all options."));
     lines

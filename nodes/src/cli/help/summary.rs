@@ -6,7 +6,7 @@
 use clap::{Arg, ArgAction, Command};
 use unicode_width::UnicodeWidthStr;
 
-use super::{HelpPage, SCREEN_LINES};
+use super::{HelpPage, SCREEN_LINES, words};
 use crate::columns::left;
 
 /// The ends of a first sentence, in both languages. A default in brackets is no part of it.
@@ -47,7 +47,10 @@ fn entries(command: &Command, page: HelpPage) -> Vec<SummaryEntry> {
         let text = first_sentence(arg.get_help(), page);
         all.push(SummaryEntry { heading: "Arguments:", name: arg.to_string(), label: arg.to_string(), text });
     }
-    for arg in command.get_arguments().filter(is_own) {
+    let mut options = Vec::from_iter(command.get_arguments().filter(is_own));
+    // Those for experts come last.
+    options.sort_by_key(|arg| arg.get_help_heading().is_some());
+    for arg in options {
         let Some(long) = arg.get_long() else { continue };
         let short = arg.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
         let text = first_sentence(arg.get_help(), page);
@@ -57,7 +60,7 @@ fn entries(command: &Command, page: HelpPage) -> Vec<SummaryEntry> {
 }
 
 fn first_sentence(english: Option<&clap::builder::StyledStr>, page: HelpPage) -> String {
-    let text = page.local(&english.map(ToString::to_string).unwrap_or_default());
+    let text = page.local(words(english));
     let end_at = |end: &&str| Some(text.find(*end)? + if end.starts_with('…') { end.len() } else { 0 });
     let end = ENDS.iter().filter_map(end_at).min().unwrap_or(text.len());
     text[..end].trim_end().to_owned()

@@ -6,6 +6,7 @@ use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
+use zoneward_base::message::Text;
 use zoneward_console::assistant::computers::{ComputerInvitation, JoinProgress};
 use zoneward_console::assistant::{Fields, FormRetry, Visit, computers as pages, respond, untrimmed};
 use zoneward_http::api::Problem;
@@ -16,9 +17,10 @@ use zoneward_zone::device_records::DeviceRecords;
 
 use super::{AssistantDesk, AssistantResponse, MemorySecretFile, ask, begin, problem};
 use crate::cli::{CliCommand, JoinArgs, NodeCommand};
-use crate::commands::node::invite::{InviteHost, invite};
-use crate::commands::recover::rest::await_records;
-use crate::commands::{serving, up};
+use crate::commands::cluster::node::invite::{InviteHost, invite};
+use crate::commands::cluster::up;
+use crate::commands::daemon;
+use crate::commands::reading::recover::pending::await_records;
 use crate::output::warnings;
 
 /// The other computer may go offline before it sends its records.
@@ -157,7 +159,7 @@ async fn join(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
     if let Err(e) = InviteCode::find(&code) {
         return Ok(respond(
             &v,
-            pages::join(&v, &FormRetry::of(Fields::default(), Problem::value("/code", e.to_string()))),
+            pages::join(&v, &FormRetry::of(Fields::default(), Problem::value("/code", Text::of(&e)))),
         ));
     }
     let prepare = || *desk.computers.joining.lock() = Some(JoinProgress::default());
@@ -183,7 +185,7 @@ async fn join(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
 
 /// Waits for the first record of another computer. Only a daemon fetches records.
 fn await_others(desk: &AssistantDesk, me: NodeId) -> Result<(), Failure> {
-    if serving(&desk.g).is_some_and(|daemon| daemon.status().is_ok()) {
+    if daemon::status_if_answered(&desk.g).is_some() {
         await_records(&desk.home, RECORDS_WAIT, |all| all.0.keys().any(|id| *id != me))?;
     }
     Ok(())

@@ -5,17 +5,17 @@ use std::path::PathBuf;
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
-use zoneward_consensus::model::CheckpointKind;
 use zoneward_console::assistant::{Fields, FormRetry, Visit, first, respond, untrimmed};
 use zoneward_http::api::Problem;
 use zoneward_http::api::queries::setup::disks;
 use zoneward_http::console_auth::password;
+use zoneward_model::records::CheckpointKind;
 use zoneward_ops::backups::{self, BeginBackup};
 use zoneward_ops::errors::Failure;
-use zoneward_ops::init::{CreatedZone, InitRequest, usual};
 use zoneward_ops::targets::disks::AttachedDisk;
+use zoneward_ops::zone::init::{CreatedZone, InitRequest, usual};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sectors::keyfile::sealed_form;
+use zoneward_sectors::keys::keyfile::sealed_form;
 use zoneward_targets::Url;
 use zoneward_zone::device_records::LostItem;
 use zoneward_zone::init::TargetAccess;
@@ -84,7 +84,7 @@ fn init(desk: &AssistantDesk, disk: Option<&AttachedDisk>, has_rules: bool, pass
         has_rules: &|| has_rules,
         prepare: &|_| Ok(()),
     };
-    let CreatedZone { zone, ruled, .. } = zoneward_ops::init::init(&desk.home, &request, &out)?;
+    let CreatedZone { zone, ruled, .. } = zoneward_ops::zone::init::init(&desk.home, &request, &out)?;
     let named = zone.state().targets.values().next().map(|target| target.name.clone());
     drop(zone);
     ruled?;
@@ -161,7 +161,7 @@ fn add(desk: &AssistantDesk, folders: &[PathBuf]) -> Result<(), Failure> {
 /// Begins a backup of this computer's sources, but for those that are not back yet.
 pub fn back_up(desk: &AssistantDesk) -> Result<(), Failure> {
     let mut zone = open(&desk.g)?;
-    let rows = zoneward_ops::troubles::not_back_rows(&zone);
+    let rows = zoneward_ops::health::issues::not_back_rows(&zone);
     let waits =
         |id: &SourceId| rows.iter().any(|row| [LostItem::Content(*id), LostItem::Consent(*id)].contains(&row.item));
     let own = zone.state().sources.values().filter(|s| s.is_on(zone.node()) && !s.is_piped());
@@ -175,7 +175,7 @@ pub fn back_up(desk: &AssistantDesk) -> Result<(), Failure> {
         });
         // The folders are added in any case.
         if let Err(failure) = begun {
-            desk.g.out().warn(format!("the first backup waits for the next planned time: {}", failure.what));
+            desk.g.out().warn(t!("the first backup waits for the next planned time: {}", failure.what));
         }
     }
     Ok(())

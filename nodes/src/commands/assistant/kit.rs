@@ -1,13 +1,13 @@
-//! Shows the kit that lies in the home, and deletes it once some of its words were typed from the paper.
+//! Shows the kit that is in the state directory, and deletes it once some of its words were typed from the paper.
 
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{get, post};
 use zeroize::Zeroizing;
 use zoneward_console::assistant::{Fields, FormRetry, Page, Visit, kit, respond, server, untrimmed};
 use zoneward_http::api::Problem;
+use zoneward_ops::access::kit::{confirmation, word_in};
 use zoneward_ops::errors::Failure;
-use zoneward_ops::kit::{confirmation, word_in};
-use zoneward_sectors::keyfile::WORD_COUNT;
+use zoneward_sectors::keys::keyfile::WORD_COUNT;
 use zoneward_zone::home::Home;
 
 use super::{AssistantDesk, AssistantResponse, MemorySecretFile, ask, task};

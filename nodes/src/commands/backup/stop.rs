@@ -2,14 +2,13 @@
 
 use std::path::PathBuf;
 
-use zoneward_backup::work::foreground::tidy;
 use zoneward_ops::backups::{self, StopSelection};
 use zoneward_ops::errors::Failure;
 use zoneward_zone::Zone;
 
 use crate::cli::GlobalArgs;
-use crate::commands::operate;
 use crate::commands::source::find_source_ever;
+use crate::commands::{driver, operate};
 use crate::output::Out;
 
 /// Gives up the checkpoints that read the named sources. Without names: those of this device, and a prune.
@@ -19,14 +18,14 @@ pub fn stop(g: &GlobalArgs, out: Out, zone: &mut Zone, paths: &[PathBuf]) -> Res
     let which = if sources.is_empty() { StopSelection::Own } else { StopSelection::Sources(sources) };
     let mut stopped = Vec::new();
     for (checkpoint, seq) in operate(g, zone, |cx| backups::stop(cx, which))? {
-        out.say(format!("backup {seq} was given up; earlier backups are untouched"));
+        out.say(t!("backup {seq} was given up; earlier backups are untouched"));
         stopped.push(serde_json::json!({"id": checkpoint, "seq": seq}));
     }
     if stopped.is_empty() {
         let of = if paths.is_empty() { "this device" } else { "these sources" };
-        out.say(format!("no backup of {of} is being made"));
-    } else if !zone.has_workers() {
-        tidy(zone)?;
+        out.say(t!("no backup of {of:t} is being made"));
+    } else {
+        driver::of(g, zone).tidy(zone)?;
     }
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.backup-stop/1", "stopped": stopped}));
     Ok(0)

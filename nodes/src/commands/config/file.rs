@@ -15,12 +15,13 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use zeroize::Zeroizing;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, RequestFault, table};
-use zoneward_ops::stored_names::lower_scheme;
+use zoneward_ops::paths::stored_names::lower_scheme;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::text;
-use zoneward_targets::{Url, given_file};
+use zoneward_targets::{Url, input_file};
 
 use super::tables::{self, ConfigTable};
 
@@ -29,7 +30,7 @@ const FILE_LEN_MAX: u64 = 1 << 20;
 /// The line of a table that the file lacks.
 const NO_LINE: usize = 0;
 
-pub fn mistake(what: impl Into<String>) -> Failure {
+pub fn mistake(what: impl Into<Text>) -> Failure {
     Failure::new(table::BAD_SETTINGS_FILE, what)
 }
 
@@ -40,7 +41,7 @@ pub fn at_key(key: &str, failure: Failure) -> Failure {
 
 /// The value of a key.
 #[derive(Clone)]
-pub struct Given {
+pub struct SettingValue {
     pub line: usize,
     pub texts: Vec<String>,
     pub is_list: bool,
@@ -51,7 +52,7 @@ pub struct Given {
 pub struct ConfigEntry {
     pub table: &'static ConfigTable,
     pub line: usize,
-    pub values: BTreeMap<String, Given>,
+    pub values: BTreeMap<String, SettingValue>,
     /// Keys that go back to an initial value for which the command has no spelling.
     pub resets: Vec<&'static str>,
 }
@@ -81,13 +82,13 @@ impl ConfigEntry {
     /// Refuses an empty list where the zone would take it for "all".
     pub fn refuse_empty(&self, key: &str) -> Result<(), Failure> {
         if self.has(key) && self.texts(key).is_empty() {
-            return Err(at_key(key, mistake(format!("the list of {key} is empty"))));
+            return Err(at_key(key, mistake(t!("the list of {key} is empty"))));
         }
         Ok(())
     }
 
     pub fn set(&mut self, key: &str, texts: Vec<String>) {
-        self.values.insert(key.to_owned(), Given { line: self.line, texts, is_list: false });
+        self.values.insert(key.to_owned(), SettingValue { line: self.line, texts, is_list: false });
     }
 
     pub fn remove(&mut self, key: &str) {
@@ -119,16 +120,18 @@ impl ConfigEntry {
             "excludes" | "nodes" | "sources" | "targets" => field.trim_end_matches('s'),
             other => other.trim_end_matches("-seconds"),
         };
-        let words = Vec::from_iter(failure.what.split(' '));
+        let words = Vec::from_iter(failure.what.english().split(' '));
         let by_option = self.values.iter().find(|(key, _)| words.contains(&format!("--{key}").as_str()));
-        let is_quoted = |given: &&Given| given.texts.iter().any(|text| failure.what.contains(&format!("{text:?}")));
+        let is_quoted = |given: &&SettingValue| {
+            given.texts.iter().any(|text| failure.what.english().contains(&format!("{text:?}")))
+        };
         let given = by_option.map(|(_, given)| given).or(self.values.get(key));
         given.or_else(|| self.values.values().find(is_quoted)).map_or(self.line, |given| given.line)
     }
 }
 
 pub fn lacks(key: &str) -> Failure {
-    mistake(format!("this table needs the key {key}"))
+    mistake(t!("this table needs the key {key}"))
 }
 
 #[derive(Default)]
@@ -161,7 +164,7 @@ pub fn variable_in(text: &str) -> Option<&str> {
 fn variable(name: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
     match std::env::var_os(name) {
         Some(value) if !value.is_empty() => Ok(Zeroizing::new(value.into_vec())),
-        _ => Err(mistake(format!("the variable {name} is not set, or empty"))),
+        _ => Err(mistake(t!("the variable {name} is not set, or empty"))),
     }
 }
 
@@ -169,17 +172,17 @@ impl SettingsFile {
     /// Reads a file, or the variable of `env:NAME`.
     pub fn read(place: &Path) -> Result<Self, Failure> {
         let name = place.display().to_string();
-        let unusable = |why: String| mistake(format!("the settings file {name} cannot be used")).why(why);
-        let path = std::path::absolute(place).map_err(|e| unusable(e.to_string()))?;
+        let unusable = |why: Text| mistake(t!("the settings file {name} cannot be used")).why(why);
+        let path = std::path::absolute(place).map_err(|e| unusable(Text::of(&e)))?;
         let bytes = match variable_in(&name) {
             Some(name) => variable(name)?,
-            None => given_file::read(place, FILE_LEN_MAX).map_err(|e| unusable(e.to_string()))?,
+            None => input_file::read(place, FILE_LEN_MAX).map_err(|e| unusable(Text::of(&e)))?,
         };
-        let text = text::decode(&bytes).map_err(|e| unusable(e.to_string()))?;
+        let text = text::decode(&bytes).map_err(|e| unusable(Text::of(e)))?;
         let folder = path.parent().unwrap_or(&path).to_owned();
         let file = Self::parse(name.clone(), folder, &text)?;
         if file.entries.iter().all(|entry| entry.own_line().is_none()) {
-            return Err(unusable("it has no table".into()).help("zoneward config export prints a file to begin with"));
+            return Err(unusable(t!("it has no table")).help("zoneward config export prints a file to begin with"));
         }
         Ok(file)
     }
@@ -190,14 +193,14 @@ impl SettingsFile {
         let root = DeTable::parse(text).map_err(|e| {
             // The parser's own picture of the line is left out: a person may have put a secret there.
             let line = lines.at(e.span().unwrap_or_default().start);
-            file.at_line(line, mistake("this is no TOML").why(e.message()))
+            file.at_line(line, mistake("this is no TOML").why(Text::plain(e.message())))
         })?;
         let root = root.get_ref();
         for name in root.keys() {
             if tables::ALL.iter().all(|table| *name.get_ref() != table.name) {
                 let known = tables::ALL.map(|table| table.name).join(", ");
-                let failure = mistake(format!("there is no table {:?}", name.get_ref()));
-                return Err(file.at_line(lines.of(name), failure.help(format!("the tables are {known}"))));
+                let failure = mistake(t!("there is no table {:?}", name.get_ref()));
+                return Err(file.at_line(lines.of(name), failure.help(t!("the tables are {known}"))));
             }
         }
         for table in tables::ALL {
@@ -221,7 +224,7 @@ impl SettingsFile {
         lines: &Lines,
     ) -> Result<Vec<ConfigEntry>, Failure> {
         let header = table.header();
-        let misshapen = |line| self.at_line(line, mistake(format!("write this table as {header}")));
+        let misshapen = |line| self.at_line(line, mistake(t!("write this table as {header}")));
         let items = match value.get_ref() {
             DeValue::Array(items) if table.is_list => &items[..],
             DeValue::Table(_) if !table.is_list => std::slice::from_ref(value),
@@ -239,9 +242,9 @@ impl SettingsFile {
                     single => text_of(single).map(|text| vec![text]),
                 };
                 let Some(texts) = texts else {
-                    return Err(self.at_line(line, mistake(format!("{key} takes no table, and no list of lists"))));
+                    return Err(self.at_line(line, mistake(t!("{key} takes no table, and no list of lists"))));
                 };
-                values.insert(key, Given { line, texts, is_list: value.get_ref().is_array() });
+                values.insert(key, SettingValue { line, texts, is_list: value.get_ref().is_array() });
             }
             entries.push(ConfigEntry { table, line: lines.of(item), values, resets: Vec::new() });
         }
@@ -254,7 +257,7 @@ impl SettingsFile {
     }
 
     fn at_line(&self, line: usize, failure: Failure) -> Failure {
-        Failure { what: format!("{}, line {line}: {}", self.name, failure.what), ..failure }
+        Failure { what: t!("{}, line {line}: {}", self.name, failure.what), ..failure }
     }
 
     /// Adds the file's name and the line to a failure of this entry.
@@ -278,7 +281,7 @@ impl SettingsFile {
         if Url::has_scheme(text) {
             return Ok(());
         }
-        Url::check_path(text, &self.folder).map_err(|e| mistake("this path cannot be used").why(e.to_string()))
+        Url::check_path(text, &self.folder).map_err(|e| mistake("this path cannot be used").why(Text::of(&e)))
     }
 
     /// A path of the file, made absolute. A URL or `KIND://NAME` stays as it is.
@@ -300,7 +303,7 @@ impl SettingsFile {
         match std::env::var_os("CREDENTIALS_DIRECTORY") {
             Some(folder) if !folder.is_empty() => Ok(Path::new(&folder).join(name)),
             _ => Err(mistake("systemd has given this command no credentials")
-                .help(format!("add this to its unit: LoadCredential={name}:FILE"))),
+                .help(t!("add this to its unit: LoadCredential={name}:FILE"))),
         }
     }
 
@@ -311,7 +314,7 @@ impl SettingsFile {
             file.set_permissions(Permissions::from_mode(0o600))?;
             file.write_all(secret).map(|()| file)
         };
-        let file = make().map_err(|e| mistake("a secret cannot be held in memory").why(e.to_string()))?;
+        let file = make().map_err(|e| mistake("a secret cannot be held in memory").why(Text::of(&e)))?;
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         self.secrets.borrow_mut().push(file);
         Ok(path.into())

@@ -9,10 +9,12 @@ use clap::builder::{BoolishValueParser, TypedValueParser};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, Command, FromArgMatches};
 use serde_json::{Map, Value, json};
+use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
 
 use super::file::{ConfigEntry, SettingsFile, at_key, lacks, mistake};
 use super::tables::{self, ConfigTable};
+use crate::cli::help::mistakes;
 
 /// The key that chooses among the subcommands of a table.
 pub const KIND: &str = "kind";
@@ -65,7 +67,7 @@ fn words(command: &Command, entry: &ConfigEntry, file: Option<&SettingsFile>) ->
         let kind = entry.required(KIND)?.to_lowercase();
         chosen = command.find_subcommand(&kind).ok_or_else(|| {
             let known = Vec::from_iter(command.get_subcommands().map(Command::get_name)).join(", ");
-            at_key(KIND, mistake(format!("there is no kind {kind:?}")).help(format!("the kinds are {known}")))
+            at_key(KIND, mistake(t!("there is no kind {kind:?}")).help(t!("the kinds are {known}")))
         })?;
         words.push(kind.into());
     }
@@ -75,11 +77,11 @@ fn words(command: &Command, entry: &ConfigEntry, file: Option<&SettingsFile>) ->
         }
         let Some(arg) = keys(chosen).find(|arg| key_of(arg) == key) else {
             let known = Vec::from_iter(keys(chosen).map(key_of)).join(", ");
-            let failure = mistake(format!("this table has no key {key:?}")).help(format!("its keys are {known}"));
+            let failure = mistake(t!("this table has no key {key:?}")).help(t!("its keys are {known}"));
             return Err(at_key(key, failure));
         };
         if given.is_list && !is_list(arg) {
-            return Err(at_key(key, mistake(format!("{key} takes one value, and no list"))));
+            return Err(at_key(key, mistake(t!("{key} takes one value, and no list"))));
         }
         for text in &given.texts {
             words.extend(word(arg, text, file).map_err(|failure| at_key(key, failure))?);
@@ -102,7 +104,7 @@ fn word(arg: &Arg, text: &str, file: Option<&SettingsFile>) -> Result<Option<OsS
     let key = key_of(arg);
     let mut word = OsString::from(format!("--{key}"));
     if !arg.get_action().takes_values() {
-        return Ok(switch(text).ok_or_else(|| mistake(format!("{key} takes true or false")))?.then_some(word));
+        return Ok(switch(text).ok_or_else(|| mistake(t!("{key} takes true or false")))?.then_some(word));
     }
     word.push("=");
     match file {
@@ -120,11 +122,8 @@ fn refused(e: &clap::Error) -> Failure {
     if e.kind() == ErrorKind::MissingRequiredArgument {
         return lacks(&key);
     }
-    let text = e.to_string();
-    let mut lines = text.trim_start_matches("error: ").lines().map(str::trim).take_while(|line| !line.is_empty());
-    let failure = mistake(lines.next().unwrap_or_default());
-    let rest = Vec::from_iter(lines).join(", ");
-    at_key(&key, if rest.is_empty() { failure } else { failure.why(rest) })
+    let failure = mistake(mistakes::what(e).unwrap_or_else(|| Text::of(e.kind())));
+    at_key(&key, mistakes::choices(e).into_iter().fold(failure, Failure::why))
 }
 
 /// Checks the keys and values of an entry, and reads no secret. A missing key may be a secret that the zone has.

@@ -8,17 +8,18 @@
 use std::collections::BTreeSet;
 
 use clap::FromArgMatches;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
 use zoneward_http::console_auth::browsers::Browsers;
+use zoneward_model::records::State;
 use zoneward_ops::OpOutcome;
-use zoneward_ops::channels::delivery_state::DeliveryState;
 use zoneward_ops::errors::Failure;
+use zoneward_ops::notifications::channels::delivery_state::DeliveryState;
 use zoneward_ops::retention::OwnerKeyPrompt;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{HomeFile, files};
-use zoneward_zone::rehearsal::Rehearsal;
+use zoneward_zone::state::dry_run::DryRunDepth;
 
 use super::file::{ConfigEntry, SettingsFile, mistake};
 use super::previous::PreviousVersion;
@@ -37,7 +38,7 @@ pub struct ConfigPlan {
     pub only_in_zone: Vec<Extra>,
     pub waiting: Vec<Waiting>,
     /// A message for each setting that is gone from the file, and stays because a reset could cost backups.
-    pub not_reset: Vec<String>,
+    pub not_reset: Vec<Text>,
     /// The hashes of the tables that were left out, because they have not changed.
     pub unchanged: BTreeSet<Digest>,
     /// Whether all that is gone from the file was considered for a reset.
@@ -80,7 +81,7 @@ pub struct Extra {
 /// A table that this device cannot apply now.
 pub struct Waiting {
     pub entry: ConfigEntry,
-    pub why: String,
+    pub why: Text,
 }
 
 /// A file, and who applies it.
@@ -92,7 +93,7 @@ pub struct Applier<'a> {
     pub owner: Option<OwnerKeyPrompt<'a>>,
 }
 
-/// The hashes of the tables that were applied in this home.
+/// The hashes of the tables that were applied in this state directory.
 pub fn applied_tables(home: &std::path::Path) -> HomeFile<BTreeSet<Digest>> {
     HomeFile::of(&files::APPLIED_TABLES, home)
 }
@@ -101,7 +102,7 @@ impl Applier<'_> {
     /// Finds the changes, and changes nothing.
     pub fn plan(self, zone: &mut Zone, scope: PlanScope<'_>) -> Result<ConfigPlan, Failure> {
         zone.confirm()?;
-        zone.rehearse(Rehearsal::Offline, |zone| {
+        zone.rehearse(DryRunDepth::Offline, |zone| {
             let mut session = ConfigSession::new(self, zone)?;
             if let PlanScope::Edits { applied, previous } = scope {
                 return reset::plan_edits(&mut session, applied, previous);
@@ -122,7 +123,7 @@ impl Applier<'_> {
 
     /// Fails if a step needs a server, a disk or a login that does not work.
     pub fn try_out(self, zone: &mut Zone, plan: &ConfigPlan) -> Result<(), Failure> {
-        zone.rehearse(Rehearsal::Online, |zone| {
+        zone.rehearse(DryRunDepth::Online, |zone| {
             let mut session = ConfigSession::new(self, zone)?;
             for step in &plan.steps {
                 session.take(step)?;
@@ -137,7 +138,7 @@ impl Applier<'_> {
         for (done, step) in plan.steps.iter().enumerate() {
             if let Err(failure) = session.take(step) {
                 let all = plan.steps.len();
-                self.g.out().warn(format!("only {done} of {all} changes were made. Applying again makes the rest"));
+                self.g.out().warn(t!("only {done} of {all} changes were made. Applying again makes the rest"));
                 return Err(failure);
             }
             show(step);
@@ -199,7 +200,7 @@ impl<'a> ConfigSession<'a> {
     }
 
     pub fn is_offline(&self) -> bool {
-        self.zone.rehearsal() == Some(Rehearsal::Offline)
+        self.zone.rehearsal() == Some(DryRunDepth::Offline)
     }
 
     pub fn parse<T: FromArgMatches>(&self, entry: &ConfigEntry) -> Result<T, Failure> {
@@ -317,7 +318,7 @@ impl<'a> ConfigSession<'a> {
     }
 
     fn take(&mut self, step: &ConfigStep) -> Result<(), Failure> {
-        if zoneward_ops::interrupt::is_set() {
+        if zoneward_ops::process::interrupt::is_set() {
             return Err(ZoneError::Interrupted.into());
         }
         let taken = match &step.action {

@@ -3,7 +3,7 @@
 //! records.
 
 use serde_json::Value;
-use zoneward_ops::units::span;
+use zoneward_ops::text::units::span;
 use zoneward_sectors::crypto::sha256;
 
 use super::tables::ConfigTable;
@@ -126,7 +126,7 @@ impl ConfigRecord {
     }
 
     /// Sets a value that a rehearsal cannot store.
-    pub fn foretell(&mut self, key: &str, value: impl Into<Value>) {
+    pub fn predict(&mut self, key: &str, value: impl Into<Value>) {
         if let Some(setting) = self.settings.iter_mut().find(|setting| setting.key == key) {
             setting.value = value.into();
         }
@@ -202,6 +202,6 @@ pub fn size(bytes: u64) -> String {
 pub fn time(seconds: impl Into<u64>) -> String {
     match seconds.into() {
         0 => "never".to_owned(),
-        seconds => span(seconds).replace(' ', ""),
+        seconds => span(seconds).english().replace(' ', ""),
     }
 }

@@ -1,15 +1,16 @@
 //! When a daemon starts from its file, a table or key that the previous version of the file had, and that is gone, is
 //! removed or reset. Settings from the console and from commands stay.
 //!
-//! Nobody watches such a start. So a reset never deletes backups, empties a target, widens a source's targets or makes a
-//! write-only source readable. Such a setting stays, and the log says so.
+//! Nobody watches such a start. So a reset never deletes backups, empties a target, widens a source's targets or makes
+//! a write-only source readable. Such a setting stays, and the log says so.
 
 use std::collections::BTreeSet;
 
+use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::units::parse_time;
+use zoneward_ops::text::units::parse_time;
 use zoneward_sectors::ids::{Digest, SourceId};
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use super::file::ConfigEntry;
 use super::plan::{ConfigPlan, ConfigSession, keys_not_in};
@@ -56,7 +57,7 @@ fn keys_to_reset(
     entry: &ConfigEntry,
     record: &ConfigRecord,
     earlier: &AppliedTable,
-    not_reset: &mut Vec<String>,
+    not_reset: &mut Vec<Text>,
 ) -> Vec<&'static str> {
     let is_deleted = |setting: &Setting| !entry.has(setting.key) && earlier.made(setting);
     let is_rule = |key: &str| key.starts_with("keep-") && key != "keep-moments";
@@ -157,8 +158,8 @@ fn label(table: &ConfigTable, record: &ConfigRecord) -> String {
     format!("{} {}", table.header(), record.name).trim_end().to_owned()
 }
 
-fn stays(what: &str) -> String {
-    format!(
+fn stays(what: &str) -> Text {
+    t!(
         "{what} is no longer in the settings file, but stays in force, because a reset could delete or expose backups. To \
          reset it: zoneward config apply --remove FILE"
     )

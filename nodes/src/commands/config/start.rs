@@ -1,28 +1,31 @@
 //! A container has nobody who types `init`, and it restarts without being asked. So `up --config` makes the zone at the
-//! first start. Later it applies only the tables that a person has edited, and resets what they have deleted (decision 0467).
+//! first start. Later it applies only the tables that a person has edited, and resets what they have deleted (decision
+//! 0467).
 //!
-//! An empty home does not prove that the zone is new: its volume may be lost. So the targets are asked first.
+//! An empty state directory does not prove that the zone is new: its volume may be lost. So the targets are asked
+//! first.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use zeroize::Zeroizing;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, table, typed};
-use zoneward_ops::homes::holds_zone;
-use zoneward_ops::init::{InitRequest, init};
-use zoneward_ops::machine::host_name;
+use zoneward_ops::process::machine::host_name;
+use zoneward_ops::process::state_dirs::holds_zone;
 use zoneward_ops::schedules;
 use zoneward_ops::targets::{self, TargetChange};
+use zoneward_ops::zone::init::{InitRequest, init};
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::ids::{Digest, TargetId, hex};
-use zoneward_sectors::keyfile::OwnerKeyFile;
-use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
+use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
 use zoneward_zone::init::{NewZone, TargetAccess, never_used};
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use super::file::{ConfigEntry, SettingsFile, at_key, mistake};
 use super::plan::{Applier, ConfigPlan, PlanScope, applied_tables};
@@ -30,10 +33,11 @@ use super::previous::PreviousVersion;
 use super::tables::zone::ZoneEntry;
 use super::{keys, show_step, show_waiting, tables};
 use crate::cli::GlobalArgs;
+use crate::commands::access::keys::VARIABLE;
+use crate::commands::cluster::node::client_failed;
+use crate::commands::health::notify;
 use crate::commands::init::{new_zone, tell_of_kit};
-use crate::commands::keys::VARIABLE;
-use crate::commands::node::client_failed;
-use crate::commands::{notify, open, operate};
+use crate::commands::{open, operate};
 use crate::daemon::client::DaemonClient;
 use crate::output::{Out, tell};
 use crate::passphrase;
@@ -91,7 +95,7 @@ pub(super) fn make_zone(
         prepare: &prepare,
     };
     let mut made = init(home, &request, &out)?;
-    out.say(format!("zone {} made in {}", request.zone.name, home.display()));
+    out.say(t!("zone {} made in {}", request.zone.name, home.display()));
     tell_of_kit(out, &made.kit);
     let zone = &mut made.zone;
     let plan = applier
@@ -110,22 +114,21 @@ fn unused_place(file: &SettingsFile, entry: &ConfigEntry) -> Result<TargetAccess
     }
     let url = place.url.to_string();
     let help = if never_used(&*target).map_err(ZoneError::from)? {
-        "that zone has made no backup, so nothing can be recovered. Empty the target, and destroy that zone's kit"
-            .into()
+        t!("that zone has made no backup, so nothing can be recovered. Empty the target, and destroy that zone's kit")
     } else {
-        format!(
+        t!(
             "if no device of that zone is left: zoneward recover --target {}. Otherwise: zoneward join. For a container, docs/compose.md has the steps",
             typed(&url)
         )
     };
-    let failure = Failure::new(table::ZONE_ON_TARGET, format!("{url} holds a zone already, so no new one is made"));
+    let failure = Failure::new(table::ZONE_ON_TARGET, t!("{url} holds a zone already, so no new one is made"));
     Err(at_key("url", failure.why("this home is empty, so it may have been lost").help(help)))
 }
 
 /// A disk that is not mounted looks empty, so a kit may be the only sign of a zone.
 fn refuse_old_kit(kit: Option<&Path>) -> Result<(), Failure> {
     let Some(path) = kit.filter(|path| path.is_file()) else { return Ok(()) };
-    let what = format!("the recovery kit is not written over {}", path.display());
+    let what = t!("the recovery kit is not written over {}", path.display());
     let failure =
         Failure::new(table::KIT_WOULD_OVERWRITE, what).why("this home is empty, so it may have been lost").help(
             "mount the disk of its target, and start again to see how to recover. For a new zone, move that file away",
@@ -171,17 +174,18 @@ fn drop_initial_schedules(g: &GlobalArgs, zone: &mut Zone, file: &SettingsFile) 
 
 /// Whoever makes a zone is its owner.
 fn owner_keys(zone: &Zone, passphrase: &str) -> Result<OwnerKeys, Failure> {
-    let unusable = |why: String| {
+    let unusable = |why: Text| {
         let path = zone.home.owner_key();
-        Failure::new(table::KEY_FILE_UNUSABLE, format!("{} cannot be read", path.display())).why(why)
+        Failure::new(table::KEY_FILE_UNUSABLE, t!("{} cannot be read", path.display())).why(why)
     };
-    let bytes = files::OWNER_KEY.read(zone.home.dir()).map_err(|e| unusable(e.to_string()))?;
-    let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| unusable(e.to_string()))?;
-    file.open_with_passphrase(passphrase).map_err(|e| unusable(e.to_string()))
+    let bytes = files::OWNER_KEY.read(zone.home.dir()).map_err(|e| unusable(Text::of(&e)))?;
+    let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| unusable(Text::of(&e)))?;
+    file.open_with_passphrase(passphrase).map_err(|e| unusable(Text::of(&e)))
 }
 
-/// The part of `up --config`. Only a home without a zone can fail here: backups must go on despite a mistake in the file.
-pub(in crate::commands) fn follow(g: &GlobalArgs, home: &Path, place: &Path) -> Result<(), Failure> {
+/// The part of `up --config`. Only a state directory without a zone can fail here: backups must go on despite a mistake
+/// in the file.
+pub(crate) fn follow(g: &GlobalArgs, home: &Path, place: &Path) -> Result<(), Failure> {
     let out = g.out();
     if holds_zone(home) == Some(false) {
         let file = SettingsFile::read(place)?;
@@ -204,7 +208,7 @@ pub(in crate::commands) fn follow(g: &GlobalArgs, home: &Path, place: &Path) -> 
         .name("settings".into())
         .spawn(work)
         .map(drop)
-        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))
+        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(Text::of(&e)))
 }
 
 /// The same file may be on all devices, and only one of them is to make the zone.
@@ -213,7 +217,7 @@ fn refuse_other_device(file: &SettingsFile) -> Result<(), Failure> {
     let here = host_name();
     match entry.text("node") {
         Some(first) if !first.eq_ignore_ascii_case(&here) => {
-            let failure = Failure::new(table::NO_ZONE, format!("only {first} makes the zone, and this is {here}"));
+            let failure = Failure::new(table::NO_ZONE, t!("only {first} makes the zone, and this is {here}"));
             let help = "let this device in: zoneward join. To make the zone here, correct the key or the host name";
             Err(file.locate(entry, at_key("node", failure.help(help))))
         }
@@ -225,7 +229,7 @@ fn refuse_other_device(file: &SettingsFile) -> Result<(), Failure> {
 fn first_passphrase(g: &GlobalArgs) -> Result<Zeroizing<String>, Failure> {
     let file = g.passphrase_file.as_deref();
     if passphrase::is_given(file, VARIABLE) {
-        return passphrase::get_new(file, VARIABLE, "passphrase for the owner's keys");
+        return passphrase::get_new(file, VARIABLE, &t!("passphrase for the owner's keys"));
     }
     g.out().warn("no passphrase is given, so only the 24 words of the kit will open this zone. To add one later: zoneward key passphrase");
     Ok(Zeroizing::new(hex(&Secret32::random().0)))
@@ -292,6 +296,6 @@ fn await_majority(home: &Path) -> Result<(), Failure> {
 }
 
 fn tell_unapplied(out: Out, failure: &Failure) {
-    tell(&failure.to_string());
+    tell(Text::of(failure));
     out.warn("the settings file is not applied. The daemon goes on with the settings that the zone has");
 }

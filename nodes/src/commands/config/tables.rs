@@ -17,11 +17,12 @@ pub mod zone;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Command;
-use zoneward_consensus::devices::{AmbiguousPath, labelled, split};
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::path_clashes::{AmbiguousPath, labelled, split};
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::stored_names::as_stored;
-use zoneward_ops::units::show_path;
+use zoneward_ops::paths::stored_names::as_stored;
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_zone::device_records::{DeviceRecords, PrivateSettings};
 
@@ -45,7 +46,7 @@ pub struct ConfigTable {
     /// The record that an entry names, if the zone has it.
     pub find: fn(&ConfigSession, &ConfigEntry) -> Result<Option<ConfigRecord>, Failure>,
     /// Why this device cannot apply an entry now.
-    pub waits: fn(&ConfigSession, &ConfigEntry) -> Result<Option<String>, Failure>,
+    pub waits: fn(&ConfigSession, &ConfigEntry) -> Result<Option<Text>, Failure>,
     /// Calls the operations, and returns the record afterwards. A rehearsal foretells the parts that it cannot store.
     pub put: fn(&mut ConfigSession, &ConfigEntry) -> Result<ConfigRecord, Failure>,
     pub remove: Option<Remove>,
@@ -81,7 +82,7 @@ fn gone() -> Failure {
     Failure::new(table::CONFLICT, "the zone was changed meanwhile")
 }
 
-fn never_waits(_: &ConfigSession, _: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn never_waits(_: &ConfigSession, _: &ConfigEntry) -> Result<Option<Text>, Failure> {
     Ok(None)
 }
 
@@ -92,9 +93,9 @@ fn device(state: &State, name: &str) -> Option<NodeId> {
 }
 
 /// Why an entry waits, if one of the devices in its key `node` has not joined.
-fn waits_for_join(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits_for_join(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let absent = entry.texts("node").iter().find(|name| device(session.state(), name).is_none());
-    Ok(absent.map(|name| format!("no device is called {name:?} yet")))
+    Ok(absent.map(|name| t!("no device is called {name:?} yet")))
 }
 
 /// Whether a table of this kind names a device that the zone lacks.
@@ -117,10 +118,10 @@ fn is_own(session: &ConfigSession, entry: &ConfigEntry) -> bool {
 }
 
 /// Why an entry waits that only its own device can apply.
-fn waits_for_own_device(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits_for_own_device(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     match device_of(session, entry) {
         Some(id) if id == session.me() => Ok(None),
-        Some(id) => Ok(Some(format!("only {} applies it", session.state().label(id)))),
+        Some(id) => Ok(Some(t!("only {} applies it", session.state().label(id)))),
         None => waits_for_join(session, entry),
     }
 }
@@ -168,15 +169,15 @@ fn source(session: &ConfigSession, text: &str) -> Result<Option<SourceId>, Failu
     if sources::is_in_file(session, &path) {
         return Ok(None);
     }
-    Err(at_key("source", zoneward_ops::source_paths::no_source(text)))
+    Err(at_key("source", zoneward_ops::paths::source_paths::no_source(text)))
 }
 
 /// Why an entry waits, if one of these sources does.
-fn waits_for_sources(session: &ConfigSession, names: &[String]) -> Result<Option<String>, Failure> {
+fn waits_for_sources(session: &ConfigSession, names: &[String]) -> Result<Option<Text>, Failure> {
     let mut why = None;
     for name in names {
         if source(session, name)?.is_none() {
-            why = Some(format!("{name} is no source yet"));
+            why = Some(t!("{name} is no source yet"));
         }
     }
     Ok(why)
@@ -205,7 +206,7 @@ pub fn warn_of_export(session: &ConfigSession, out: Out) -> Result<(), Failure> 
         let has_mirror = state.sources.values().any(|source| source.mirrors.folders.contains_key(&id));
         let has_own = has_mirror || settings.as_ref().is_some_and(|settings| settings.has_people);
         if has_own && (settings.is_none() || !session.zone.has_owner_keys()) {
-            out.warn(format!(
+            out.warn(t!(
                 "{} keeps its people and the settings of its mirrors to itself. To get them too, add --with-owner-key, or export there",
                 state.label(id)
             ));
@@ -214,9 +215,9 @@ pub fn warn_of_export(session: &ConfigSession, out: Out) -> Result<(), Failure> 
     for source in state.sources.values() {
         let path = show_path(&source.path);
         if str::from_utf8(&source.path).is_err() {
-            out.warn(format!("{path} is left out, because TOML takes only UTF-8"));
+            out.warn(t!("{path} is left out, because TOML takes only UTF-8"));
         } else if !sources::is_allowed(session, source)? {
-            out.warn(format!("{path} is not allowed on this device. Read its table before you apply the file here"));
+            out.warn(t!("{path} is not allowed on this device. Read its table before you apply the file here"));
         }
     }
     Ok(())

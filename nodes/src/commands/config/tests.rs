@@ -1,14 +1,17 @@
-//! No setting can be forgotten in the file, and each mistake has its line. `tests/it/config.rs` checks that an export has
-//! each key.
+//! No setting can be forgotten in the file, and each mistake has its line. `tests/it/config.rs` checks that an export
+//! has each key.
 
 use std::collections::BTreeSet;
 
 use clap::{Command, CommandFactory};
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
-use zoneward_consensus::{audits, bucket_store, mirrors, model, names, policy, reading, retention_rules, terms};
 use zoneward_http::console_auth::people::Profile;
-use zoneward_ops::channels::{Channel, Chat, Mail, WebEndpoint};
+use zoneward_model::health::{audits, quotas};
+use zoneward_model::records::{self, bucket_store, policy};
+use zoneward_model::retention::retention_policy;
+use zoneward_model::sources::{consistency, mirrors, names};
+use zoneward_ops::notifications::channels::{Channel, Chat, Mail, WebEndpoint};
 use zoneward_zone::home::mirrors::MirrorSettings;
 
 use super::file::SettingsFile;
@@ -25,7 +28,7 @@ fn keys_of(name: &str) -> BTreeSet<String> {
 
 /// The commands that set something: each with its table, and with those of its options that are no keys.
 const COMMANDS: [(&str, &str, &str); 17] = [
-    ("init", "zone", "target credentials-file retention passphrase-on-targets"),
+    ("init", "zone", "target credentials-file retention passphrase-on-targets node-name"),
     ("target add", "target", ""),
     ("target set", "target", "target"),
     ("target credentials", "target", "target"),
@@ -117,13 +120,13 @@ fn has_fields<T: DeserializeOwned>(table: &str, settings: &str, others: &str) {
 #[test]
 fn every_stored_field_is_a_key_or_known_as_none() {
     // Devices, tokens and users are made by commands that hand out secrets. docs/config.md names them.
-    has_fields::<model::State>(
+    has_fields::<records::State>(
         "zone",
         "",
         "zone nodes targets sources former checkpoints layers sectors copies head invites tokens users leases policy \
          revision next_seq last_time_ms changes",
     );
-    has_fields::<model::ZoneRecord>(
+    has_fields::<records::ZoneRecord>(
         "zone",
         "name sector_min_log2=sector-min zstd_level=compression",
         "id created_ms owner_fingerprint owner_public owner_sign_public sector_max_log2 secret_epoch secret_check \
@@ -131,23 +134,23 @@ fn every_stored_field_is_a_key_or_known_as_none() {
          former_nodes parallel separate roster cut_off mandates awaited overtaken departure reunion journals alarms \
          parts_due given_up feature_level awaits_upgrade",
     );
-    has_fields::<model::TargetRecord>(
+    has_fields::<records::TargetRecord>(
         "target",
         "name url domain paused=pause credentials=credentials-file swap_s=swap-every",
         "id alias added_ms leaving owner_key_hash pointer shown misshown reached_by terms audit_ledger unreferenced",
     );
-    has_fields::<terms::Terms>(
+    has_fields::<quotas::TargetTerms>(
         "target",
         "price paid_until_ms=paid-until quota_bytes=quota in_return audit_bytes=audit-budget",
         "",
     );
-    has_fields::<model::Source>(
+    has_fields::<records::Source>(
         "source",
         "path priority copies targets=target excludes=exclude exclude_caches one_file_system nodes=node write_only \
          continuous drills=auto-drill expect_every_s=expect-every",
         "id added_ms grounds last_entries reading drill mirrors fed_ms taken_ms",
     );
-    has_fields::<reading::ReadOptions>(
+    has_fields::<consistency::ReadOptions>(
         "source",
         "before after limit_s=hook-limit snapshot snapshot_command command from password_file drill \
          credentials=credentials-file",
@@ -158,7 +161,7 @@ fn every_stored_field_is_a_key_or_known_as_none() {
         "auto_prune=prune keep_moments_s=keep-moments grace_s=grace",
         "schedules conditions pause limits audits names retention former maintenance store",
     );
-    has_fields::<retention_rules::RetentionRules>(
+    has_fields::<retention_policy::RetentionPolicy>(
         "retention",
         "last=keep-last hourly=keep-hourly daily=keep-daily weekly=keep-weekly monthly=keep-monthly yearly=keep-yearly \
          within_s=keep-within tags=keep-tag",

@@ -5,10 +5,11 @@
 
 use std::ffi::OsStr;
 
+use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::escape::one_line;
 use zoneward_ops::sources::consent::{self, AllowRequest};
-use zoneward_ops::units::{show_path, shown};
+use zoneward_ops::text::escape::one_line;
+use zoneward_ops::text::units::{show_path, shown};
 use zoneward_zone::Zone;
 use zoneward_zone::home::real;
 
@@ -18,7 +19,7 @@ use crate::commands::operate;
 use crate::output::Out;
 
 /// Allows a source with its commands, or a folder that is no source yet.
-pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
+pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> Result<Text, Failure> {
     let folder = std::fs::canonicalize(text).ok();
     let source = match find_source(zone, text) {
         Err(e) if folder.is_none() => return Err(e),
@@ -28,17 +29,17 @@ pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> 
     let mut said = Vec::new();
     if let Some(path) = allowed.path {
         // A person must see where a link leads.
-        said.push(format!("the zone may back up {} on this device, with all below it", shown(&real(&path))));
+        said.push(t!("the zone may back up {} on this device, with all below it", shown(&real(&path))));
     }
     if allowed.commands
         && let Some(id) = source
         && let Some(s) = zone.state().sources.get(&id)
     {
         for (what, text) in s.reading.access().chain(s.reading.commands()) {
-            out.say(format!("{what}: {}", one_line(text)));
+            out.say(t!("{what:t}: {}", one_line(text)));
         }
         let name = show_path(&zone.state().name_on(zone.node(), s));
-        said.push(format!("this device runs the commands of {name} as they are now"));
+        said.push(t!("this device runs the commands of {name} as they are now"));
     }
     let last = said.pop().unwrap_or_default();
     for line in &said {
@@ -48,8 +49,8 @@ pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> 
 }
 
 /// Takes a path off this device's list.
-pub(super) fn disallow(g: &GlobalArgs, zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
+pub(super) fn disallow(g: &GlobalArgs, zone: &mut Zone, text: &OsStr) -> Result<Text, Failure> {
     let source = find_source(zone, text).ok();
     let path = operate(g, zone, |cx| consent::disallow(cx, text.as_ref(), source))?;
-    Ok(format!("{} is off this device's list; its backups stay", shown(&path)))
+    Ok(t!("{} is off this device's list; its backups stay", shown(&path)))
 }

@@ -9,7 +9,8 @@ use zoneward_backup::copies::copy_sector::CopyProgress;
 use zoneward_backup::health::identify::identify_all;
 use zoneward_backup::journal::timeline::Timeline;
 use zoneward_backup::work::foreground::forget_keys;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::sources::{earlier_copies, forget_older_keys};
 use zoneward_sectors::ids::{SectorId, SourceId};
@@ -22,7 +23,7 @@ use crate::output::Out;
 use crate::progress::{Meter, ProgressDisplay};
 
 /// Has the zone forget the keys of what was stored before the source was write-only.
-pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
+pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> Result<Text, Failure> {
     let id = find_source(zone, text)?;
     operate(g, zone, |cx| forget_older_keys(cx, id))?;
     if !zone.has_workers() {
@@ -32,17 +33,15 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
     let copies = zone.state().sources.get(&id).map(|source| earlier_copies(zone, source)).unwrap_or_default();
     let Left { unread, waiting, shared } = left(zone.state(), id);
     let mut said = match (unread, waiting) {
-        (0, 0) if !copies.is_empty() => "the keys of its own backups are forgotten".to_owned(),
-        (0, 0) => "its keys are forgotten: only the owner's key opens its backups".to_owned(),
+        (0, 0) if !copies.is_empty() => t!("the keys of its own backups are forgotten"),
+        (0, 0) => t!("its keys are forgotten: only the owner's key opens its backups"),
         (0, _) => {
-            format!(
-                "{waiting} sectors keep their keys until their copies are made; then only the owner's key opens them"
-            )
+            t!("{waiting} sectors keep their keys until their copies are made; then only the owner's key opens them")
         }
-        _ if zone.has_workers() => format!(
+        _ if zone.has_workers() => t!(
             "{unread} sectors keep their keys until each of their copies was read once. The daemons do that now; zoneward status --all shows what is left"
         ),
-        _ => format!(
+        _ => t!(
             "{unread} sectors keep their keys until each of their copies was read once. Run this command again when all targets are there"
         ),
     };
@@ -51,7 +50,7 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
         said += &copy;
     }
     if shared > 0 {
-        said += &format!("; {shared} sectors stay readable, because a zone-readable source needs them");
+        said += &t!("; {shared} sectors stay readable, because a zone-readable source needs them");
     }
     if Timeline::read(zone).has_records_of(id) {
         said += "; ";
@@ -62,7 +61,7 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
 
 /// Reads the copies that have no stored id yet, with the progress shown.
 fn identify(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
-    let progress = Arc::new(CopyProgress { stop: zoneward_ops::interrupt::stop(), ..CopyProgress::default() });
+    let progress = Arc::new(CopyProgress { stop: zoneward_ops::process::interrupt::stop(), ..CopyProgress::default() });
     let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });
     let watched = progress.clone();
     let shown = ProgressDisplay::start(g, meter, move |m| {
@@ -73,10 +72,10 @@ fn identify(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
     drop(shown);
     let name = |id| zone.state().targets.get(&id).map_or("", |t| &t.name);
     for (target, why) in left.away {
-        out.warn(format!("the copies on target {} could not be read: {why}", name(target)));
+        out.warn(t!("the copies on target {} could not be read: {why}", name(target)));
     }
     for (target, why) in left.bad {
-        out.warn(format!("a copy on target {} is bad, and the next backup makes it anew: {why}", name(target)));
+        out.warn(t!("a copy on target {} is bad, and the next backup makes it anew: {why}", name(target)));
     }
     Ok(())
 }

@@ -1,14 +1,14 @@
 //! `source import`: one backup for each folder of another program's backups.
 
+use zoneward_base::message::Text;
 use zoneward_ops::OpOutcome;
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::sources::{self, import};
-use zoneward_ops::units::{local_time, plural, show_path, shown, utc_time};
+use zoneward_ops::text::units::{local_time, plural, show_path, shown, utc_time};
 use zoneward_zone::Zone;
 
 use super::request;
 use crate::cli::{DatesArg, GlobalArgs, ImportArgs, SourceArgs};
-use crate::columns::word;
 use crate::commands::{backup, operate};
 use crate::output::Out;
 
@@ -29,15 +29,15 @@ pub(super) fn import(g: &GlobalArgs, out: Out, mut zone: Zone, a: &ImportArgs) -
     let mut shown_series = 0;
     for old in &all {
         if series > 1 && !out.json && old.series != shown_series {
-            let heading = word(&format!("series {} of {series}", old.series));
+            let heading = crate::columns::listed(t!("series {} of {series}", old.series));
             out.answer(heading);
             shown_series = old.series;
         }
         let number = |zone: &Zone| import::stored(zone.state(), &name, old).map(|c| c.seq);
         let before = number(&zone);
         let whole = import::stored(zone.state(), &name, old).filter(|c| import::is_whole(c)).map(|c| c.seq);
-        let mark =
-            whole.map_or_else(String::new, |seq| format!("  {}", word(&format!("(backup {seq} has this date)"))));
+        let mark = whole
+            .map_or_else(Text::default, |seq| t!("  {}", crate::columns::listed(t!("(backup {seq} has this date)"))));
         if !out.json {
             out.answer(format!("{}  {}{mark}", local_time(old.taken_ms), shown(&old.folder)));
         }
@@ -71,12 +71,12 @@ pub(super) fn import(g: &GlobalArgs, out: Out, mut zone: Zone, a: &ImportArgs) -
         "schema": "zoneward.import/1", "name": show_path(&name), "applied": a.apply, "backups": Vec::from_iter(all.iter().map(row)),
     }));
     if series > 1 {
-        out.say(format!("these are {series} series, of other folders or computers. The rules count each by itself"));
+        out.say(t!("these are {series} series, of other folders or computers. The rules count each by itself"));
     }
     if !a.apply {
         out.say("nothing was stored. --apply stores them");
         return Ok(code);
     }
-    out.say(format!("{} moved in. To see them: zoneward checkpoints", plural(moved, "backup", "backups"),));
+    out.say(t!("{} moved in. To see them: zoneward checkpoints", plural(moved, "backup", "backups"),));
     Ok(code)
 }

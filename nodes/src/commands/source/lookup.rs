@@ -4,12 +4,12 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use zoneward_consensus::devices::AmbiguousPath;
-use zoneward_consensus::model::Source;
+use zoneward_model::records::Source;
+use zoneward_model::sources::path_clashes::AmbiguousPath;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::source_paths;
-use zoneward_ops::stored_names::typed;
-use zoneward_ops::units::show_path;
+use zoneward_ops::paths::source_paths;
+use zoneward_ops::paths::stored_names::typed;
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
 

@@ -1,10 +1,11 @@
 //! Prints the consequences of a change to a source.
 
-use zoneward_consensus::model::{Source, Standing, State};
-use zoneward_ops::escape::one_line;
+use zoneward_base::message::Text;
+use zoneward_model::records::{MemberState, Source, State};
+use zoneward_ops::i18n::next_commands;
 use zoneward_ops::sources::{ChangedSource, SourceNote};
-use zoneward_ops::units::show_path;
-use zoneward_ops::words::next;
+use zoneward_ops::text::escape::one_line;
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
 
@@ -16,20 +17,19 @@ pub(crate) fn tell_path(change: &ChangedSource) {
     for note in &change.notes {
         tell(&match note {
             SourceNote::HoldsTarget(target) => {
-                format!("note: {path} holds files of the target {target}: the zone's backups are left out")
+                t!("note: {path} holds files of the target {target}: the zone's backups are left out")
             }
             SourceNote::SameShare(whose) => {
-                format!("note: {whose}, on the same share. To let any device read it: --shared")
+                t!("note: {whose}, on the same share. To let any device read it: --shared")
             }
-            SourceNote::SamePath(whose) => format!("note: {whose} too. Each device's folder is backed up separately"),
+            SourceNote::SamePath(whose) => t!("note: {whose} too. Each device's folder is backed up separately"),
             SourceNote::NeedsDaemon { is_missing: true } => {
-                "note: changes are recorded only while a daemon runs, and none runs here. Start it: zoneward up".into()
+                t!("note: changes are recorded only while a daemon runs, and none runs here. Start it: zoneward up")
             }
             SourceNote::NeedsDaemon { .. } => {
-                "note: changes are recorded while the daemon of its device runs. That daemon makes a backup first"
-                    .into()
+                t!("note: changes are recorded while the daemon of its device runs. That daemon makes a backup first")
             }
-            SourceNote::Workload(text) | SourceNote::Choice(text) => format!("note: {text}"),
+            SourceNote::Workload(text) | SourceNote::Choice(text) => t!("note: {text}"),
         });
     }
 }
@@ -51,7 +51,7 @@ pub(super) fn tell_drills(state: &State, out: Out, change: &ChangedSource) {
 pub(crate) fn tell_patterns(change: &ChangedSource, is_try: bool) {
     let path = show_path(&change.source.path);
     for n in change.pattern_notes.texts(is_try) {
-        tell(&format!("warning: {path}: {n}"));
+        tell(t!("warning: {path}: {n}"));
     }
 }
 
@@ -63,14 +63,14 @@ pub(super) fn tell_dropped(state: &State, change: &ChangedSource) {
     let gone = state.nodes.keys().filter(|id| old.is_on(**id) && !new.is_on(**id));
     let gone: Vec<String> = gone.map(|id| state.label(*id)).collect();
     if !gone.is_empty() {
-        tell(&format!("note: {path}: no longer read by: {}", gone.join(", ")));
+        tell(t!("note: {path}: no longer read by: {}", Text::join(gone.iter(), ", ")));
     }
     for (_, text) in old.reading.commands().filter(|old| !new.reading.commands().any(|new| new == *old)) {
-        tell(&format!("note: {path}: this command no longer runs: {}", one_line(text)));
+        tell(t!("note: {path}: this command no longer runs: {}", one_line(text)));
     }
     let gone: Vec<&str> = old.excludes.iter().filter(|p| !new.excludes.contains(p)).map(String::as_str).collect();
     if !gone.is_empty() {
-        tell(&format!("note: {path}: no longer left out: {}", one_line(&gone.join(", "))));
+        tell(t!("note: {path}: no longer left out: {}", one_line(&gone.join(", "))));
     }
 }
 
@@ -85,9 +85,9 @@ pub(super) fn tell_write_only(state: &State, me: zoneward_sectors::ids::NodeId, 
         return;
     }
     match s.write_only {
-        true => out.say(format!(
+        true => out.say(t!(
             "the zone can still read its earlier backups. To end that: zoneward source forget-keys {}",
-            zoneward_ops::words::next::path(&state.full_name(s))
+            zoneward_ops::i18n::next_commands::path(&state.full_name(s))
         )),
         false => out.say("its earlier data stays as it is: only the owner's key opens it"),
     }
@@ -97,10 +97,13 @@ pub(super) fn tell_write_only(state: &State, me: zoneward_sectors::ids::NodeId, 
 pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
     let state = zone.state();
     if state.nodes.keys().any(|n| *n != zone.node() && state.can_read(*n, source)) {
-        out.say_elsewhere(format!(
-            "other devices that read it run these commands once they are allowed there: zoneward source allow {}",
-            zoneward_ops::words::next::path(&state.full_name(source))
-        ));
+        out.say(
+            t!(
+                "other devices that read it run these commands once they are allowed there: zoneward source allow {}",
+                zoneward_ops::i18n::next_commands::path(&state.full_name(source))
+            )
+            .elsewhere(),
+        );
     }
 }
 
@@ -108,15 +111,15 @@ pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
 pub(crate) fn tell_readers(zone: &Zone, out: Out, source: &Source, before: Option<&Source>) {
     let state = zone.state();
     let is_new = |id: NodeId| id != zone.node() && source.is_on(id) && !before.is_some_and(|s| s.is_on(id));
-    let others = state.nodes.values().filter(|n| n.standing != Standing::Witness && is_new(n.id));
+    let others = state.nodes.values().filter(|n| n.standing != MemberState::Witness && is_new(n.id));
     let others: Vec<String> = others.map(|n| state.label(n.id)).collect();
     if !others.is_empty() && source.workload().is_some() {
         tell_commands(zone, out, source);
     } else if !others.is_empty() && state.is_folder(source) {
-        out.say_elsewhere(format!(
+        out.say(t!(
             "next, on {}, unless it is this machine and user or has the same network share: zoneward source allow {}",
-            others.join(", "),
-            next::path(&source.path)
-        ));
+            Text::join(others.iter(), ", "),
+            next_commands::path(&source.path)
+        ).elsewhere());
     }
 }

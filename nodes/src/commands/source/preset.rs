@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use zoneward_consensus::model::Source;
-use zoneward_consensus::names::SourceName;
+use zoneward_model::records::Source;
+use zoneward_model::sources::names::SourceName;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
@@ -34,22 +34,22 @@ pub(super) fn add(
     let (there, missing): (Vec<_>, Vec<_>) = BUCKYOS.into_iter().partition(|(path, _)| is_there(zone, path));
     let missing = missing.iter().map(|(path, _)| *path).collect::<Vec<_>>().join(", ");
     if there.is_empty() {
-        return Err(Failure::new(table::BAD_DFS_NAME, format!("not mapped, or not there: {missing}"))
+        return Err(Failure::new(table::BAD_DFS_NAME, t!("not mapped, or not there: {missing}"))
             .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them"));
     }
     for (path, priority) in there {
         let is_shared = SourceName::parse(path.as_bytes()).has_scheme();
         if zone.state().sources_at(path.as_bytes()).iter().any(|s| is_shared || s.is_on(zone.node())) {
-            out.say(format!("{path} is a source already, and keeps its settings"));
+            out.say(t!("{path} is a source already, and keeps its settings"));
             continue;
         }
         a.priority = Some(priority);
         let change = remember(g, zone, Path::new(path), &a, false)?;
-        out.say(format!("{path} added, with priority {priority}"));
+        out.say(t!("{path} added, with priority {priority}"));
         tell_readers(zone, out, &change.source, None);
     }
     if !missing.is_empty() {
-        out.say(format!("not mapped, or not there: {missing}"));
+        out.say(t!("not mapped, or not there: {missing}"));
     }
     Ok(())
 }

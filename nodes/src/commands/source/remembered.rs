@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use zoneward_consensus::model::{Checkpoint, TaskState};
+use zoneward_model::records::{Checkpoint, TaskState};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::sources::{self, ChangedSource};
 use zoneward_sectors::ids::SourceId;
@@ -54,8 +54,10 @@ fn has_taken(c: &Checkpoint, source: SourceId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::model::{CheckpointKind, CheckpointState, RefusedSource};
+    use zoneward_model::records::{CheckpointKind, CheckpointState, RefusedSource};
     use zoneward_sectors::ids::{CheckpointId, NodeId};
+
+    use zoneward_base::message::Text;
 
     use super::*;
 
@@ -71,7 +73,7 @@ mod tests {
             started_ms: 0,
             finished_ms: None,
             tasks: Vec::new(),
-            refused: vec![RefusedSource { source: id, code, why: String::new() }],
+            refused: vec![RefusedSource { source: id, code, why: Text::default() }],
             allow_empty: false,
             tags: Default::default(),
             forgotten: None,

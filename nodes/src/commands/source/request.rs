@@ -4,25 +4,26 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use zoneward_consensus::names::SourceName;
+use zoneward_base::message::Text;
+use zoneward_model::sources::names::SourceName;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::sources::{
     AddSource, ChangeSource, IfKnown, PatternChange, ReadChange, SharedPath, SourceReaders, SourceSettings,
 };
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
-use zoneward_targets::given_file;
+use zoneward_targets::input_file;
 use zoneward_zone::Zone;
 
 use super::find_source;
 use crate::cli::{RuleArgs, SourceArgs};
 use crate::commands::node_by_name;
-use crate::commands::target_place::read_credentials;
+use crate::commands::storage::target_place::read_credentials;
 
-/// Bytes of a file of `--exclude-from`: the most patterns of the greatest length, and room for comments.
+/// Bytes of a file of `--exclude-from`: the most patterns of the greatest length, and space for comments.
 const PATTERN_FILE_LEN_MAX: u64 = 64 << 20;
 
 pub(super) fn add(zone: &Zone, path: &Path, a: &SourceArgs, dry_run: bool) -> Result<AddSource, Failure> {
-    let (device, plain) = zoneward_ops::stored_names::typed(zone, path)?;
+    let (device, plain) = zoneward_ops::paths::stored_names::typed(zone, path)?;
     if device.is_some() && (a.shared || !a.node.is_empty()) {
         return Err(Failure::new(table::BAD_COMMAND_LINE, "DEVICE:PATH does not go with --node or --shared")
             .help("zoneward source set DEVICE:PATH --node NAME gives a source to another device"));
@@ -73,7 +74,7 @@ fn targets(zone: &Zone, names: &[String]) -> Result<Option<Vec<TargetId>>, Failu
 }
 
 pub(crate) fn settings(zone: &Zone, a: &SourceArgs) -> Result<SourceSettings, Failure> {
-    if a.reading.password_file.as_ref().is_some_and(|path| given_file::pipe_of(Path::new(path)).is_some()) {
+    if a.reading.password_file.as_ref().is_some_and(|path| input_file::pipe_of(Path::new(path)).is_some()) {
         let what = "a database needs its password for each backup, so that cannot come from a pipe";
         return Err(Failure::new(table::WORKLOAD_UNFIT, what)
             .help("name a file that stays, such as a secret of Docker or a credential of systemd"));
@@ -120,17 +121,14 @@ pub(crate) fn settings(zone: &Zone, a: &SourceArgs) -> Result<SourceSettings, Fa
 pub(crate) fn with_pattern_files(a: &RuleArgs) -> Result<RuleArgs, Failure> {
     let mut all = RuleArgs { exclude_from: Vec::new(), ..a.clone() };
     for path in &a.exclude_from {
-        let fail = |why: String| {
-            Failure::new(
-                zoneward_ops::errors::table::PATTERN_FILE_UNUSABLE,
-                format!("{} cannot be used", path.display()),
-            )
-            .why(why)
-            .help("write one pattern on each line, as for --exclude; nothing was stored")
+        let fail = |why: Text| {
+            Failure::new(zoneward_ops::errors::table::PATTERN_FILE_UNUSABLE, t!("{} cannot be used", path.display()))
+                .why(why)
+                .help("write one pattern on each line, as for --exclude; nothing was stored")
         };
-        let bytes = given_file::read(path, PATTERN_FILE_LEN_MAX).map_err(|e| fail(e.to_string()))?;
-        let text = zoneward_sectors::text::decode(&bytes).map_err(|e| fail(e.to_string()))?;
-        all.exclude.extend(zoneward_sectors::glob::parse_patterns_file(&text).map_err(|e| fail(e.to_string()))?);
+        let bytes = input_file::read(path, PATTERN_FILE_LEN_MAX).map_err(|e| fail(Text::of(&e)))?;
+        let text = zoneward_sectors::text::decode(&bytes).map_err(|e| fail(Text::of(e)))?;
+        all.exclude.extend(zoneward_sectors::scan::glob::parse_patterns_file(&text).map_err(|e| fail(Text::of(&e)))?);
     }
     Ok(all)
 }

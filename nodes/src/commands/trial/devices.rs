@@ -1,6 +1,7 @@
 //! The devices of `try --zone`: daemons of this program on loopback, and the commands that are typed on them.
 //!
-//! None of these processes outlives the trial. It kills them when it ends, and the kernel does so if the trial is killed.
+//! None of these processes outlives the trial. It kills them when it ends, and the kernel does so if the trial is
+//! killed.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
@@ -10,7 +11,8 @@ use std::process::{Child, Command, Stdio};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
 use zeroize::Zeroizing;
-use zoneward_consensus::model::State;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
 use zoneward_ops::errors::Failure;
 use zoneward_sectors::child::start_ourselves;
 
@@ -43,8 +45,8 @@ impl Drop for Process {
 }
 
 impl Process {
-    fn what_failed(&self) -> String {
-        format!("a command of the trial failed ({})", self.name)
+    fn what_failed(&self) -> Text {
+        t!("a command of the trial failed ({})", self.name)
     }
 
     fn failure(&self, why: impl std::fmt::Display) -> Failure {
@@ -82,7 +84,7 @@ impl Process {
     }
 }
 
-/// A home in the work folder.
+/// A state directory in the work folder.
 pub(super) struct TrialDevice<'a> {
     pub name: &'static str,
     pub work: &'a WorkFolder,
@@ -97,7 +99,7 @@ impl<'a> TrialDevice<'a> {
     fn spawn(&self, args: &[impl AsRef<OsStr>], connect: impl FnOnce(&mut Command)) -> Result<Process, Failure> {
         let first = args.first().map(|word| word.as_ref().to_string_lossy()).unwrap_or_default();
         let name = format!("{}: {first}", self.name);
-        let not_started = |e| failed("a process of the trial cannot be started", e);
+        let not_started = |e| failed(&t!("a process of the trial cannot be started"), e);
         let mut command = Command::new(std::env::current_exe().map_err(not_started)?);
         command.args(args).arg("--home").arg(self.home()).arg("--passphrase-file").arg(self.work.passphrase_file());
         command.args(["--lang", "en"]).env_remove("NOTIFY_SOCKET").env("XDG_STATE_HOME", self.work.join("state"));
@@ -131,17 +133,17 @@ impl<'a> TrialDevice<'a> {
         invite.expect_exit(0)
     }
 
-    /// Starts the daemon, with its log beside the home.
+    /// Starts the daemon, with its log beside the state directory.
     pub(super) fn start(self) -> Result<TrialDaemon<'a>, Failure> {
         let log_path = self.home().with_extension("log");
         let log = zoneward_sectors::fsx::create_new(&log_path, 0o600);
-        let log = log.map_err(|e| failed("the work folder cannot be used", e))?;
+        let log = log.map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
         let up = ["up", "--json", "--listen", "127.0.0.1:0", "--api", "off", "--no-discovery"];
         let mut process = self.spawn(&up, |command| {
             command.stdout(Stdio::piped()).stderr(log);
         })?;
         if !process.first_line().is_some_and(|line| line.contains("zoneward.up/1")) {
-            return Err(process.failure(format!("its log is in {}", log_path.display())));
+            return Err(process.failure(t!("its log is in {}", log_path.display())));
         }
         let client = DaemonClient::connect(&self.home()).map_err(|e| process.failure(e))?;
         Ok(TrialDaemon { device: self, client, process })

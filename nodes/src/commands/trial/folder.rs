@@ -5,11 +5,12 @@ use std::time::Instant;
 
 use zoneward_backup::health::check::CheckDepth;
 use zoneward_backup::work::checkpoint::BackupRequest;
-use zoneward_consensus::model::CheckpointKind;
+use zoneward_base::message::Text;
+use zoneward_model::records::CheckpointKind;
 use zoneward_ops::errors::{Failure, exit};
-use zoneward_ops::machine::host_name;
+use zoneward_ops::process::machine::host_name;
 use zoneward_ops::restore::{CheckedRestore, FileSelection, RestorePlace};
-use zoneward_ops::units::{bytes, duration, plural, show_path};
+use zoneward_ops::text::units::{bytes, duration, plural, show_path};
 use zoneward_restore::RestoreOptions;
 use zoneward_restore::history::{History, SourceOrder};
 use zoneward_zone::Zone;
@@ -17,11 +18,14 @@ use zoneward_zone::Zone;
 use super::comparison::is_same;
 use super::{WorkFolder, failed, quoted};
 use crate::cli::{GlobalArgs, SourceArgs};
-use crate::commands::{backup, check, restore, source, threads};
+use crate::commands::driver::Foreground;
+use crate::commands::health::check;
+use crate::commands::reading::restore;
+use crate::commands::{source, threads};
 use crate::output::Out;
 
 pub(super) fn trial(g: &GlobalArgs, out: Out, path: &Path, work: Option<&Path>) -> Result<i32, Failure> {
-    let source = std::fs::canonicalize(path).map_err(|e| failed(&format!("{} cannot be read", path.display()), e))?;
+    let source = std::fs::canonicalize(path).map_err(|e| failed(&t!("{} cannot be read", path.display()), e))?;
     let work = WorkFolder::create(out, work, Some(&source))?;
     let home = work.join("zone");
     let target = work.join("target");
@@ -29,14 +33,14 @@ pub(super) fn trial(g: &GlobalArgs, out: Out, path: &Path, work: Option<&Path>) 
     out.say("1. a zone of one device with its own keys, and a local target");
     let code = run(g, out, &mut zone, &source, &work.restored())?;
     out.say("");
-    out.say(format!("the zone is in {}; its passphrase in {}", home.display(), work.passphrase_file().display()));
-    out.say(format!("look around:          zoneward --home {} status", quoted(&home)));
+    out.say(t!("the zone is in {}; its passphrase in {}", home.display(), work.passphrase_file().display()));
+    out.say(t!("look around:          zoneward --home {} status", quoted(&home)));
     work.conclude(&home, &target, code == 0);
     Ok(code)
 }
 
-fn rate(n: u64, seconds: f64) -> String {
-    format!("{} in {} ({}/s)", bytes(n), duration(seconds), bytes((n as f64 / seconds.max(0.001)) as u64))
+fn rate(n: u64, seconds: f64) -> Text {
+    t!("{} in {} ({}/s)", bytes(n), duration(seconds), bytes((n as f64 / seconds.max(0.001)) as u64))
 }
 
 fn run(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Path, restored: &Path) -> Result<i32, Failure> {
@@ -51,11 +55,11 @@ fn run(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Path, restored: &Path
         threads: threads(),
     };
     let t = Instant::now();
-    let report = backup::with_progress(g, zone, &request)?;
+    let report = Foreground(g).run_backup(zone, &request)?;
     let total: u64 = report.sources.iter().map(|s| s.counts.bytes).sum();
     let files: u64 = report.sources.iter().map(|s| s.counts.files).sum();
     let incomplete: u64 = report.sources.iter().map(|s| s.unread() + s.packed.unsteady_count).sum();
-    out.say(format!(
+    out.say(t!(
         "2. backed up {}: {}; {} on the target",
         plural(files, "file", "files"),
         rate(total, t.elapsed().as_secs_f64()),
@@ -63,10 +67,7 @@ fn run(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Path, restored: &Path
     ));
     let t = Instant::now();
     let check = check::run(g, zone, CheckDepth::Everything)?;
-    out.say(format!(
-        "3. read back and checked every stored byte: {}",
-        rate(check.bytes_read, t.elapsed().as_secs_f64())
-    ));
+    out.say(t!("3. read back and checked every stored byte: {}", rate(check.bytes_read, t.elapsed().as_secs_f64())));
     if !check.is_clean() {
         return Ok(check::tell(out, zone, &check, 0.0));
     }
@@ -81,7 +82,7 @@ fn run(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Path, restored: &Path
         &out,
     )?;
     let r = restore::run(g, zone, &plan)?;
-    out.say(format!("4. restored to {}: {}", restored.display(), rate(r.bytes, t.elapsed().as_secs_f64())));
+    out.say(t!("4. restored to {}: {}", restored.display(), rate(r.bytes, t.elapsed().as_secs_f64())));
     if r.failed_count + r.warnings_count > 0 {
         restore::tell(out, &r, Some(restored), t.elapsed().as_secs_f64());
     }
@@ -109,14 +110,14 @@ fn compare(
             false => differ.push(original),
         }
     }
-    out.say(format!(
+    out.say(t!(
         "5. compared with the original: {} the same, {} different, in {}",
         plural(same, "entry", "entries"),
         differ.len(),
         duration(t.elapsed().as_secs_f64())
     ));
     for path in differ.iter().take(20) {
-        out.warn(format!("differs (or changed meanwhile): {}", show_path(path)));
+        out.warn(t!("differs (or changed meanwhile): {}", show_path(path)));
     }
     Ok(match (differ.is_empty(), incomplete) {
         (true, 0) => 0,

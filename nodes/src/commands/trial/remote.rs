@@ -1,17 +1,18 @@
-//! `try smb://…`: whether another computer's files can be fetched. Nothing is stored, and the report may be sent to others.
+//! `try smb://…`: whether another computer's files can be fetched. Nothing is stored, and the report may be sent to
+//! others.
 
 use std::path::Path;
 
-use zoneward_consensus::model::Source;
-use zoneward_consensus::names::SourceName;
-use zoneward_consensus::workloads::{Protocol, Workload};
+use zoneward_model::records::Source;
+use zoneward_model::sources::names::SourceName;
+use zoneward_model::sources::workloads::{Protocol, Workload};
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_ops::sources::remote::{parse, require_login};
-use zoneward_ops::units::{bytes, plural};
+use zoneward_ops::text::units::{bytes, plural};
 use zoneward_sectors::ids::SourceId;
-use zoneward_sources::remote::{trial, usual_excludes};
+use zoneward_sources::kinds::remote::{access_test, usual_excludes};
 
-use crate::commands::target_place::read_credentials;
+use crate::commands::storage::target_place::read_credentials;
 use crate::output::Out;
 
 /// The protocol, its scheme and the address, if a text names another computer.
@@ -34,17 +35,21 @@ pub(super) fn trial(
     require_login(protocol, credentials.is_some())?;
     let mut source = Source::new(SourceId::random(), format!("{scheme}://try").into(), Vec::new());
     source.excludes = usual_excludes(protocol).iter().map(|pattern| (*pattern).to_owned()).collect();
-    let report = trial::run(&source, (address, credentials.unwrap_or_default()), &zoneward_ops::interrupt::stop());
+    let report = access_test::run(
+        &source,
+        (address, credentials.unwrap_or_default()),
+        &zoneward_ops::process::interrupt::stop(),
+    );
     let report = report.map_err(|e| e.of(&source.path))?;
     let version = env!("CARGO_PKG_VERSION");
     out.json(&serde_json::json!({"schema": "zoneward.try-remote/1", "version": version, "report": report}));
-    out.row(format!("Zoneward {version} has read through {}", report.protocol));
+    out.row(t!("Zoneward {version} has read through {}", report.protocol));
     let files = plural(report.files, "file", "files");
     let folders = plural(report.folders, "folder", "folders");
-    out.row(format!("listed: {files} with {}, in {folders}", bytes(report.bytes)));
-    out.row(format!("opened: {}; left out by the usual patterns: {}", report.opened, report.left_out));
+    out.row(t!("listed: {files} with {}, in {folders}", bytes(report.bytes)));
+    out.row(t!("opened: {}; left out by the usual patterns: {}", report.opened, report.left_out));
     for (why, count) in &report.failures {
-        out.row(format!("failed {count} times: {why}"));
+        out.row(t!("failed {count} times: {why}"));
     }
     for warning in &report.warnings {
         out.warn(warning);

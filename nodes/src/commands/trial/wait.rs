@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::units::duration;
+use zoneward_ops::text::units::duration;
 
 use super::failed;
 
@@ -11,17 +12,17 @@ const LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Looks until `look` finds something. `missed` says what is wrong if it never does.
-pub(super) fn wait_for<T>(missed: &str, mut look: impl FnMut() -> Result<Option<T>, Failure>) -> Result<T, Failure> {
+pub(super) fn wait_for<T>(missed: &Text, mut look: impl FnMut() -> Result<Option<T>, Failure>) -> Result<T, Failure> {
     let begun = Instant::now();
     loop {
-        if zoneward_ops::interrupt::is_set() {
+        if zoneward_ops::process::interrupt::is_set() {
             return Err(Failure::new(table::INTERRUPTED, "interrupted"));
         }
         if let Some(found) = look()? {
             return Ok(found);
         }
         if begun.elapsed() > LIMIT {
-            return Err(failed(missed, format!("the trial waited for {}", duration(LIMIT.as_secs_f64()))));
+            return Err(failed(missed, t!("the trial waited for {}", duration(LIMIT.as_secs_f64()))));
         }
         std::thread::sleep(PAUSE);
     }

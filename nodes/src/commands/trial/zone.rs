@@ -6,9 +6,10 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use zoneward_consensus::model::{CheckpointState, Copy, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{CheckpointState, Copy, State};
 use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::units::{bytes, duration, plural};
+use zoneward_ops::text::units::{bytes, duration, plural};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_targets::{DirectoryTarget, Url};
 
@@ -24,33 +25,33 @@ const TARGETS: [&str; 2] = ["disk-1", "disk-2"];
 /// At this speed the sample takes over a minute. So the packer is met at its work, however slow this machine is.
 const SLOW_UPLOAD: &str = "256KiB";
 /// Bytes for the sample, its two copies, the restored files, the homes and the targets' reserves.
-const ROOM: u64 = 200 << 20;
+const SPACE: u64 = 200 << 20;
 
 pub(super) fn trial(out: Out, work: Option<&Path>) -> Result<i32, Failure> {
     // From here on Ctrl-C ends a wait, so that the daemons are gone before the prompt is back.
-    zoneward_ops::interrupt::stop();
+    zoneward_ops::process::interrupt::stop();
     let begun = Instant::now();
     let work = WorkFolder::create(out, work, None)?;
-    need_room(&work)?;
-    let sample = Sample::write(&work.join("files")).map_err(|e| failed("the work folder cannot be used", e))?;
+    need_space(&work)?;
+    let sample = Sample::write(&work.join("files")).map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
     let mut trial = Trial { out, work: &work, sample, daemons: Vec::new() };
     let home = trial.run().map_err(|failure| match failure.is(table::TRIAL_FAILED) {
-        true => failure.help(format!("the log of each device is in {}", work.dir.display())),
+        true => failure.help(t!("the log of each device is in {}", work.dir.display())),
         false => failure,
     })?;
-    out.say(format!("8. stopped the devices. All of this took {}", duration(begun.elapsed().as_secs_f64())));
+    out.say(t!("8. stopped the devices. All of this took {}", duration(begun.elapsed().as_secs_f64())));
     out.say("");
-    out.say(format!("the log of each device is in {}", work.dir.display()));
+    out.say(t!("the log of each device is in {}", work.dir.display()));
     work.conclude(&home, &work.join(TARGETS[0]), true);
     Ok(0)
 }
 
 /// A full disk would look like a zone that fails.
-fn need_room(work: &WorkFolder) -> Result<(), Failure> {
+fn need_space(work: &WorkFolder) -> Result<(), Failure> {
     match crate::disk_full::room(&work.dir) {
-        Some(free) if free < ROOM => {
-            let why = format!("the trial needs {}, and its disk has {} free", bytes(ROOM), bytes(free));
-            Err(failed("the work folder cannot be used", why).help("give another --work DIR"))
+        Some(free) if free < SPACE => {
+            let why = t!("the trial needs {}, and its disk has {} free", bytes(SPACE), bytes(free));
+            Err(failed(&t!("the work folder cannot be used"), why).help("give another --work DIR"))
         }
         _ => Ok(()),
     }
@@ -83,7 +84,7 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// Answers the home of a device that has survived.
+    /// Answers the state directory of a device that has survived.
     fn run(&mut self) -> Result<PathBuf, Failure> {
         self.form_zone()?;
         let checkpoint = self.kill_packer()?;
@@ -107,9 +108,11 @@ impl Trial<'_> {
             self.daemons.push(device.start()?);
         }
         for daemon in &self.daemons {
-            wait_for("the devices did not all get a vote", || Ok((daemon.voters()? == DEVICES.len()).then_some(())))?;
+            wait_for(&t!("the devices did not all get a vote"), || {
+                Ok((daemon.voters()? == DEVICES.len()).then_some(()))
+            })?;
         }
-        self.out.say(format!("1. three daemons ({}) form a zone with two targets", DEVICES.join(", ")));
+        self.out.say(t!("1. three daemons ({}) form a zone with two targets", Text::join(DEVICES.iter(), ", ")));
         Ok(())
     }
 
@@ -126,9 +129,9 @@ impl Trial<'_> {
     /// Begins a backup, and kills the device that packs it. Answers that backup.
     fn kill_packer(&mut self) -> Result<CheckpointId, Failure> {
         let backup = ["backup", "--shared", "--copies", "2"].map(OsStr::new);
-        let mut asker = self.daemons[0].device.begin(&[&backup[..], &[self.sample.dir.as_os_str()]].concat())?;
-        let (at, checkpoint) = wait_for("no device began the backup", || {
-            asker.check()?;
+        let mut caller = self.daemons[0].device.begin(&[&backup[..], &[self.sample.dir.as_os_str()]].concat())?;
+        let (at, checkpoint) = wait_for(&t!("no device began the backup"), || {
+            caller.check()?;
             let Some(at) = self.packer()? else { return Ok(None) };
             Ok(self.daemons[at].state()?.running().map(|checkpoint| (at, checkpoint.id)))
         })?;
@@ -136,28 +139,28 @@ impl Trial<'_> {
         let name = packer.device.name;
         let pid = packer.pid();
         let files = plural(self.sample.files.len() as u64, "file", "files");
-        self.out.say(format!("2. {name} is packing a backup of {files} ({})", bytes(self.sample.bytes)));
+        self.out.say(t!("2. {name} is packing a backup of {files} ({})", bytes(self.sample.bytes)));
         // The command dies too: nothing but the zone's own state knows of the backup now.
-        drop(asker);
+        drop(caller);
         drop(packer);
-        self.out.say(format!("3. killed {name} in the middle of it (kill -9 {pid})"));
+        self.out.say(t!("3. killed {name} in the middle of it (kill -9 {pid})"));
         Ok(checkpoint)
     }
 
     fn finish_backup(&self, checkpoint: CheckpointId) -> Result<(), Failure> {
         let killed = Instant::now();
-        let heir = &self.daemons[wait_for("no other device took the backup over", || self.packer())?];
+        let heir = &self.daemons[wait_for(&t!("no other device took the backup over"), || self.packer())?];
         let pause = duration(killed.elapsed().as_secs_f64());
         heir.device.run(&["schedule", "limit", "--clear"])?;
         for daemon in &self.daemons {
-            wait_for("the backup was not finished", || {
+            wait_for(&t!("the backup was not finished"), || {
                 let state = daemon.state()?;
                 let is_done = state.checkpoints.get(&checkpoint).is_some_and(|c| c.state == CheckpointState::Published);
                 Ok((is_done && is_on_each_target(&state)).then_some(()))
             })?;
         }
         let name = heir.device.name;
-        self.out.say(format!("4. {name} took over after {pause}. That backup is finished, with a copy on each target"));
+        self.out.say(t!("4. {name} took over after {pause}. That backup is finished, with a copy on each target"));
         Ok(())
     }
 
@@ -168,13 +171,13 @@ impl Trial<'_> {
         let (lost, file) = largest
             .and_then(|copy| Some((copy, file_of(&state, copy)?)))
             .ok_or_else(|| Failure::new(table::TRIAL_FAILED, "the backup was not finished"))?;
-        std::fs::remove_file(&file).map_err(|e| failed("the work folder cannot be used", e))?;
+        std::fs::remove_file(&file).map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
         // The zone looks at each copy once a week. `check` does it now, and only reports.
         daemon.device.begin(&["check"])?.expect_exit(exit::DAMAGE)?;
-        self.out.say(format!("5. destroyed a copy of {} on a target, and a check noticed it", bytes(lost.stored_len)));
+        self.out.say(t!("5. destroyed a copy of {} on a target, and a check noticed it", bytes(lost.stored_len)));
 
         for daemon in &self.daemons {
-            wait_for("the zone did not rebuild the copy", || {
+            wait_for(&t!("the zone did not rebuild the copy"), || {
                 let state = daemon.state()?;
                 let is_new = |c: &&Copy| c.sector == lost.sector && c.target == lost.target && c.id != lost.id;
                 Ok(data_copies(&state).find(is_new).and_then(|c| file_of(&state, c)).filter(|file| file.is_file()))
@@ -191,10 +194,10 @@ impl Trial<'_> {
         device.run(&[OsStr::new("restore"), OsStr::new("latest"), OsStr::new("--to"), to.as_os_str()])?;
         let differs = |file: &&PathBuf| !is_same(file, &to.join(file.strip_prefix("/").unwrap_or(file)));
         if let Some(file) = self.sample.files.iter().find(differs) {
-            return Err(failed("a restored file differs from its original", file.display()));
+            return Err(failed(&t!("a restored file differs from its original"), file.display()));
         }
         let files = plural(self.sample.files.len() as u64, "file", "files");
-        self.out.say(format!("7. {} restored {files}, and each equals its original byte for byte", device.name));
+        self.out.say(t!("7. {} restored {files}, and each equals its original byte for byte", device.name));
         Ok(())
     }
 }

@@ -137,27 +137,27 @@ fn a_member_hears_only_of_their_own_alarm() {
 }
 
 #[test]
-fn that_was_me_ends_the_trouble_of_a_removed_source_but_not_its_warning() {
+fn that_was_me_ends_the_issue_of_a_removed_source_but_not_its_warning() {
     let (d, token) = Daemon::with_token(&["status:read", "config:write"]);
     let source = ruined(&d, "docs", 8);
     let id = d.source_id(&source);
     d.ok(&["source", "remove", &source]);
     let cookie = d.cookie();
-    let is_trouble = || says(&d.page(&cookie, "/safety"), &format!("sources/{id}/alarm"));
+    let is_issue = || says(&d.page(&cookie, "/safety"), &format!("sources/{id}/alarm"));
     let answer = |token: &str, seen: u64| {
         d.post(token, &format!("/api/v1/sources/{id}/that-was-me"), &json!({"checkpoint": seen})).status
     };
     assert_eq!([answer(&d.token(&["status:read"]), 2), answer(&token, 9), answer(&token, 1)], [403, 422, 204]);
-    assert!(is_trouble());
+    assert!(is_issue());
     assert_eq!(unpacked(&d.page(&cookie, &format!("/sources/{id}/alarm/archive"))).len(), 9);
     assert_eq!([answer(&token, 2), answer(&token, 2)], [204, 204]);
-    assert!(!is_trouble());
+    assert!(!is_issue());
     assert_eq!(d.get(&token, "/api/v1/alarms").ok(200)["items"][0]["answer"], "claimed");
 }
 
 #[ignore = "slow"]
 #[test]
-fn ruin_that_only_moments_hold_is_named_too() {
+fn corruption_that_only_moments_hold_is_named_too() {
     let (d, token) = Daemon::with_token(&["admin"]);
     let source = d.source("docs");
     letters::write(source.as_ref());

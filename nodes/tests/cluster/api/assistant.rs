@@ -1,4 +1,4 @@
-//! `assistant`: the first day and the day after a fire, without a terminal.
+//! `assistant`: the first day and the day after a disaster, without a terminal.
 
 use std::fs;
 use std::os::unix::process::CommandExt;
@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use serde_json::Value;
-use zoneward_restore::recover::not_back::note_heir;
+use zoneward_restore::recover::pending_items::note_heir;
 use zoneward_sectors::ids::NodeId;
 
 use super::console::{cookie_of, led_to, says};
@@ -16,7 +16,7 @@ use crate::support::{files_below, start, text, until};
 
 const PASSPHRASE: &str = "walnut+ferry+cobalt+trumpet";
 
-/// Starts the assistant of a home, and follows its link. Returns it with its cookie.
+/// Starts the assistant of a state directory, and follows its link. Returns it with its cookie.
 fn assistant(dir: &Arc<tempfile::TempDir>, home: &'static str) -> (Daemon, String) {
     let mut command = command(&dir.path().join(home), &["--json", "assistant"]);
     command.env_remove("ZONEWARD_PASSPHRASE").env("PKEXEC_UID", "40001");
@@ -28,7 +28,7 @@ fn assistant(dir: &Arc<tempfile::TempDir>, home: &'static str) -> (Daemon, Strin
 }
 
 fn words_of(kit: &str) -> Vec<String> {
-    (1..=24).map(|n| zoneward_ops::kit::word_in(kit, n).unwrap().to_owned()).collect()
+    (1..=24).map(|n| zoneward_ops::access::kit::word_in(kit, n).unwrap().to_owned()).collect()
 }
 
 /// Types the words that the page asks for.
@@ -40,10 +40,10 @@ fn prove(a: &Daemon, cookie: &str, words: &[String]) -> super::Answer {
     a.form(cookie, "/kit", &fields.join("&"))
 }
 
-fn kit_troubles(d: &Daemon) -> Vec<String> {
+fn kit_issues(d: &Daemon) -> Vec<String> {
     let all = d.answer_of(&["status"])["troubles"].as_array().unwrap().clone();
     all.iter()
-        .filter_map(|trouble| trouble["kind"].as_str())
+        .filter_map(|issue| issue["kind"].as_str())
         .filter(|kind| kind.starts_with("kit"))
         .map(Into::into)
         .collect()
@@ -120,18 +120,18 @@ fn a_zone_is_made_its_kit_proven_and_a_second_computer_let_in() {
     d.ok(&["target", "add", dir.path().join("usb").to_str().unwrap()]);
     let mut words = words_of(&body(&a.page(&cookie, "/sheets")));
     assert!(says(&prove(&a, &cookie, &vec!["other".into(); 24]), "another word"));
-    assert_eq!(kit_troubles(&d), ["kit-in-home"]);
+    assert_eq!(kit_issues(&d), ["kit-in-home"]);
     assert!(says(&a.page(&cookie, "/kit"), r#"href="./folders">Remind me later"#));
     assert!(says(&a.page(&cookie, "/"), "The recovery kit is still on"));
     assert_eq!(led_to(&prove(&a, &cookie, &words)), (303, "./folders"));
-    assert_eq!((kit_troubles(&d), a.page(&cookie, "/sheets").status), (vec!["kit-outdated".into()], 409));
+    assert_eq!((kit_issues(&d), a.page(&cookie, "/sheets").status), (vec!["kit-outdated".into()], 409));
     assert_eq!(a.form(&cookie, "/words", "secret=not+the+words").status, 422);
     a.takes(&cookie, "/words", &format!("secret={}", words.join("%0D%0A")));
-    assert_eq!((prove(&a, &cookie, &words).status, kit_troubles(&d).len()), (303, 0));
+    assert_eq!((prove(&a, &cookie, &words).status, kit_issues(&d).len()), (303, 0));
     a.takes(&cookie, "/words", &format!("secret={PASSPHRASE}&anew=on"));
     assert_eq!(prove(&a, &cookie, &words).status, 422);
     words = words_of(&body(&a.page(&cookie, "/sheets")));
-    assert_eq!((prove(&a, &cookie, &words).status, kit_troubles(&d).len()), (303, 0));
+    assert_eq!((prove(&a, &cookie, &words).status, kit_issues(&d).len()), (303, 0));
 
     assert!(says(&a.form(&cookie, "/folders", "other=letters"), "begins with /"));
     assert_eq!(a.form(&cookie, "/folders", &format!("folder={}&other=/no/such", d.source("letters"))).status, 422);

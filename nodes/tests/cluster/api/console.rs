@@ -39,7 +39,8 @@ impl Daemon {
         self.send("GET", path, &[PAGE, ("Cookie", cookie)], None)
     }
 
-    /// Starts the daemon of this home again after `kill -9`, with further options. Returns what `up` printed too.
+    /// Starts the daemon of this state directory again after `kill -9`, with further options. Returns what `up` printed
+    /// too.
     fn again(self, options: &[&str]) -> (Self, Value) {
         self.again_after(|| (), options)
     }

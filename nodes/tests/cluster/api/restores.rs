@@ -42,14 +42,14 @@ fn a_dry_run_says_the_same_as_the_command_and_delete_puts_aside_what_it_named() 
     ["same", "missing"].iter().for_each(|name| fs::write(format!("{source}/{name}"), name).unwrap());
     d.ok(&["backup", &source]);
     let ask = |delete: bool, dry_run: bool| json!({"checkpoint": "1", "to": to, "delete": delete, "dry_run": dry_run});
-    let foreseen = |delete| d.post(&t, "/api/v1/restores", &ask(delete, true)).ok(200);
-    assert!(foreseen(true)["actions"] == json!({"new": 4}) && !to.exists());
+    let predicted = |delete| d.post(&t, "/api/v1/restores", &ask(delete, true)).ok(200);
+    assert!(predicted(true)["actions"] == json!({"new": 4}) && !to.exists());
     d.restore(&t, &ask(false, false));
     let files = to.join(&source[1..]);
     ["file", "stray"].iter().for_each(|name| fs::write(files.join(name), "mine").unwrap());
     fs::remove_file(files.join("missing")).unwrap();
 
-    let told = foreseen(true);
+    let told = predicted(true);
     let mut lines = json_lines(&d.run(&["--json", "restore", "1", "--to", to.to_str().unwrap(), "--delete", "-n"]));
     let summary = lines.pop().unwrap();
     for key in ["entries", "bytes", "put_aside_count", "impossible"] {
@@ -58,7 +58,7 @@ fn a_dry_run_says_the_same_as_the_command_and_delete_puts_aside_what_it_named() 
     let fates = |all: &[Value]| all.iter().map(|i| format!("{} {}", i["path"], i["action"])).collect::<BTreeSet<_>>();
     assert_eq!(fates(told["items"].as_array().unwrap()), fates(&lines));
     assert_eq!([&told["items"][0]["action"], &told["items"][1]["action"]], ["replaces", "goes"]);
-    assert!(foreseen(false)["actions"]["goes"].is_null());
+    assert!(predicted(false)["actions"]["goes"].is_null());
     assert_eq!(names(&files), ["file", "same", "stray"]);
     assert_eq!(d.get(&t, "/api/v1/restores").ok(200)["items"].as_array().unwrap().len(), 1);
 

@@ -1,4 +1,4 @@
-//! One list of troubles in `status`, the API and the metrics.
+//! One list of problems in `status`, the API and the metrics.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::Daemon;
 use crate::support::{ended_with, last_json, text, until_or_tell};
 
-/// All troubles, read in small pages.
+/// All problems, read in small pages.
 fn served(d: &Daemon, token: &str) -> Vec<Value> {
     let (mut all, mut cursor) = (Vec::new(), String::new());
     loop {
@@ -21,7 +21,7 @@ fn served(d: &Daemon, token: &str) -> Vec<Value> {
 }
 
 #[test]
-fn status_the_api_and_the_metrics_report_the_same_troubles() {
+fn status_the_api_and_the_metrics_report_the_same_issues() {
     let (d, token) = Daemon::with_token(&["status:read"]);
     let [a, b, c] = ["a/Documents", "b/Documents", "c/Documents-2"].map(|name| d.source(name));
     for content in ["plain", "encrypted", "encrypted again"] {

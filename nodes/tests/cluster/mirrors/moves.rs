@@ -264,7 +264,7 @@ fn a_takeover_without_a_target_tells_that_the_mirror_has_lost_a_file() {
     house.back_up(NAS, ATTIC);
     house.0.kill(NAS);
     fs::remove_dir_all(house.path("target")).unwrap();
-    // The tree to build in shares the file, so a mere removal would be mended from there.
+    // The tree to build in shares the file, so a mere removal would be repaired from there.
     house.write(ATTIC, "rows", "");
     let takeover = ["mirror", "takeover", &house.arg(ATTIC), "--apply"];
     until("nas counts as dead", || house.run(ATTIC, &takeover[..3]).status.success().then_some(()));

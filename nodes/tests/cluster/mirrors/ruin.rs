@@ -1,4 +1,4 @@
-//! Mirrors of a folder that ransomware ruins. Backup 2 has a hundred good letters.
+//! Mirrors of a folder that ransomware corrupts. Backup 2 has a hundred good letters.
 
 use std::fs;
 use std::path::PathBuf;
@@ -49,7 +49,7 @@ impl House {
     }
 
     /// Ruins letters in moments that no backup can judge.
-    fn ruin_moments(&self) {
+    fn corrupt_moments(&self) {
         let gate = format!("test ! -e {}", self.path("closed").display());
         self.ok(NAS, &["source", "set", &self.arg(NAS), "--continuous", "--before", &gate]);
         self.back_up(NAS, ATTIC);
@@ -63,7 +63,7 @@ impl House {
 }
 
 #[test]
-fn after_slow_ruin_the_good_version_is_built_again_and_outlasts_a_switch() {
+fn after_slow_corruption_the_good_version_is_built_again_and_outlasts_a_switch() {
     let house = House::new(2).with_letters(&["--keep", "0"]);
     for day in 0..2 {
         letters::ruin(&house.folder(NAS), day * 2..day * 2 + 2);
@@ -145,9 +145,9 @@ fn with_an_alarm_auto_waits_and_the_good_version_needs_no_target() {
 }
 
 #[test]
-fn with_ruined_moments_auto_waits_and_the_newest_files_can_be_mended() {
+fn with_corrupted_moments_auto_waits_and_the_newest_files_can_be_repaired() {
     let mut house = House::new(3).with_letters(&AUTO);
-    house.ruin_moments();
+    house.corrupt_moments();
     let said = house.preview();
     house.waits_for_a_person();
     assert_eq!(letters::readable(&house.folder(ATTIC)), 100);
@@ -159,9 +159,9 @@ fn with_ruined_moments_auto_waits_and_the_newest_files_can_be_mended() {
 }
 
 #[test]
-fn a_plain_takeover_leaves_ruined_moments_out() {
+fn a_plain_takeover_leaves_corrupted_moments_out() {
     let mut house = House::new(3).with_letters(&["--keep", "1"]);
-    house.ruin_moments();
+    house.corrupt_moments();
     let said = house.preview();
     fs::remove_file(house.path("closed")).unwrap();
     let moved = house.mirror(ATTIC, &["takeover", &house.arg(ATTIC), "--apply"]);

@@ -90,8 +90,8 @@ fn mail_arrives_with_each_kind_of_tls_and_each_failure_names_its_cause() {
 
 #[test]
 fn a_line_with_a_single_dot_does_not_end_a_mail() {
-    use zoneward_ops::channels::send::{Message, MessageUrgency, send};
-    use zoneward_ops::channels::{ChannelKind, Mail, MailTls};
+    use zoneward_ops::notifications::channels::send::{Message, MessageUrgency, send};
+    use zoneward_ops::notifications::channels::{ChannelKind, Mail, MailTls};
 
     let folder = tempfile::tempdir().unwrap();
     let Some(server) = MailServer::start(folder.path()) else { return };

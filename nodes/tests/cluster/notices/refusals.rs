@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use zoneward_ops::channels::delivery_state::{ChannelDeliveries, DeliveryFile};
+use zoneward_ops::notifications::channels::delivery_state::{ChannelDeliveries, DeliveryFile};
 
 use super::channels::{add, bench, fail_backup, names};
 use super::servers::{Recorder, listen};
@@ -41,7 +41,7 @@ fn a_test_never_calms_a_monitor_that_is_right_to_worry() {
     b.expect(0, &["backup"]);
     assert_eq!(tested(), "POST /check");
     // The last backup, and with it the last ping, was long ago.
-    let forget = |book: &mut zoneward_ops::channels::delivery_state::DeliveryState| {
+    let forget = |book: &mut zoneward_ops::notifications::channels::delivery_state::DeliveryState| {
         let id = book.live().next().unwrap().0.to_owned();
         book.posts.put(&id, ChannelDeliveries { sent_ms: vec![1], ..book.post(&id) }, 0);
     };

@@ -112,12 +112,12 @@ impl Recorder {
         self.requests().pop().unwrap()
     }
 
-    /// What webhooks were told of one trouble: its state, and the sender.
+    /// What webhooks were told of one problem: its state, and the sender.
     pub fn told(&self, key: &str) -> Vec<(String, String)> {
         let notices = self.requests().into_iter().filter_map(|r| serde_json::from_str::<Value>(&r.body).ok());
         let of = |notice: Value| {
-            let trouble = notice["troubles"].as_array()?.iter().find(|t| t["key"] == key)?;
-            Some((trouble["state"].as_str()?.to_owned(), notice["sender"].as_str()?.to_owned()))
+            let issue = notice["troubles"].as_array()?.iter().find(|t| t["key"] == key)?;
+            Some((issue["state"].as_str()?.to_owned(), notice["sender"].as_str()?.to_owned()))
         };
         notices.filter_map(of).collect()
     }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use zoneward_consensus::model::{Checkpoint, CheckpointState, TaskState};
+use zoneward_model::records::{Checkpoint, CheckpointState, TaskState};
 
 use super::{Parity, Side};
 use crate::api::Daemon;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use zoneward::daemon::client::DaemonClient;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::Standing;
+use zoneward_model::commands::Command;
+use zoneward_model::records::MemberState;
 
 use super::{Parity, Side};
 
@@ -41,7 +41,7 @@ fn nodes_are_changed_alike() {
     for side in [&p.cli, &p.rest] {
         let node = side.fill("{node:pi}").parse().unwrap();
         let (_, authority) = DaemonClient::connect(&side.daemon.home()).unwrap().authority().unwrap();
-        authority.propose(Command::SetNode { node, name: None, standing: Some(Standing::Faulty) }).unwrap();
+        authority.propose(Command::SetNode { node, name: None, standing: Some(MemberState::Faulty) }).unwrap();
     }
     assert_eq!(p.accepts("node mark-faulty pi --undo", witness(json!({"standing": "member"})))["pi"], "witness");
 }

@@ -1,4 +1,4 @@
-//! Forgetting, taking that back, tags, and the zone's rules.
+//! Forgetting, taking that back, tags, and the zone's retention policy.
 
 use std::fs;
 
@@ -66,7 +66,7 @@ fn checkpoints_are_forgotten_and_taken_back_alike() {
     let state = undelete();
     assert_eq!((&state["forgotten"], &state["tags"][1]), (&json!([]), &json!([])));
 
-    // Rules that would forget it again give it a tag, for which it needs room.
+    // Rules that would forget it again give it a tag, for which it needs space.
     p.prepare("tag 1 --add keep");
     p.prepare(&format!("tag 2 {}", options("--add", &tags(32))));
     forget();
@@ -149,7 +149,7 @@ fn a_request_with_too_many_tags_changes_nothing() {
     let line = format!("retention set --grace 14d {}", options("--keep-tag", &tags(33)));
     let request = (PUT, json!({"rules": {"tags": tags(33)}, "grace_seconds": 2 * WEEK_S}));
     p.refuses(&line, (4, 1201), request, (422, 3010, "/rules/tags"));
-    // The first checkpoint has room for the tag, and the second has none.
+    // The first checkpoint has space for the tag, and the second has none.
     p.prepare(&format!("tag 2 {}", options("--add", &tags(32))));
     p.refuses(
         "tag 1 2 --add t32",

@@ -1,7 +1,7 @@
 //! Schedules, conditions, audits and limits.
 
 use serde_json::{Value, json};
-use zoneward_consensus::limits::{CRON_LEN_MAX, LIMITS_MAX, NAME_LEN_MAX, SCHEDULES_MAX};
+use zoneward_model::limits::{CRON_LEN_MAX, LIMITS_MAX, NAME_LEN_MAX, SCHEDULES_MAX};
 
 use super::{Parity, Side};
 

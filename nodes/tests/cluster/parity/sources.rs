@@ -74,7 +74,7 @@ fn sources_are_added_alike() {
     let state = p.accepts("source add dfs://media//photos/", post(json!({"path": "dfs://media//photos/"})));
     let photos = &state["sources"]["photos"];
     assert_eq!((&photos["path"], &photos["devices"]), (&json!("dfs://media/photos"), &json!([])));
-    // A source may hold the home, which backups leave out.
+    // A source may hold the state directory, which backups leave out.
     let (done, answer) = (p.cli.run("source add {dir}"), p.rest.send(&post(json!({"path": "{dir}"}))));
     for told in [text(&done), answer.ok(201)["warnings"].to_string()] {
         assert!(told.contains("holds files of the target first"), "{told}");

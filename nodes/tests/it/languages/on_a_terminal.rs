@@ -32,7 +32,7 @@ fn help_is_chinese_on_a_terminal_or_when_asked_for() {
         assert_eq!(piped(&b, line), b.expect(code, &line.split(' ').collect::<Vec<_>>()));
     }
     assert_chinese(&b.expect(0, &["restore", "--help", "--lang", "zh-CN"]).replace("error、", ""));
-    // With a home in the environment, a lone command counts as a mistake instead of a wish for help.
+    // With a state directory in the environment, a lone command counts as a mistake instead of a wish for help.
     let mut lone = in_chinese(b.command(&["target"]));
     lone.env_remove("ZONEWARD_HOME");
     let (ended, screen) = Terminal::run(lone);

@@ -110,12 +110,11 @@ fn a_clone_of_an_older_disk_is_named_by_its_first_backup() {
     o.recover(0, &["--finish"]);
     o.b.says(0, &["backup", "src"], MAYBE_OLDER);
     o.b.says(0, &["restore", "latest", "--to", "out"], "may be an older copy since backup");
-    let trouble =
-        || o.b.status()["troubles"].as_array().unwrap().iter().find(|it| it["kind"] == "maybe-older").cloned();
-    for command in trouble().unwrap()["commands"].as_array().unwrap() {
+    let issue = || o.b.status()["troubles"].as_array().unwrap().iter().find(|it| it["kind"] == "maybe-older").cloned();
+    for command in issue().unwrap()["commands"].as_array().unwrap() {
         o.b.expect(0, &Vec::from_iter(command.as_str().unwrap().split(' ').skip(1)));
     }
-    assert_eq!(trouble(), None);
+    assert_eq!(issue(), None);
 }
 
 #[ignore = "slow"]

@@ -1,4 +1,4 @@
-//! No way back gives ruined files in silence.
+//! No way back gives corrupted files in silence.
 
 use std::fs;
 
@@ -7,8 +7,8 @@ use serde_json::json;
 use super::Owner;
 use crate::support::{Terminal, daemon, letters, until};
 
-/// Backup 2 has good letters. In backup 3, some are ruined, beside good work.
-fn after_ruin() -> Owner {
+/// Backup 2 has good letters. In backup 3, some are corrupted, beside good work.
+fn after_corruption() -> Owner {
     let o = Owner::new();
     letters::write(&o.b.path("src"));
     o.b.expect(0, &["backup"]);
@@ -30,7 +30,7 @@ fn undo(o: &Owner) -> String {
 #[ignore = "slow"]
 #[test]
 fn each_way_back_names_the_undo_and_the_row_ends_with_it() {
-    let o = after_ruin();
+    let o = after_corruption();
     o.b.says(0, &["rollback", "3"], &undo(&o));
     assert!(!o.b.expect(0, &["rollback", "2"]).contains("ruined"));
     o.b.expect(0, &["user", "add", "ann", "--source", "src"]);
@@ -67,7 +67,7 @@ fn each_way_back_names_the_undo_and_the_row_ends_with_it() {
 #[ignore = "slow"]
 #[test]
 fn a_person_is_asked_also_after_an_unsigned_answer() {
-    let o = after_ruin();
+    let o = after_corruption();
     let tagged = o.b.command(&["tag", "3", "--add", "that-was-me"]).env_remove("ZONEWARD_PASSPHRASE").output();
     assert!(tagged.unwrap().status.success());
     o.b.expect(0, &["backup"]);
@@ -88,7 +88,7 @@ fn a_person_is_asked_also_after_an_unsigned_answer() {
 
 #[ignore = "slow"]
 #[test]
-fn ruin_that_only_moments_hold_gets_a_row() {
+fn corruption_that_only_moments_hold_gets_a_row() {
     let o = Owner::new();
     let src = o.b.path("src");
     letters::write(&src);

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use super::{on_target, trouble};
+use super::{issue, on_target};
 use crate::support::{Bench, Disk, daemon, noise, sector_files, until};
 
 const PRUNE: [&str; 4] = ["prune", "--max-waste", "0", "--apply"];
@@ -70,11 +70,11 @@ fn a_killed_prune_keeps_its_sectors_and_the_dead_data_that_a_backup_took_up_mean
     let first = killed(&b, "seal-recorded:after:2");
     b.write("src/back-again", noise(5, PHOTO));
     assert_eq!(b.json(&["backup"])["sources"][0]["new_bytes"], 0);
-    assert!(trouble(&b, "prune-cut").is_some() && trouble(&b, "backup-cut").is_none());
+    assert!(issue(&b, "prune-cut").is_some() && issue(&b, "backup-cut").is_none());
     let second = killed(&b, "open-sector:after:3");
     b.expect(0, &PRUNE);
     assert!(!first.is_empty() && !second.is_empty() && files(&b).is_superset(&(&first | &second)));
-    assert_eq!(trouble(&b, "prune-cut"), None);
+    assert_eq!(issue(&b, "prune-cut"), None);
     assert_pruned(&b);
 }
 
@@ -124,7 +124,7 @@ fn no_backup_is_called_damaged_for_the_lost_sectors_of_a_cut_prune() {
     }
     b.run(&["check"]);
     assert!(b.expect(0, &["--json", "sector", "ls"]).contains("\"lost\""));
-    assert_eq!(trouble(&b, "older-damaged"), None);
+    assert_eq!(issue(&b, "older-damaged"), None);
     b.restores("out", &[]);
 }
 

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use zoneward_consensus::command::Command;
+use zoneward_model::commands::Command;
 
-use super::{faketime, hours_ago, kept, trouble};
+use super::{faketime, hours_ago, issue, kept};
 use crate::support::{Bench, Disk, daemon, noise, sector_files, text, until};
 
 const PRUNE: [&str; 5] = ["prune", "--max-waste", "0", "--apply", "--owner"];
@@ -82,7 +82,7 @@ fn interrupted_prune(b: &Bench) -> (&'static str, &'static str) {
 }
 
 fn awaited(b: &Bench) -> Option<String> {
-    Some(trouble(b, "prune-waits")?["subject"].to_string())
+    Some(issue(b, "prune-waits")?["subject"].to_string())
 }
 
 #[test]
@@ -212,6 +212,26 @@ fn a_second_target_that_is_full_to_the_last_byte_gets_its_space_back() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_second_target_that_a_daemon_has_filled_gets_its_space_back() {
+    let b = Bench::new();
+    let Some(_disk) = Disk::small(&b.path("b"), "20m") else { return };
+    b.expect(0, &["init", "--target", "a", "--sector-min", "8MiB"]);
+    b.expect(0, &["target", "add", "b", "--name", "b"]);
+    let _daemon = daemon(&b);
+    for (n, code) in [(1, 0), (2, 0), (3, 0), (4, 3)] {
+        b.write("src/file", noise(n, 5 << 20));
+        b.expect(code, &["backup", "src"]);
+    }
+    b.expect(0, &["forget", "1", "2", "3", "--apply", "--now"]);
+    b.run(&["backup"]);
+    b.run(&PRUNE);
+    let has_one_version = |disk| photos_on(&b, disk) * PHOTO / (5 << 20) == 1;
+    until("the old versions are deleted", || (has_one_version("a") && has_one_version("b")).then_some(()));
+    b.expect(0, &["backup"]);
+}
+
+#[test]
 fn a_prune_frees_a_target_that_a_source_no_longer_needs() {
     let b = with_waste(&[]);
     b.expect(0, &["source", "set", "src", "--target", "a"]);
@@ -229,7 +249,7 @@ fn just_after_an_early_prune() -> (Bench, &'static str, &'static str) {
     let mut store = zoneward_consensus::store::Store::open(&b.path("zone/zone.redb")).unwrap();
     let prune = store.state().pruning().unwrap().clone();
     store
-        .propose(zoneward_zone::clock::now_ms(), prune.node, Command::StoreCheckpoint { checkpoint: prune.id })
+        .propose(zoneward_zone::util::clock::now_ms(), prune.node, Command::StoreCheckpoint { checkpoint: prune.id })
         .unwrap();
     drop(store);
     (b, first, second)
@@ -238,7 +258,7 @@ fn just_after_an_early_prune() -> (Bench, &'static str, &'static str) {
 fn after_an_early_prune() -> (Bench, &'static str, &'static str) {
     let (b, first, second) = just_after_an_early_prune();
     b.expect(3, &["backup"]);
-    assert_eq!(trouble(&b, "replaced-data-kept").unwrap()["severity"], "warning");
+    assert_eq!(issue(&b, "replaced-data-kept").unwrap()["severity"], "warning");
     (b, first, second)
 }
 
@@ -248,7 +268,7 @@ fn sectors_that_an_older_release_replaced_too_early_go_once_the_new_ones_have_ar
     b.switch = None;
     plug_in(&b, second);
     b.expect(0, &["backup"]);
-    assert_eq!((photos_on(&b, second), trouble(&b, "replaced-data-kept")), (6, None));
+    assert_eq!((photos_on(&b, second), issue(&b, "replaced-data-kept")), (6, None));
     assert_restores_alone(&b, second);
 }
 
@@ -260,14 +280,14 @@ fn sectors_that_an_older_release_replaced_too_early_bring_their_checkpoints_back
     assert!(thesis(&b, "zone").is_empty());
     assert_restores_alone(&b, second);
 
-    let found = trouble(&b, "replaced-data-kept").unwrap();
+    let found = issue(&b, "replaced-data-kept").unwrap();
     assert_eq!(found["commands"][0].as_str().unwrap().rsplit_once(" check ").unwrap().1, "--with-owner-key");
     assert!(text(&b.run(&["check", "--with-owner-key"])).contains("backups repaired"));
     let state = zoneward_zone::Zone::open(&b.path("zone")).unwrap().state().clone();
     assert!(state.gone().iter().all(|lost| state.checkpoints[&state.sectors[lost].checkpoint].seq == 5));
     // Only the dead disk had the backup that followed the prune.
     b.expect(0, &["forget", "5", "--apply", "--now"]);
-    assert_eq!((thesis(&b, "zone").as_slice(), trouble(&b, "replaced-data-kept")), (THESIS, None));
+    assert_eq!((thesis(&b, "zone").as_slice(), issue(&b, "replaced-data-kept")), (THESIS, None));
     // The head does not describe the repair yet.
     assert_restores_alone(&b, second);
     b.expect(0, &["backup"]);

@@ -58,7 +58,8 @@ fn with_targets(targets: &[&str]) -> Bench {
     b
 }
 
-/// Leaves a sector on target `a` that the state does not know, as a backup does whose node is put back to an older disk.
+/// Leaves a sector on target `a` that the state does not know, as a backup does whose node is put back to an older
+/// disk.
 fn leave_sector(b: &Bench) -> PathBuf {
     let before = files(b, "a");
     copy_all(&b.path("zone"), &b.path("older"));

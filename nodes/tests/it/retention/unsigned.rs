@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{follow, kept, mend, trouble};
+use super::{follow, issue, kept, repair};
 use crate::support::{Bench, exits, letters, text};
 
 /// A zone with three backups, of which anybody may forget the older ones, and a channel that writes to `heard`.
@@ -151,24 +151,24 @@ fn a_flood_of_backups_is_told_and_its_advice_brings_each_day_back() {
     let b = watched(&[]);
     b.expect(0, &["retention", "set", "--keep-last", "3"]);
     for day in 1..=4 {
-        let credit = zoneward_consensus::command::Command::Credit { credit_ms: day * 86_400_000 };
+        let credit = zoneward_model::commands::Command::Credit { credit_ms: day * 86_400_000 };
         zoneward_zone::Zone::open(&b.path("zone")).unwrap().propose(credit).unwrap();
         b.expect(0, &["backup"]);
-        assert_eq!(trouble(&b, "backups-pushed-out"), None);
+        assert_eq!(issue(&b, "backups-pushed-out"), None);
     }
     for _ in 0..3 {
         stranger(&b, "backup");
     }
     assert_eq!(kept(&b), [8, 9, 10]);
     assert!(fs::read_to_string(b.path("heard")).unwrap().contains("backups-pushed-out"));
-    mend(&b, "backups-pushed-out");
+    repair(&b, "backups-pushed-out");
     b.expect(0, &["backup"]);
     assert_eq!(kept(&b), [4, 5, 6, 7, 9, 10, 11]);
 }
 
 #[ignore = "slow"]
 #[test]
-fn a_backup_that_answers_its_own_alarm_of_ruin_is_told_once() {
+fn a_backup_that_answers_its_own_alarm_of_corruption_is_told_once() {
     let b = watched(&[]);
     letters::write(&b.path("src"));
     b.expect(0, &["backup"]);

@@ -3,9 +3,9 @@
 use std::fs;
 
 use serde_json::Value;
-use zoneward_ops::typed_time::exact;
+use zoneward_ops::text::time_input::exact;
 use zoneward_targets::{Credentials, ObjectName};
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::support::{Bench, assert_same, copy_all, daemon, files_below, target_server, text, until};
 
@@ -15,7 +15,7 @@ fn init(b: &Bench, url: &str, login: &str) {
     b.expect(0, &["target", "add", &b.arg("second"), "--name", "second"]);
 }
 
-/// Runs `recover` with the 24 words, on a device without a home.
+/// Runs `recover` with the 24 words, on a device without a state directory.
 fn after_wipe(b: &Bench, url: &str, login: &str, more: &[&str]) -> (Option<i32>, String) {
     let mut command = b.command(&["--home", "wiped", "recover", "--target", url, "--credentials-file", login]);
     fs::create_dir_all(b.path("tmp")).unwrap();
@@ -35,8 +35,8 @@ fn raid(b: &Bench, url: &str, login: &str) {
         junk.write_at(0, b"junk").unwrap();
         junk.seal(4).unwrap();
     }
-    for (id, _) in target.list_journals(alias).unwrap() {
-        target.remove_journal(alias, id).unwrap();
+    for (id, _) in target.journals().lengths(alias).unwrap() {
+        target.journals().delete(alias, id).unwrap();
     }
     for name in ObjectName::ALL {
         target.put_object(alias, name, b"junk").unwrap();
@@ -50,7 +50,7 @@ fn follow(b: &Bench, said: &str) -> String {
     b.expect(0, &Vec::from_iter(line.split_whitespace()))
 }
 
-/// `stored` tells all that lies on the target.
+/// `stored` tells all that is on the target.
 pub fn deleted_backups_come_back(b: &Bench, url: &str, login: &str, stored: impl Fn() -> Value) {
     init(b, url, login);
     b.expect(0, &["backup", "src"]);

@@ -1,4 +1,5 @@
-//! The live thing of a column, and a zone with its first backup. `common.sh` lists the functions that a column supplies.
+//! The live thing of a column, and a zone with its first backup. `common.sh` lists the functions that a column
+//! supplies.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -129,7 +130,7 @@ impl<'a> Fixture<'a> {
         file_of_copy(&self.sh.path("target"), self.sh.data_sectors()[0]["copies"][0]["id"].as_str().unwrap())
     }
 
-    /// Leaves only the words and the target, and makes a new home of them.
+    /// Leaves only the words and the target, and makes a new state directory of them.
     pub fn burn(&self) {
         self.types(
             "rm -r zone; zoneward --passphrase-file words recover --target target --state-only --api off

@@ -19,7 +19,7 @@ pub const ROWS: [(&str, Row); 14] = [
     ("gets nothing from a removed device", gets_nothing_from_a_removed_device),
     ("has named whatever is left out", names_what_is_left_out),
     ("keeps its last copy, or says so", keeps_its_last_copy),
-    ("has a damaged copy made again", is_mended),
+    ("has a damaged copy made again", is_repaired),
     ("leaves nothing behind", leaves_nothing_behind),
     ("keeps names as text", keeps_names_as_text),
     ("comes back without Zoneward", is_rescued),
@@ -201,7 +201,7 @@ fn keeps_its_last_copy(it: &Fixture<'_>) {
     }
 }
 
-fn is_mended(it: &Fixture<'_>) {
+fn is_repaired(it: &Fixture<'_>) {
     let damaged = it.sector();
     let stored = it.types("restored 1");
     it.types(&format!("{SECOND_TARGET}; zoneward backup"));

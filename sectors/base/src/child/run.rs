@@ -13,6 +13,7 @@ use rustix::io::retry_on_intr;
 use zeroize::Zeroizing;
 
 use super::{ChildRole, ProcessGroup};
+use crate::message::{Text, messages};
 
 /// Bytes that [`run`] keeps of each of a program's two outputs.
 const SAID_LEN_MAX: usize = 4096;
@@ -24,6 +25,7 @@ const LOOK: Duration = Duration::from_millis(10);
 const EXIT_PAUSE: Duration = Duration::from_micros(100);
 
 /// Why a program did not do what it was to do.
+#[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     #[error("{program} cannot be started")]
@@ -31,7 +33,7 @@ pub enum RunError {
     #[error("it took longer than {0} s and was ended")]
     TooLong(u64),
     #[error("{0}")]
-    Failed(String),
+    Failed(Text),
     #[error("interrupted")]
     Stopped,
 }
@@ -105,15 +107,15 @@ fn run_to_end(
 }
 
 /// Describes how a program failed, with the beginning of its message `said`.
-pub fn failure(status: ExitStatus, said: &[u8]) -> String {
+pub fn failure(status: ExitStatus, said: &[u8]) -> Text {
     let end = match (status.code(), status.signal()) {
-        (Some(code), _) => format!("it ended with exit code {code}"),
-        (None, Some(signal)) => format!("signal {signal} ended it"),
-        (None, None) => "it failed".into(),
+        (Some(code), _) => t!("it ended with exit code {code}"),
+        (None, Some(signal)) => t!("signal {signal} ended it"),
+        (None, None) => t!("it failed"),
     };
     let text = String::from_utf8_lossy(said);
     let text: String = text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(400).collect();
-    if text.is_empty() { end } else { format!("{end}: {text}") }
+    if text.is_empty() { end } else { t!("{end}: {text}") }
 }
 
 /// One output of a program. All of it is read, so that a full pipe never blocks the program. The beginning is kept.
@@ -135,8 +137,8 @@ impl Capture {
         let mut buf = Zeroizing::new([0_u8; 4096]);
         match self.from.as_mut().map(|from| from.read(&mut buf[..])) {
             Some(Ok(n @ 1..)) => {
-                let room = self.kept_len - self.kept.len();
-                self.kept.extend(buf.iter().take(n.min(room)));
+                let space = self.kept_len - self.kept.len();
+                self.kept.extend(buf.iter().take(n.min(space)));
             }
             Some(Err(e)) if e.kind() == io::ErrorKind::Interrupted => {}
             _ => self.from = None,

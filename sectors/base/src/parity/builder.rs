@@ -39,7 +39,7 @@ impl Open {
 }
 
 fn unfit(why: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
+    io::Error::new(io::ErrorKind::InvalidData, t!("{:t}", why))
 }
 
 impl Default for ParityBuilder {

@@ -1,4 +1,4 @@
-//! What parity mends, what it costs, and that it never changes a right byte.
+//! What parity repairs, what it costs, and that it never changes a right byte.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,7 @@ fn read(sector: ReadAt<'_>, parity: &[u8]) -> io::Result<(Vec<u8>, BlockDamage)>
 
 #[test]
 #[ignore = "slow"]
-fn a_burst_and_a_cut_end_are_mended_at_every_size_for_at_most_4_percent_and_8_kib() {
+fn a_burst_and_a_cut_end_are_repaired_at_every_size_for_at_most_4_percent_and_8_kib() {
     let window = (GROUPS_MAX * GROUP_LEN * BLOCK) as usize;
     for len in [1, 4097, 9728, 131_072, 2 * MIB, 32 * MIB - 1, 32 * MIB, window + 1, 2 * window - 1, 2 * window + 5000]
     {
@@ -78,7 +78,7 @@ fn the_file_is_the_same_however_the_bytes_came_and_bytes_that_come_twice_are_ref
 }
 
 #[test]
-fn unreadable_blocks_are_mended_unless_they_share_a_group() {
+fn unreadable_blocks_are_repaired_unless_they_share_a_group() {
     let sector = noise(MIB, "sector");
     let (parity, groups) = (parity_of(&sector, MIB), ParityLayout::new(MIB as u64).unwrap().groups);
     let with_bad = |bad: [u64; 2]| {

@@ -8,9 +8,9 @@ use std::ops::Range;
 
 use super::{CatalogError, CatalogLine, EarlierPartOpener, PartReader, RawLine, bytes_of, path_is_inside};
 use crate::catalog::SectorTable;
-use crate::entry::path_cmp;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::limits::CATALOG_PART_MAX;
+use crate::tree::entry::path_cmp;
 
 /// A part in memory. Its rows are its entries and deletions, numbered from 0.
 pub struct OpenPart {
@@ -79,7 +79,7 @@ impl PartReader<'_> {
 }
 
 impl OpenPart {
-    /// Takes a part of this source and layer that lies in the sector `own`.
+    /// Takes a part of this source and layer that is in the sector `own`.
     pub fn new(
         bytes: Vec<u8>,
         table: &SectorTable,

@@ -11,13 +11,13 @@ use rustix::fs::{Mode, OFlags, SeekFrom, ioctl_ficlone, open, openat, seek};
 use rustix::io::Errno;
 
 use super::PlacedFile;
-use crate::attrs;
-use crate::entry::{EntryKind, Meta, Xattrs};
 use crate::extract::extractor::HOLD;
 use crate::extract::metadata::{held, set_mode};
-use crate::extract::over::id_at;
+use crate::extract::overwrite::id_at;
 use crate::extract::{ExtractError, ExtractResult, Extractor};
 use crate::fsx::{FileCall, gate};
+use crate::tree::attrs;
+use crate::tree::entry::{EntryKind, Meta, Xattrs};
 
 const WHAT: &str = "copy the file that it is a hard link to";
 /// Bytes that are copied at once.

@@ -10,9 +10,9 @@ use std::io;
 use rustix::fs::{FallocateFlags, fallocate, ioctl_ficlone};
 
 use super::PlacedFile;
-use crate::entry::{Entry, Extent};
 use crate::extract::ExtractError;
 use crate::fsx;
+use crate::tree::entry::{Entry, Extent};
 
 /// The unit in which file systems share data, bytes.
 const BLOCK: usize = 4096;

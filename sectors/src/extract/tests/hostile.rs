@@ -31,7 +31,7 @@ fn everything(p: &mut Extractor<'_>, path: &[u8], holder: &[u8]) -> Vec<Result<(
 /// Mode, owner, number of links, time; then the content.
 type Seen = (u32, u32, u64, (i64, i64), Vec<u8>);
 
-/// All that can be seen of what lies outside.
+/// All that can be seen of what is outside.
 fn picture(y: &Yard) -> Vec<(PathBuf, Seen)> {
     let mut all = Vec::new();
     let mut todo = vec![y.outside.clone()];
@@ -205,7 +205,7 @@ fn a_new_entry_that_someone_replaced_is_left_alone() {
     assert_eq!(picture(&y), before);
 }
 
-/// Swaps what lies at `at` until told to stop: what was there, a link to `target`, and back.
+/// Swaps what is at `at` until told to stop: what was there, a link to `target`, and back.
 fn swap(at: &std::path::Path, aside: &std::path::Path, target: &std::path::Path, stop: &AtomicBool) -> u64 {
     let mut n = 0;
     while !stop.load(Ordering::Relaxed) && n < 200_000 {

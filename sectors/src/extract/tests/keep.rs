@@ -1,7 +1,8 @@
 //! Existing entries are kept: put aside, entered through trusted links, and told apart by their exact names.
 
-use super::*;
 use std::sync::Arc;
+
+use super::*;
 
 impl Yard {
     /// A place that keeps what it replaces.
@@ -222,7 +223,7 @@ fn paths_that_the_zone_uses_are_never_moved() {
 #[test]
 fn a_home_behind_a_link_is_recognised() {
     let y = yard();
-    for mark in crate::homes::MARKS {
+    for mark in crate::scan::state_dirs::MARKS {
         fs::write(y.outside.join(std::ffi::OsStr::from_bytes(mark)), b"").unwrap();
     }
     fs::create_dir(y.outside.join("secrets")).unwrap();

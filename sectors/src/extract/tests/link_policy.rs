@@ -1,11 +1,13 @@
 //! Links that stand for folders: never for one where something else lies that is stored.
 
-use super::*;
-use crate::entry::path_cmp;
-use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::tree::entry::path_cmp;
 
 #[derive(Clone, Debug, PartialEq)]
 enum Thing {
@@ -224,7 +226,7 @@ fn thing(links: u32) -> impl Strategy<Value = Thing> {
     prop_oneof![3 => Just(Thing::Folder), 3 => Just(Thing::File), links => target().prop_map(Thing::Link)]
 }
 
-/// Things with all folders above them; nothing lies below a file.
+/// Things with all folders above them; nothing is below a file.
 fn tree(links: u32) -> impl Strategy<Value = Things> {
     proptest::collection::vec((path(), thing(links)), 1..14).prop_map(|all| {
         let mut out = Things::new();

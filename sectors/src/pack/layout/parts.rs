@@ -1,5 +1,5 @@
-//! A layer can be much longer than a reader may hold, or than the open sector has room for. So its lines are written in
-//! parts, and each part is a tar member of some sector.
+//! A layer can be much longer than a reader may hold, or than the open sector has space for. So its lines are written
+//! in parts, and each part is a tar member of some sector.
 //!
 //! A line that does not fit is rolled back and tried again, first in a new part and then in a new sector. A file with
 //! very many extents has its first ones in parts of their own. Its entry must then be the first of the next part
@@ -7,13 +7,13 @@
 
 use super::SectorFiller;
 use crate::catalog::{CatalogError, CatalogPartWriter, PartReader};
-use crate::entry::Entry;
+use crate::format::pax;
+use crate::format::sector_writer::SectorWriteError;
 use crate::ids::LayerId;
 use crate::limits::INDEX_LEN_MAX;
 use crate::pack::index_member::{IndexAbove, IndexStarts};
 use crate::pack::{PackError, PlacedPart, SectorSupply};
-use crate::pax;
-use crate::sector_writer::SectorWriteError;
+use crate::tree::entry::Entry;
 
 impl<S: SectorSupply> SectorFiller<'_, S> {
     /// Adds an entry. A long one has its first extents in parts of their own. False if parts of `len_max` bytes cannot
@@ -54,17 +54,17 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
         if len > len_max {
             return Ok(false);
         }
-        self.make_room(len + len / 32 + 1024)?;
+        self.make_space(len + len / 32 + 1024)?;
         self.try_add(&add, len_max)?.map_err(|_| SectorWriteError::TooLarge)?;
         Ok(true)
     }
 
-    /// Adds to the part under way, or to a new one, if both the part and the sector have room. Otherwise the inner
+    /// Adds to the part under way, or to a new one, if both the part and the sector have space. Otherwise the inner
     /// error is the length that the part would have.
     fn try_add(&mut self, add: &impl Fn(&mut CatalogPartWriter), len_max: u64) -> Result<Result<(), u64>, PackError> {
         let begins_part = self.current.as_ref().is_some_and(|current| current.part.is_none());
         if begins_part && self.is_crowded() {
-            self.make_room(0)?;
+            self.make_space(0)?;
         }
         let open = self.open.as_ref().ok_or(PackError::Threads)?;
         // A part may grow by 1/64 in the sector.

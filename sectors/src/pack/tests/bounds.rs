@@ -37,7 +37,7 @@ fn a_file_that_fits_no_part_is_named_and_keeps_its_last_version() {
     let (first, _) = pack(&mut shelf, src.path(), &[], || {});
     scatter(&src.path().join("image"), 20, 8 * MIB);
     let (second, report) = pack_as(&mut shelf, src.path(), &[first], Some(&[]), || {});
-    assert_eq!(report.unread, [(b"image".to_vec(), "it has too many extents for one catalog part".to_owned())]);
+    assert_eq!(report.unread, [(b"image".to_vec(), "it has too many extents for one catalog part".into())]);
     fs::write(src.path().join("image"), "image").unwrap();
     comes_back(&shelf, &[second], src.path());
 }
@@ -94,7 +94,7 @@ fn a_path_that_no_restore_would_take_is_named() {
     }
     let mut shelf = Shelf::new(26);
     let (layer, report) = pack(&mut shelf, src.path(), &[], || {});
-    let unread: Vec<_> = report.unread.iter().map(|(path, why)| (path[path.len() - 1], &why[..])).collect();
+    let unread: Vec<_> = report.unread.iter().map(|(path, why)| (path[path.len() - 1], why.english())).collect();
     let why = "its path is longer than 65000 bytes";
     assert_eq!(unread, [(b'b', why), (b'c', why)]);
     assert_eq!(shelf.entries(&[layer]).last().unwrap().path.last(), Some(&b'a'));

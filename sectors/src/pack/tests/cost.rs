@@ -1,7 +1,7 @@
 //! Shortcuts that save time must not change a byte.
 
 use super::*;
-use crate::sector_reader::RawBuffer;
+use crate::format::sector_reader::RawBuffer;
 
 #[test]
 fn neighbouring_ranges_read_each_segment_once_and_never_share_bytes_across_sectors() {

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::atomic::AtomicUsize;
 
 use super::*;
-use crate::extents::Extents;
-use crate::walk::FormerContent;
+use crate::scan::walk::PreviousContent;
+use crate::tree::extents::Extents;
 
 const GRAIN: usize = 64 << 10;
 const LEN: usize = 100 * GRAIN + 512;
@@ -69,7 +69,7 @@ impl Machine {
             meta: meta_of(&self.image.bytes),
             xattrs: Vec::new(),
             blocks: Box::new(self.image.clone()),
-            former: FormerContent { extents: self.extents.clone(), gone: Arc::default() },
+            former: PreviousContent { extents: self.extents.clone(), gone: Arc::default() },
             has_bitmap: self.has_bitmap,
             is_audited: self.is_audited,
             tally: tally.clone(),

@@ -3,7 +3,7 @@
 use std::io::{Cursor, Read};
 
 use super::*;
-use crate::diff::{FetchedBody, FetchedEntry};
+use crate::scan::diff::{FetchedBody, FetchedEntry};
 
 #[test]
 #[ignore = "slow"]

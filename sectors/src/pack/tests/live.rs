@@ -109,10 +109,10 @@ fn a_file_that_only_grew_is_stored_as_it_was_and_one_changed_inside_is_reported(
 
 #[test]
 fn a_file_changed_within_a_tick_of_the_file_systems_clock_is_read_again() {
-    let settings = PackSettings::of_live(1, 1, 1_000_000_500, FormUse::Complete);
+    let settings = PackSettings::of_live(1, 1, 1_000_000_500, ProfileMode::Complete);
     let changed = |secs: i64, nanos: u32| {
         let dir = tempfile::tempdir().unwrap();
-        let meta = crate::attrs::meta_of(fs::File::open(dir.path()).unwrap()).unwrap();
+        let meta = crate::tree::attrs::meta_of(fs::File::open(dir.path()).unwrap()).unwrap();
         settings.is_racy(&Meta { ctime: Stamp { secs, nanos }, ..meta })
     };
     // A fine clock: some milliseconds.

@@ -3,11 +3,12 @@
 use std::os::unix::fs::FileExt;
 
 use rustix::fs::{FallocateFlags, fallocate};
+use zoneward_base::message::Text;
 
 use super::*;
-use crate::extents::{Extents, ExtentsSpill};
 use crate::extract::Overwrite;
 use crate::restore::InOrder;
+use crate::tree::extents::{Extents, ExtentsSpill};
 
 const MIB: usize = 1 << 20;
 const LEN: usize = 10 * MIB;
@@ -322,7 +323,7 @@ impl OpenSectors for Distant {
         _: &Arc<SectorReader>,
         why: &SectorReadError,
     ) -> Result<Arc<SectorReader>, NoReadableCopy> {
-        Err(NoReadableCopy { why: why.to_string(), damage: true, owner_only: false })
+        Err(NoReadableCopy { why: Text::plain(why.to_string()), damage: true, owner_only: false })
     }
 }
 
@@ -399,7 +400,8 @@ fn a_restore_that_keeps_no_older_file_still_reads_it() {
     assert!(restore(&h.shelf, h.kept[1].0) == (0, h.kept[1].1.clone()));
 }
 
-/// A block in each of `count` sectors, as so many backups leave them: the entry of one, their extents, and their content.
+/// A block in each of `count` sectors, as so many backups leave them: the entry of one, their extents, and their
+/// content.
 fn blocks_in_sectors(count: u64) -> (Shelf, Entry, Vec<Extent>, Vec<u8>) {
     let (mut shelf, src, mut content) = (Shelf::new(20), tempfile::tempdir().unwrap(), Vec::new());
     let store = |i| {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::sector_reader::{PrefetchGuard, SEGMENTS_AHEAD, SectorReadError, SectorReader};
+use crate::format::sector_reader::{PrefetchGuard, SEGMENTS_AHEAD, SectorReadError, SectorReader};
 
 /// The plaintext of a segment, once the first window that needs it has read it.
 type Kept = Arc<Mutex<Option<Vec<u8>>>>;
@@ -34,7 +34,7 @@ impl BorderCache {
         Self { all: Mutex::default(), count_max }
     }
 
-    /// Whether there is room for a segment of each of so many sectors.
+    /// Whether there is space for a segment of each of so many sectors.
     pub fn can_keep(&self, sectors: usize) -> bool {
         sectors <= self.count_max
     }

@@ -4,9 +4,9 @@ use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::Path;
 
 use super::*;
-use crate::attrs;
-use crate::entry::{EntryKind, Meta};
 use crate::extract::ExtractRoot;
+use crate::tree::attrs;
+use crate::tree::entry::{EntryKind, Meta};
 
 fn inside(path: &Path) -> Vec<u8> {
     path.as_os_str().as_bytes()[1..].to_vec()
@@ -47,7 +47,7 @@ fn a_hard_link_on_another_disk_gets_a_copy_with_all_metadata() {
     let paths = (inside(&at), inside(&holder));
     let mut run = |stands| name(&mut extractor, &entry, (&paths.0, &paths.1), stands, true, &stop).unwrap();
     let lacks = run(DestinationState::Nothing);
-    assert!(lacks.iter().any(|w| w.lack == Lack::Link && w.is_natural()), "{lacks:?}");
+    assert!(lacks.iter().any(|w| w.lack == MissingProperty::Link && w.is_natural()), "{lacks:?}");
     assert_eq!(fs::read(&at).unwrap(), fs::read(&holder).unwrap());
     let made = fs::metadata(&at).unwrap();
     let time = (made.mtime(), made.mtime_nsec());

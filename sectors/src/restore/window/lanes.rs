@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::format::sector_reader::{PrefetchGuard, SectorReader};
 use crate::restore::{NoReadableCopy, OpenSectors, RestoreError};
-use crate::sector_reader::{PrefetchGuard, SectorReader};
 
 const LANES: usize = 4;
 /// Segments that are fetched ahead in each lane: a little more than one task reads.

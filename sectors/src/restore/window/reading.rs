@@ -13,19 +13,20 @@ use std::sync::atomic::Ordering;
 use super::WindowRun;
 use super::lanes::{self, Lanes};
 use crate::catalog::CatalogError;
-use crate::entry::Extent;
-use crate::extents::Extents;
 use crate::extract::Extractor;
-use crate::frames::FrameReader;
+use crate::format::frames::FrameReader;
+use crate::format::sector_reader::{SectorReadError, SectorReader};
 use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
 use crate::restore::{FailureCause, NoReadableCopy, RestoreError, WINDOW_EXTENTS};
-use crate::sector_reader::{SectorReadError, SectorReader};
+use crate::tree::entry::Extent;
+use crate::tree::extents::Extents;
 
 /// The approximate bytes of tar that one task decompresses.
 const TASK_TAR: u64 = 4 << 20;
 /// Tar bytes between two stretches that are still read together, such as the headers between patches.
 const TASK_GAP: u64 = 64 << 10;
-/// Sectors that are open at once. Each holds a file, and every backup since the last prune may have left a patch in one.
+/// Sectors that are open at once. Each holds a file, and every backup since the last prune may have left a patch in
+/// one.
 const OPEN_SECTORS: usize = 128;
 
 /// A stretch of content and where it goes.
@@ -48,7 +49,7 @@ impl ContentStretch {
     }
 }
 
-/// Whether a file's content lies in several places. Then it stays open while the content of others is read.
+/// Whether a file's content is in several places. Then it stays open while the content of others is read.
 pub(super) fn is_spread(extents: &Extents) -> bool {
     let Some(all) = extents.as_slice() else { return true };
     let mut previous: Option<(u32, u64)> = None;
@@ -111,7 +112,8 @@ impl WindowRun<'_, '_> {
         })
     }
 
-    /// Gives `each` the stretches of these files of the window, in the order of each file. A long file has many batches.
+    /// Gives `each` the stretches of these files of the window, in the order of each file. A long file has many
+    /// batches.
     pub(super) fn in_batches(
         &self,
         files: &[usize],
@@ -265,7 +267,7 @@ fn split(reader: &SectorReader, sector: u32, all: &[ContentStretch], range: Rang
         let frame = table.find(stretch.offset);
         let end_frame = table.find(stretch.offset + stretch.len - 1);
         // A stretch outside the tar gets a task of its own, so that nothing else fails with it. And however stretches
-        // overlap, a task stays bounded: all that lies in one frame is less than a frame away from the first.
+        // overlap, a task stays bounded: all that is in one frame is less than a frame away from the first.
         let far = stretch.offset - first_tar;
         let near = match (last_frame, frame, end_frame) {
             (Some(last), Some(first), Some(_)) if first <= last => far < FRAME_TAR_MAX as u64,
@@ -298,7 +300,7 @@ fn split(reader: &SectorReader, sector: u32, all: &[ContentStretch], range: Rang
 thread_local! {
     /// Buffers that are reused from task to task, to save page faults.
     static TAR_BUFFER: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) };
-    static RAW_BUFFER: std::cell::RefCell<crate::sector_reader::RawBuffer> = Default::default();
+    static RAW_BUFFER: std::cell::RefCell<crate::format::sector_reader::RawBuffer> = Default::default();
 }
 
 /// Opens the frames that hold this range of the tar stream: their bytes and where they begin.

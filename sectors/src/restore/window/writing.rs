@@ -10,9 +10,9 @@ use std::sync::atomic::Ordering;
 
 use super::reading::ContentStretch;
 use super::{WantedFile, WindowRun};
-use crate::database;
 use crate::extract::{ExtractError, ExtractResult, Extractor, Overwrite, PlacedFile};
 use crate::restore::database::{is_index, refuse_beside_database, refuse_if_used, refuse_log_of_used};
+use crate::scan::database;
 
 impl WindowRun<'_, '_> {
     /// Writes consecutive stretches of one file. Returns `false`, and writes none, if one does not match its
@@ -120,7 +120,7 @@ impl WindowRun<'_, '_> {
             if let Some(file) = open
                 && let Err(e) = extractor.give_up(&wanted.at, &file)
             {
-                self.with_report(|r| r.warn(&wanted.at, format!("its incomplete file is still there: {e}")));
+                self.with_report(|r| r.warn(&wanted.at, t!("its incomplete file is still there: {e}")));
             }
             return;
         }

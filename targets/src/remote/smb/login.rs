@@ -1,7 +1,8 @@
 //! Logs in to a share, with encryption wherever the server has it.
 //!
-//! With AES-256 the library's login fails: it derives a signing key as long as the cipher's, but that key always has 128 bits
-//! (MS-SMB2 3.2.5.3.1). So for these two ciphers the login is made here, from the library's parts (decision 0351).
+//! With AES-256 the library's login fails: it derives a signing key as long as the cipher's, but that key always has
+//! 128 bits (MS-SMB2 3.2.5.3.1). So for these two ciphers the login is made here, from the library's parts (decision
+//! 0351).
 
 use smb2::auth::{NtlmAuthenticator, NtlmCredentials};
 use smb2::client::connection::{Connection, NegotiatedParams};
@@ -15,6 +16,7 @@ use smb2::types::flags::{Capabilities, SecurityMode, ShareFlags};
 use smb2::types::status::NtStatus;
 use smb2::types::{Command, Dialect, TreeId};
 use smb2::{Error, ErrorKind, Frame, Session};
+use zoneward_base::message::Text;
 
 use super::offer::{SmbTransport, negotiated};
 use super::{block_on, fault, parsed, within};
@@ -65,7 +67,8 @@ async fn exchange(
     Ok((frame, answer))
 }
 
-/// Only SMB 3.1.1 has these ciphers. Its keys depend on all messages before the last answer, whose signature proves them.
+/// Only SMB 3.1.1 has these ciphers. Its keys depend on all messages before the last answer, whose signature proves
+/// them.
 async fn log_in_with_aes_256(
     connection: &mut Connection,
     line: &SmbTransport,
@@ -149,7 +152,7 @@ fn refusal(e: Error) -> RemoteFault {
         _ => match fault(e) {
             silent @ RemoteFault::Silent(_) => return silent,
             RemoteFault::Gone => "it has no share of this name",
-            other => return RemoteFault::Refused(other.to_string()),
+            other => return RemoteFault::Refused(Text::of(&other)),
         },
     };
     RemoteFault::Refused(why.into())
@@ -157,12 +160,12 @@ fn refusal(e: Error) -> RemoteFault {
 
 fn account(credentials: &Credentials) -> Result<NtlmCredentials, RemoteFault> {
     let given = |name| credentials.get(name).filter(|value| !value.is_empty());
-    let needs = || RemoteFault::Refused("it needs credentials with user and password".into());
+    let needs = || RemoteFault::Refused(t!("it needs credentials with user and password"));
     let (user, password) = given("user").zip(given("password")).ok_or_else(needs)?;
     let (domain, user) = user.split_once('\\').unwrap_or(("", user));
     // Anybody could answer a guest.
     if user.is_empty() || user.eq_ignore_ascii_case("guest") {
-        return Err(RemoteFault::Refused("a guest cannot tell the right computer from another: use an account".into()));
+        return Err(RemoteFault::Refused(t!("a guest cannot tell the right computer from another: use an account")));
     }
     Ok(NtlmCredentials { username: user.into(), password: password.into(), domain: domain.into() })
 }
@@ -173,7 +176,7 @@ pub(super) fn connect(
     must_encrypt: bool,
 ) -> Result<ShareConnection, RemoteFault> {
     let account = account(credentials)?;
-    let address = reach(&share.host, share.port, CONNECT_TIME).map_err(|why| RemoteFault::Silent(why.to_string()))?;
+    let address = reach(&share.host, share.port, CONNECT_TIME).map_err(|why| RemoteFault::Silent(Text::of(&why)))?;
     let server = share.host.trim_matches(['[', ']']);
     let steps = async {
         let (mut connection, line) = negotiated(address, server).await?;

@@ -1,8 +1,8 @@
 //! Names on the wire. Windows takes any 16-bit units as a name, also half of an emoji, but the library takes only valid
 //! UTF-16, and fails a whole page of a listing for one such name.
 //!
-//! So a name is WTF-8 here: UTF-8, in which a lone surrogate has three bytes like its neighbours. That loses nothing, and
-//! Linux stores it. The server is asked for the very units that it has listed.
+//! So a name is WTF-8 here: UTF-8, in which a lone surrogate has three bytes like its neighbours. That loses nothing,
+//! and Linux stores it. The server is asked for the very units that it has listed.
 
 use smb2::Error;
 use smb2::msg::create::CreateRequest;

@@ -17,7 +17,7 @@ use crate::target::{Target, TargetReader};
 
 pub(super) async fn list(server: ServerData, req: HttpRequest) -> RouteResult {
     let (_, alias, mine) = server.at_zone(&req, TokenRole::Auditor)?;
-    let all = if mine { on_disk(&server, move |s| Ok(s.target.list_journals(alias)?)).await? } else { Vec::new() };
+    let all = if mine { on_disk(&server, move |s| Ok(s.target.journals().lengths(alias)?)).await? } else { Vec::new() };
     let (journals, more) = page(&req, &all, |(id, _)| *id)?;
     json(&JournalPage { journals, more })
 }
@@ -42,9 +42,9 @@ pub(super) async fn append(server: ServerData, req: HttpRequest, payload: Payloa
         {
             return Err(ServerRefusal::new(ProblemCode::Full, "the disk is full"));
         }
-        let mut room = s.accounts.reserve(&who, len, false)?;
-        s.target.append_journal(alias, id, offset, &bytes)?;
-        room.keep(len);
+        let mut space = s.accounts.reserve(&who, len, false)?;
+        s.target.journals().append(alias, id, offset, &bytes)?;
+        space.keep(len);
         Ok(())
     };
     on_disk(&server, work).await?;
@@ -64,7 +64,7 @@ impl TargetReader for Reader {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {
-        self.server.target.read_journal(self.key.0, self.key.1, offset, buf)
+        self.server.target.journals().read(self.key.0, self.key.1, offset, buf)
     }
 }
 

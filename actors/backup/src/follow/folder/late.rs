@@ -1,19 +1,19 @@
 //! A large file that changes all the time would keep the follower reading without a pause. So a file that was slow to
-//! read *rests*: its changes are held back for a multiple of that time. Files that are too large for the journal, or
+//! read *rests*: its changes are deferred for a multiple of that time. Files that are too large for the journal, or
 //! cannot be read, are left out too.
 //!
 //! All of these are *late*: the moment lacks their last change, and says so. A file's hard links and a database's logs
-//! are held back with it, so that a moment never has one without the other.
+//! are deferred with it, so that a moment never has one without the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use zoneward_sectors::diff::EntryChange;
-use zoneward_sectors::walk::InUse;
-use zoneward_sources::look::ScanScope;
+use zoneward_sectors::scan::diff::EntryChange;
+use zoneward_sectors::scan::walk::InUse;
+use zoneward_sources::partial_survey::ScanScope;
 use zoneward_sources::ready::SourceVerdict;
-use zoneward_zone::following::LOOK_EVERY;
-use zoneward_zone::path_warnings::told;
+use zoneward_zone::follow_status::LOOK_EVERY;
+use zoneward_zone::util::path_warnings::told;
 
 use super::to_read;
 use crate::journal::spool::FOLD_LEN;
@@ -63,7 +63,7 @@ impl LateFiles {
     }
 
     /// Takes the files that are not to be read now out of a scope's changes, with their hard links and their logs.
-    pub fn hold_back(&mut self, changes: &mut Vec<EntryChange>, scope: &ScanScope, room: u64) {
+    pub fn hold_back(&mut self, changes: &mut Vec<EntryChange>, scope: &ScanScope, space: u64) {
         let now = Instant::now();
         let mut held: BTreeSet<Vec<u8>> = BTreeSet::new();
         self.resting.retain(|_, until| *until > now);
@@ -78,7 +78,7 @@ impl LateFiles {
             }
             let why = match change {
                 EntryChange::Link { holder, .. } if held.contains(holder) => Some(self.files[holder]),
-                _ => self.why_not_now(change, room),
+                _ => self.why_not_now(change, space),
             };
             let Some(why) = why else { return true };
             held.insert(change.path().to_vec());
@@ -88,9 +88,9 @@ impl LateFiles {
     }
 
     /// Why the content of a changed file is not read now, with so much `room` in the journal.
-    fn why_not_now(&self, change: &EntryChange, room: u64) -> Option<Why> {
+    fn why_not_now(&self, change: &EntryChange, space: u64) -> Option<Why> {
         let (path, len) = to_read(change)?;
-        if len > room.clamp(REST_LEN_MIN, FOLD_LEN) {
+        if len > space.clamp(REST_LEN_MIN, FOLD_LEN) {
             Some(Why::TooLarge)
         } else if self.resting.contains_key(&path) {
             Some(Why::Resting)
@@ -114,7 +114,8 @@ impl LateFiles {
     pub fn were_copied(&mut self, databases: Vec<Vec<u8>>, took: Duration, verdict: &SourceVerdict) {
         for path in databases {
             let is_doubtful = verdict.doubtful.contains_key(&path);
-            let is_troubled = is_doubtful || verdict.notes.iter().any(|note| note.starts_with(&told(&path, "")));
+            let is_troubled =
+                is_doubtful || verdict.notes.iter().any(|note| note.english().starts_with(told(&path, "").english()));
             if is_doubtful {
                 // Its copy may not be consistent, so it is read again after its rest.
                 self.files.insert(path.clone(), Why::Resting);

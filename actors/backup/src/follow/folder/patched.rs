@@ -1,15 +1,15 @@
 //! A large file that changes in place is stored as a patch on its former content. A scan offers the last moment's
-//! content for that. But the home has block hashes only for the base's, and a moment must not name content in another
-//! journal. So this module remembers the base's content of such files, and each moment patches that.
+//! content for that. But the state directory has block hashes only for the base's, and a moment must not name content
+//! in another journal. So this module remembers the base's content of such files, and each moment patches that.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::CatalogLine;
-use zoneward_sectors::diff::EntryChange;
-use zoneward_sectors::extents::Extents;
 use zoneward_sectors::ids::LayerId;
-use zoneward_sectors::walk::FormerContent;
+use zoneward_sectors::scan::diff::EntryChange;
+use zoneward_sectors::scan::walk::PreviousContent;
+use zoneward_sectors::tree::extents::Extents;
 use zoneward_zone::Zone;
 
 use super::line_of;
@@ -37,7 +37,7 @@ impl PatchedFiles {
             if let Some(extents) = self.0.get(&seen.path) {
                 let numbers = || zone.state().gone_under(base).into_iter().map(|sector| zone.table().number(sector));
                 let gone = gone.get_or_insert_with(|| Arc::new(numbers().collect()));
-                seen.former = Some(Box::new(FormerContent { extents: extents.clone(), gone: Arc::clone(gone) }));
+                seen.former = Some(Box::new(PreviousContent { extents: extents.clone(), gone: Arc::clone(gone) }));
             }
         }
     }

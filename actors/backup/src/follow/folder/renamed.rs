@@ -4,9 +4,9 @@
 
 use std::collections::HashMap;
 
-use zoneward_sectors::diff::EntryChange;
-use zoneward_sectors::entry::{Entry, EntryKind, Meta};
 use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::scan::diff::EntryChange;
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 

@@ -1,6 +1,5 @@
+use zoneward_model::records::heads::head_message;
 use zoneward_sectors::crypto::{Secret32, Signer as _, SigningKey, sha256};
-
-use zoneward_consensus::heads::head_message;
 
 use super::*;
 
@@ -43,9 +42,9 @@ fn head(n: u64, generation: u32, voters: &[u8], by: &[u8]) -> (String, Vec<HeadS
     (text, signatures)
 }
 
-/// From the owner's word for node 1 over these handovers: number, new voters, signers.
+/// From the owner's approval for node 1 over these handovers: number, new voters, signers.
 fn chain(generation: u32, handovers: &[(u64, &[u8], &[u8])]) -> SignatureChain {
-    let signature = STANDARD.encode(key(OWNER).sign(&quorum::message(ZONE, generation, node(1))));
+    let signature = STANDARD.encode(key(OWNER).sign(&force_quorum::message(ZONE, generation, node(1))));
     let word = FirstVoterVoucher { generation, node: node(1), signature };
     let handover = |(n, voters, by): &(u64, &[u8], &[u8])| {
         let (payload, signatures) = head(*n, generation, voters, by);

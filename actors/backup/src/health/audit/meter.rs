@@ -2,14 +2,14 @@
 //! records them in the target's ledger, also after a failure or a stop. The ledger also gets a bookmark, from which a
 //! long reading resumes.
 
-use zoneward_consensus::audits::AuditDepth;
-use zoneward_consensus::audits::ledger::{AuditBookmark, SpentBudget};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::Copy;
+use zoneward_model::commands::Command;
+use zoneward_model::health::audits::AuditDepth;
+use zoneward_model::health::audits::ledger::{AuditBookmark, SpentBudget};
+use zoneward_model::records::Copy;
 use zoneward_sectors::ids::TargetId;
 use zoneward_zone::Zone;
-use zoneward_zone::copy_reader::SectorOpener;
 use zoneward_zone::errors::ZoneError;
+use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use super::AuditBatch;
 

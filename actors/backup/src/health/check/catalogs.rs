@@ -1,5 +1,5 @@
 //! Whole sectors restore nothing if the catalog that lists their files is unreadable, or points outside them. This part
-//! of a check reads the catalog of every backup, in sweeps (see `sweep`), and verifies that each extent lies inside a
+//! of a check reads the catalog of every backup, in sweeps (see `sweep`), and verifies that each extent is inside a
 //! known sector.
 //!
 //! On the way it names the files that damage reaches, finds backups that hold a zone's keys, and checks that the stored
@@ -14,22 +14,23 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use zoneward_consensus::model::{Source, State};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Source, State};
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
-use zoneward_sectors::entry::{Entry, EntryKind, Extent};
-use zoneward_sectors::extents::Extents;
-use zoneward_sectors::homes::{HomeFinder, KEYS, MARKS};
 use zoneward_sectors::ids::{LayerId, SourceId};
-use zoneward_sectors::shown::show_path;
-use zoneward_sources::database::log_archive::layout::LogLayout;
+use zoneward_sectors::path_display::show_path;
+use zoneward_sectors::scan::state_dirs::{HomeFinder, KEYS, MARKS};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent};
+use zoneward_sectors::tree::extents::Extents;
+use zoneward_sources::kinds::database::log_archive::layout::LogLayout;
 use zoneward_zone::catalogs::CatalogsError;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log;
-use zoneward_zone::paths::absolute;
+use zoneward_zone::util::log;
+use zoneward_zone::util::paths::absolute;
 
 use super::lost::{DamageReach, layers_needing, reached, without_copy};
-use super::sweep::{ShortLines, SweepVisitor, batch_len, positions, sweep};
+use super::sweep::{PrefixCompressedLines, SweepVisitor, batch_len, positions, sweep};
 use super::{Checker, DamagedFile};
 
 /// The most damaged files that a report names.
@@ -61,7 +62,7 @@ fn longest_part(state: &State, layer: &LayerId) -> u64 {
 }
 
 impl Checker<'_> {
-    /// Every catalog of every checkpoint that counts must be readable, and its extents must lie inside known sectors.
+    /// Every catalog of every checkpoint that counts must be readable, and its extents must be inside known sectors.
     pub(super) fn catalogs(&mut self) -> Result<(), ZoneError> {
         self.sectors_without_copy();
         let zone = self.zone;
@@ -121,7 +122,8 @@ impl Checker<'_> {
         for (sector, seqs) in gone {
             self.reach.insert(self.zone.table().number(sector), DamageReach::everywhere());
             let seqs: Vec<String> = seqs.iter().map(u64::to_string).collect();
-            let what = format!("no target has a whole copy of it, and these backups need it: {}", seqs.join(", "));
+            let what =
+                t!("no target has a whole copy of it, and these backups need it: {}", Text::join(seqs.iter(), ", "));
             self.find(None, Some(sector), None, what, true);
         }
     }
@@ -138,7 +140,7 @@ struct Facts {
 /// Few entries have these, so they are boxed.
 #[derive(Default, PartialEq)]
 struct RareFacts {
-    /// Why its content lies in no known sector.
+    /// Why its content is in no known sector.
     outside: Option<&'static str>,
     /// The target of a hard link, if anything is damaged.
     holder: Option<Vec<u8>>,
@@ -184,7 +186,7 @@ struct DatabaseFile {
 impl SweepVisitor for ChainBatch<'_, '_> {
     type Facts = Facts;
 
-    fn read(&mut self, id: LayerId, part: usize, into: &mut ShortLines<Facts>) -> Result<bool, ZoneError> {
+    fn read(&mut self, id: LayerId, part: usize, into: &mut PrefixCompressedLines<Facts>) -> Result<bool, ZoneError> {
         self.fail_if_stopped()?;
         let catalogs = self.checker.zone.catalogs(self.checker.opener);
         let layer = catalogs.state.layers.get(&id).ok_or(CatalogsError::UnknownLayer(id))?;
@@ -216,7 +218,7 @@ impl SweepVisitor for ChainBatch<'_, '_> {
         let Some(rare) = &facts.rare else { return };
         if let Some(what) = rare.outside {
             let shown = show_path(&[self.top, b"/", path].concat());
-            self.checker.find(None, None, None, format!("{shown}: {what}"), true);
+            self.checker.find(None, None, None, t!("{shown}: {what:t}"), true);
         }
         if let Some(holder) = &rare.holder {
             for (damaged, other_copy) in self.seen.holders.get(holder).cloned().unwrap_or_default() {
@@ -235,7 +237,7 @@ impl SweepVisitor for ChainBatch<'_, '_> {
         self.checker.report.lacks_catalog |= e.is_damage();
         self.seen.broken.extend(chains);
         for seqs in chains.iter().map(|chain| &self.seqs[*chain]) {
-            let what = format!("the catalog of backup {seqs:?} cannot be read: {}", log::chain(e));
+            let what = t!("the catalog of backup {seqs:?} cannot be read: {}", log::chain(e));
             self.checker.find(None, None, None, what, e.is_damage());
         }
     }
@@ -316,7 +318,7 @@ impl ChainBatch<'_, '_> {
                 layout.see_file(&file.path, file.len);
             }
             if let Err(hole) = layout.check(source) {
-                self.checker.find(None, None, None, format!("{}: {hole}", show_path(self.top)), true);
+                self.checker.find(None, None, None, t!("{}: {hole}", show_path(self.top)), true);
             }
         }
         Ok(())

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::ops::Range;
 
-use zoneward_consensus::model::{Copy as BackupCopy, State};
-use zoneward_sectors::entry::Extent;
-use zoneward_sectors::extents::Extents;
-use zoneward_sectors::frames::SeekTable;
+use zoneward_model::records::{Copy as BackupCopy, State};
+use zoneward_sectors::format::frames::SeekTable;
+use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::ids::{CopyId, LayerId, SectorId};
 use zoneward_sectors::limits::SEGMENT_LEN;
-use zoneward_sectors::sector_reader::SectorReadError;
+use zoneward_sectors::tree::entry::Extent;
+use zoneward_sectors::tree::extents::Extents;
 
 /// The unreadable parts of a copy.
 #[derive(Debug)]

@@ -9,13 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use zoneward_consensus::model::Copy as BackupCopy;
-use zoneward_sectors::frames::SeekTable;
+use zoneward_base::message::Text;
+use zoneward_model::records::Copy as BackupCopy;
+use zoneward_sectors::format::frames::SeekTable;
+use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::ids::{SectorId, TargetId};
-use zoneward_sectors::sector_reader::SectorReadError;
-use zoneward_zone::archived;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::log::chain;
+use zoneward_zone::storage::archived;
+use zoneward_zone::util::log::chain;
 
 use super::lost::{self, LostParts};
 use super::{CheckDepth, CheckFinding, Checker};
@@ -52,7 +53,7 @@ impl TargetTimeouts {
         read: impl FnOnce() -> Result<T, SectorReadError>,
     ) -> Result<T, SectorReadError> {
         if self.is_too_long(target) {
-            return Err(std::io::Error::other("its target did not answer before, and was not asked again").into());
+            return Err(std::io::Error::other(t!("its target did not answer before, and was not asked again")).into());
         }
         let begun = Instant::now();
         let done = read();
@@ -120,12 +121,12 @@ impl Checker<'_> {
             if copy.is_keyless() && !opener.has_owner() {
                 self.report.keyless += 1;
             }
-            self.progress.current.tell(self.label(copy).as_bytes());
+            self.progress.current.tell(self.label(copy).english().as_bytes());
             match self.silence.note(copy.target, || ExaminedCopy::of(opener, copy)) {
                 Ok(examined) => {
                     if self.unlisted.contains(&copy.id) {
                         let what = "it is there, and its target does not list it so: a recovery would not find it";
-                        self.find(Some(copy.target), Some(copy.sector), None, what.to_owned(), true);
+                        self.find(Some(copy.target), Some(copy.sector), None, Text::from(what), true);
                     }
                     opened.push((copy, examined));
                 }
@@ -204,9 +205,9 @@ impl Checker<'_> {
     }
 
     /// A copy, as progress shows it.
-    fn label(&self, copy: &BackupCopy) -> String {
+    fn label(&self, copy: &BackupCopy) -> Text {
         let target = self.zone.state().targets.get(&copy.target).map_or("", |t| &t.name);
-        format!("{target}: sector {}", copy.sector)
+        t!("{target}: sector {}", copy.sector)
     }
 
     /// Chooses each unit with this probability. Returns them in order, each after the position of its copy. A copy of
@@ -270,7 +271,7 @@ impl Checker<'_> {
     ) -> Vec<(usize, u64, SectorReadError)> {
         let progress = self.progress;
         let silence = &self.silence;
-        let labels: Vec<String> = opened.iter().map(|(copy, _)| self.label(copy)).collect();
+        let labels: Vec<Text> = opened.iter().map(|(copy, _)| self.label(copy)).collect();
         // A copy is read ahead from its first job until its last one is done.
         let queue = Mutex::new(jobs.chunk_by(|a, b| a.0 == b.0).flat_map(|of_copy| {
             let (copy, examined) = &opened[of_copy[0].0];
@@ -283,7 +284,7 @@ impl Checker<'_> {
             let mut buffers = SegmentBuffers::new();
             while !progress.stop.load(Ordering::Relaxed) {
                 let Some(((at, unit), copy, examined, _ahead)) = queue.lock().next() else { return };
-                progress.current.tell(labels[*at].as_bytes());
+                progress.current.tell(labels[*at].english().as_bytes());
                 let read = silence.note(copy.target, || examined.read(*unit, &mut buffers, &progress.stop));
                 let len = examined.len(*unit);
                 bytes_read.fetch_add(len, Ordering::Relaxed);
@@ -314,7 +315,7 @@ impl Checker<'_> {
         let first = errors.first().map(|(_, e)| chain(e)).unwrap_or_default();
         let what = match errors.len() {
             1 => first,
-            n => format!("{first}, and {} more segments", n - 1),
+            n => t!("{first}, and {} more segments", n - 1),
         };
         let damage = errors.iter().any(|(_, e)| e.is_damage());
         self.find(Some(copy.target), Some(copy.sector), Some(copy.id), what, damage);

@@ -11,12 +11,12 @@ use std::collections::BinaryHeap;
 use std::ops::Range;
 
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_zone::errors::ZoneError;
 
 /// Lines in path order, with prefix compression: each path is stored as its difference from the one before.
-pub(super) struct ShortLines<T> {
+pub(super) struct PrefixCompressedLines<T> {
     lines: Vec<ShortLine<T>>,
     suffixes: Vec<u8>,
     last_path: Option<Vec<u8>>,
@@ -29,7 +29,7 @@ struct ShortLine<T> {
     facts: Option<T>,
 }
 
-impl<T> ShortLines<T> {
+impl<T> PrefixCompressedLines<T> {
     fn after(last_path: Option<Vec<u8>>) -> Self {
         Self { lines: Vec::new(), suffixes: Vec::new(), last_path }
     }
@@ -55,7 +55,12 @@ pub(super) trait SweepVisitor {
     type Facts;
 
     /// Reads a part of a layer. `false`: the layer has ended before it. Lines before an error count.
-    fn read(&mut self, layer: LayerId, part: usize, into: &mut ShortLines<Self::Facts>) -> Result<bool, ZoneError>;
+    fn read(
+        &mut self,
+        layer: LayerId,
+        part: usize,
+        into: &mut PrefixCompressedLines<Self::Facts>,
+    ) -> Result<bool, ZoneError>;
 
     /// These chains have this entry. Entries come in path order.
     fn entry(&mut self, path: &[u8], facts: &Self::Facts, chains: &[usize]);
@@ -72,7 +77,7 @@ struct Cursor<T> {
     depth: usize,
     path: Vec<u8>,
     facts: Option<T>,
-    part: ShortLines<T>,
+    part: PrefixCompressedLines<T>,
     next_part: usize,
     next_line: usize,
     next_suffix: usize,
@@ -88,7 +93,7 @@ impl<T> Cursor<T> {
             depth,
             path: Vec::new(),
             facts: None,
-            part: ShortLines::after(None),
+            part: PrefixCompressedLines::after(None),
             next_part: 0,
             next_line: 0,
             next_suffix: 0,
@@ -102,7 +107,7 @@ impl<T> Cursor<T> {
             if let Some(e) = self.error.take() {
                 return Err(e);
             }
-            self.part = ShortLines::after(self.part.last_path.take());
+            self.part = PrefixCompressedLines::after(self.part.last_path.take());
             match visitor.read(self.layer, self.next_part, &mut self.part) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),

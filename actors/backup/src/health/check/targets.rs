@@ -1,19 +1,20 @@
-//! After a fire, a recovery has no state: it relies on a target's head, its key files and its listing. So whole sectors
-//! are not enough, and this part of a check compares those with what the zone wrote. It also reports the signs of a
-//! failing disk that cost no data yet: files that parity has mended, and a changed reserve.
+//! After a disaster, a recovery has no state: it relies on a target's head, its key files and its listing. So whole
+//! sectors are not enough, and this part of a check compares those with what the zone wrote. It also reports the signs
+//! of a failing disk that cost no data yet: files that parity has repaired, and a changed reserve.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-use zoneward_consensus::model::TargetRecord;
+use zoneward_base::message::Text;
+use zoneward_model::records::TargetRecord;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
-use zoneward_targets::{MARKER_NAME, MendedFile, ObjectName, ParityWork, SectorListing, Target, TargetError};
-use zoneward_zone::log::chain;
+use zoneward_targets::{MARKER_NAME, ObjectName, ParityWork, RepairedFile, SectorListing, Target, TargetError};
+use zoneward_zone::util::log::chain;
 
 use super::Checker;
 use crate::copies::listing;
-use crate::health::mending;
+use crate::health::parity_repair;
 
 /// How long a head may be on its way into the state, and how often it is looked for.
 const HEAD_WAIT: Duration = Duration::from_secs(3);
@@ -26,7 +27,7 @@ fn odd_objects(
     alias: ZoneAlias,
     record: &TargetRecord,
     kept: Option<ObjectName>,
-) -> Vec<(String, bool)> {
+) -> Vec<(Text, bool)> {
     let wanted = [
         (ObjectName::Pointer, record.pointer.as_ref().map(|p| p.hash), "the head (pointer.json)"),
         (ObjectName::OwnerKey, record.owner_key_hash, "the owner's sealed key (owner-key.json)"),
@@ -36,7 +37,7 @@ fn odd_objects(
     if record.owner_key_hash.is_none() {
         let what =
             "it has no sealed key of the owner, so the 24 words do not open it alone: the next backup puts one there";
-        found.push((what.to_owned(), false));
+        found.push((what.into(), false));
     }
     for (name, hash, what) in wanted {
         let Some(hash) = hash else { continue };
@@ -47,10 +48,10 @@ fn odd_objects(
             Ok(bytes) if sha256(&[&bytes]) == hash => {}
             // Targets that an earlier release filled get it with the next backup.
             Err(e) if e.is_not_found() && name == ObjectName::SecondOwnerKey => {}
-            Ok(_) => found.push((format!("{what} is not what was written"), true)),
+            Ok(_) => found.push((t!("{what:t} is not what was written"), true)),
             Err(e) => {
                 let damage = matches!(e, TargetError::NotFound { .. } | TargetError::TooLarge { .. });
-                found.push((format!("{what} cannot be read: {}", chain(&e)), damage));
+                found.push((t!("{what:t} cannot be read: {}", chain(&e)), damage));
             }
         }
     }
@@ -65,9 +66,9 @@ impl Checker<'_> {
         for mut record in records {
             let Some(target) = self.zone.target(record.id) else { continue };
             let alias = self.zone.keys().alias(record.id);
-            let kept = zoneward_zone::sealed_key::kept_beside(self.zone, record.id, target.as_ref());
+            let kept = zoneward_zone::keys::sealed_key::kept_beside(self.zone, record.id, target.as_ref());
             let mut found = odd_objects(target.as_ref(), alias, &record, kept);
-            // A new head lies on the target shortly before the state says so, and other nodes may be writing one now.
+            // A new head is on the target shortly before the state says so, and other nodes may be writing one now.
             // So a mismatch is tried again with a newer state.
             let begun = Instant::now();
             while found.iter().any(|(_, damage)| *damage) && begun.elapsed() < HEAD_WAIT {
@@ -81,16 +82,16 @@ impl Checker<'_> {
                 self.find(Some(record.id), None, None, what, damage);
             }
             if kept.is_some() {
-                self.warn(record.id, zoneward_zone::sealed_key::KEPT.into());
+                self.warn(record.id, zoneward_zone::keys::sealed_key::KEPT.into());
             }
         }
     }
 
-    /// Names the damage that this check has met and parity has mended. No copy is lost by it.
-    pub(super) fn mended(&mut self, before: &BTreeMap<TargetId, Vec<MendedFile>>) {
+    /// Names the damage that this check has met and parity has repaired. No copy is lost by it.
+    pub(super) fn mended(&mut self, before: &BTreeMap<TargetId, Vec<RepairedFile>>) {
         let state = self.zone.state();
-        mending::tend(self.zone, ParityWork::Sweep, |_| true);
-        for (id, all) in mending::tend(self.zone, ParityWork::Rewrite, |_| true) {
+        parity_repair::tend(self.zone, ParityWork::Sweep, |_| true);
+        for (id, all) in parity_repair::tend(self.zone, ParityWork::Rewrite, |_| true) {
             for mended in &all {
                 let was_rewritten_before =
                     mended.is_rewritten && before.get(&id).is_some_and(|old| old.contains(mended));
@@ -104,9 +105,9 @@ impl Checker<'_> {
                     Some(copy) => format!("{copy}.zws"),
                 };
                 let what = if mended.is_rewritten {
-                    format!("{file} was mended from its parity, and written anew. No data is lost")
+                    t!("{file} was mended from its parity, and written anew. No data is lost")
                 } else {
-                    format!("{file} is mended from its parity in each read, and not written anew yet. No data is lost")
+                    t!("{file} is mended from its parity in each read, and not written anew yet. No data is lost")
                 };
                 self.report.mended += 1;
                 self.find(Some(id), None, None, what, true);
@@ -117,13 +118,12 @@ impl Checker<'_> {
     /// No backup needs the bytes of a reserve, but a disk that changes them will change others too.
     pub(super) fn reserves(&mut self) {
         for (id, target) in self.zone.targets().clone() {
-            let why = match target.reserve_is_whole() {
+            let why = match target.upkeep().reserve_is_whole() {
                 Ok(true) => continue,
-                Ok(false) => "has changed, so the disk may be failing".to_owned(),
-                Err(e) => format!("cannot be read ({})", chain(&e)),
+                Ok(false) => t!("has changed, so the disk may be failing"),
+                Err(e) => t!("cannot be read ({})", chain(&e)),
             };
-            let what =
-                format!("zoneward-reserve {why}. It holds no data: delete it, and the next backup makes it again");
+            let what = t!("zoneward-reserve {why}. It holds no data: delete it, and the next backup makes it again");
             self.warn(id, what);
         }
     }
@@ -147,13 +147,13 @@ impl Checker<'_> {
             }
             match listing::of(self.zone.state(), &**target, self.zone.keys().alias(id)) {
                 Ok(listing) => self.compare_listing(id, listing, &hidden),
-                Err(e) => self.find(Some(id), None, None, format!("it cannot list its sectors: {}", chain(&e)), false),
+                Err(e) => self.find(Some(id), None, None, t!("it cannot list its sectors: {}", chain(&e)), false),
             }
         }
     }
 
     /// Counts the sectors that the state does not know, and notes the stored copies that are not listed with their
-    /// length. `hidden` ones lie under a delete marker, and were reported as such.
+    /// length. `hidden` ones are under a delete marker, and were reported as such.
     fn compare_listing(&mut self, target: TargetId, listing: SectorListing, hidden: &[CopyId]) {
         let state = self.zone.state();
         let is_known = |id: &CopyId| state.copies.get(id).is_some_and(|copy| copy.target == target);

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::io;
 
-use zoneward_sectors::entry::{Entry, Extent, path_cmp};
 use zoneward_sectors::ids::LayerId;
+use zoneward_sectors::tree::entry::{Entry, Extent, path_cmp};
 
 /// The extents that the base has for some files, each with its position.
 pub(super) struct BaseExtents {

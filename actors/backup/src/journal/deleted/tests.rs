@@ -1,12 +1,13 @@
 use std::path::Path;
 
 use serde_json::{from_value, json};
-use zoneward_consensus::continuous::MomentBase;
-use zoneward_consensus::journals::{JournalRecord, RunRecord};
-use zoneward_consensus::model::{Checkpoint, Source, Task, TaskState};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Source, Task, TaskState};
+use zoneward_model::sources::continuous::MomentBase;
+use zoneward_model::sources::journals::{JournalRecord, RunRecord};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::journal::Moment;
-use zoneward_sectors::owner::RsaSize;
+use zoneward_sectors::keys::owner::RsaSize;
 use zoneward_targets::Url;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::init::{NewZone, TargetAccess, init};
@@ -66,11 +67,11 @@ fn delete_in_home(zone: &Zone, id: CopyId) {
 
 fn delete_on_target(zone: &Zone, id: CopyId) {
     let place = only_target(zone);
-    zone.target(place).unwrap().remove_journal(zone.state().targets[&place].alias, id).unwrap();
+    zone.target(place).unwrap().journals().delete(zone.state().targets[&place].alias, id).unwrap();
 }
 
 /// The doubts of a reader that has listed the target's copy just before it goes.
-fn doubts_after_deletion(zone: &Zone, id: CopyId) -> Vec<String> {
+fn doubts_after_deletion(zone: &Zone, id: CopyId) -> Vec<Text> {
     delete_in_home(zone, id);
     let search = JournalSearch::default();
     let (copies, _, _) = list_copies(zone, &search);
@@ -106,5 +107,5 @@ fn a_copy_that_goes_after_its_listing_is_a_failure_only_while_its_changes_wait()
     let mut state = zone.state().clone();
     state.zone.as_mut().unwrap().journals.records.insert(id, record);
     let doubts = doubts_after_deletion(&zone.showing(state), id);
-    assert!(matches!(&doubts[..], [why] if why.contains("does not hold it")), "{doubts:?}");
+    assert!(matches!(&doubts[..], [why] if why.english().contains("does not hold it")), "{doubts:?}");
 }

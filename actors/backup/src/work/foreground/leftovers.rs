@@ -1,25 +1,26 @@
 //! A killed command leaves open sectors in the state, and unfinished files on the targets. The next one cleans up.
 //!
-//! The clean-up takes all open work for interrupted, which is true only while the command holds the home's lock.
+//! The clean-up takes all open work for interrupted, which is true only while the command holds the state directory's
+//! lock.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CopyState, RawSector, Standing};
-use zoneward_consensus::plan::{Work, plan};
+use zoneward_model::commands::Command;
+use zoneward_model::planning::plan::{Work, plan};
+use zoneward_model::records::{CopyState, MemberState, RawSector};
 use zoneward_sectors::ids::{CopyId, SectorId, ZoneAlias};
 use zoneward_targets::Target;
+use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::{Zone, at_once};
+use zoneward_zone::util::parallel;
 
-use super::{batches, end_stale_leases, run};
-use crate::packing::plan_source::SurveyedSources;
+use super::{Runner, end_stale_leases};
 
 /// Time that the leftovers of one target may take; the rest is left to the next run.
 const TIDY_TIME: Duration = Duration::from_secs(60);
 
-/// Deletes the leftovers of an interrupted run: files of sectors that were given up.
+/// Deletes the leftovers of an interrupted run: files of sectors that were abandoned.
 pub fn tidy(zone: &mut Zone) -> Result<(), ZoneError> {
     UnfinishedSectors::list(zone).tidy(zone)
 }
@@ -29,11 +30,11 @@ pub(in crate::work) struct UnfinishedSectors(Vec<(Arc<dyn Target>, ZoneAlias, Ve
 
 impl UnfinishedSectors {
     pub fn list(zone: &Zone) -> Self {
-        // Beside a side backup, the zone may be writing them.
-        if zone.is_aside() {
+        // Beside an offline backup, the zone may be writing them.
+        if zone.is_offline() {
             return Self(Vec::new());
         }
-        Self(at_once::each(zone.targets(), |(id, target)| {
+        Self(parallel::each(zone.targets(), |(id, target)| {
             let alias = zone.keys().alias(*id);
             // A target that cannot be tidied now keeps its leftovers until it can; the others must not wait for it.
             (target.clone(), alias, target.list_incoming(alias).unwrap_or_default())
@@ -50,7 +51,7 @@ impl UnfinishedSectors {
                     break;
                 }
                 let discarded = target.discard_incoming(alias, copy);
-                zoneward_zone::log::dropped("remove the leftovers of an interrupted copy", discarded);
+                zoneward_zone::util::log::dropped("remove the leftovers of an interrupted copy", discarded);
             }
         }
         give_up_cut_work(zone, |_| true)?;
@@ -58,38 +59,32 @@ impl UnfinishedSectors {
     }
 }
 
-/// True for a further copy of content that was cut. Its sector is sealed, so its key meets the same bytes again. A
-/// first copy is given up with its sector.
+/// True for a further copy of content that was interrupted. Its sector is sealed, so its key meets the same bytes
+/// again. A first copy is abandoned with its sector.
 fn can_resume(zone: &Zone, copy: CopyId) -> bool {
     let state = zone.state();
     let Some(copy) = state.copies.get(&copy) else { return false };
-    if copy.state != CopyState::Open || zone.is_aside() {
+    if copy.state != CopyState::Open || zone.is_offline() {
         return false;
     }
     // Only members get a lease, and a target server takes the rest only under a newer one.
-    let is_member = state.nodes.get(&zone.node()).is_some_and(|node| node.standing == Standing::Member);
+    let is_member = state.nodes.get(&zone.node()).is_some_and(|node| node.standing == MemberState::Member);
     let is_still_wanted = state.stays(copy) && state.usable_targets().any(|target| target.id == copy.target);
     let Some(sector) = state.sectors.get(&copy.sector) else { return false };
     is_member && is_still_wanted && sector.is_sealed() && !sector.system
 }
 
+/// Every run plans these deletions again until their target can be reached, so a failure is not reported here.
 fn remove_given_up(zone: &mut Zone) -> Result<(), ZoneError> {
-    let removals = plan(zone.state()).into_iter().filter(|w| matches!(w, Work::RemoveCopy { .. })).collect();
-    for work in batches(removals) {
-        match run(zone, &work, SurveyedSources::new(), 1, &Arc::default(), &mut |_| {}) {
-            // Every run plans it again until its target can be reached.
-            done @ Err(ZoneError::Target(_) | ZoneError::NoTarget(_)) => {
-                zoneward_zone::log::dropped("delete leftovers", done)
-            }
-            Err(e) => return Err(e),
-            Ok(_) => {}
-        }
+    let is_removal = |work: &Work| matches!(work, Work::RemoveCopy { .. });
+    if !plan(zone.state()).iter().any(is_removal) {
+        return Ok(());
     }
-    Ok(())
+    Runner::new(zone, 1, &Arc::default()).run(zone, |_, work| is_removal(work))
 }
 
 /// Gives up open system sectors, and the open copies of sealed sectors that cannot be resumed. Nobody else works in
-/// this home, so all of those were interrupted. `is_meant` chooses the sectors whose copies are looked at.
+/// this state directory, so all of those were interrupted. `is_meant` chooses the sectors whose copies are looked at.
 pub(super) fn give_up_cut_work(zone: &mut Zone, is_meant: fn(&RawSector) -> bool) -> Result<(), ZoneError> {
     let state = zone.state();
     let systems: Vec<SectorId> =

@@ -1,4 +1,4 @@
-//! Which cached catalogs stay in a home, and which leave.
+//! Which cached catalogs stay in a state directory, and which leave.
 
 use zoneward_sectors::ids::LayerId;
 use zoneward_zone::cache::{TrimEffort, trim};
@@ -65,14 +65,14 @@ fn a_backup_keeps_the_base_that_it_has_fetched() {
 }
 
 #[test]
-fn a_long_folder_is_not_listed_for_a_backup_and_side_backups_keep_their_parts() {
+fn a_long_folder_is_not_listed_for_a_backup_and_offline_backups_keep_their_parts() {
     let dir = tempfile::tempdir().unwrap();
     let mut zone = zone(dir.path(), 1);
     let unknown: Vec<_> = (0..1100).map(|_| zone.home.catalog_part(LayerId::random(), 0)).collect();
     for path in &unknown {
         fs::write(path, "").unwrap();
     }
-    let side = files::SIDE_STATE.path(zone.home.dir());
+    let side = files::OFFLINE_STATE.path(zone.home.dir());
     fs::write(&side, "").unwrap();
     trim(&zone, TrimEffort::Now);
     fs::remove_file(side).unwrap();

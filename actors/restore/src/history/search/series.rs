@@ -2,7 +2,7 @@
 //! bounded cache. A branch's matches must be dropped when its layers change, or when one of its nested sources is read
 //! again: the time of a reading decides between those.
 
-use zoneward_consensus::model::{Checkpoint, Task, TaskState};
+use zoneward_model::records::{Checkpoint, Task, TaskState};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::errors::ZoneError;
 

@@ -3,8 +3,8 @@
 use zoneward_zone::catalogs::seek::Seeker;
 
 use super::*;
-use crate::filter::WantedEntries;
 use crate::mount::numbered::NumberedBranch;
+use crate::planning::filter::WantedEntries;
 use crate::tree::{OpenBranch, Subtrees, ancestors};
 
 /// A part without a whole local copy counts as damaged.

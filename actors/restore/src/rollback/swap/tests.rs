@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
+use zoneward_base::message::Text;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::super::intent_log::{DirAttributes, HeldDir};
@@ -132,12 +133,13 @@ impl Bench {
         self.dir.path().join(p)
     }
 
-    /// Runs steps on what is durable, until the `cut`-th moment. Answers whether they came to their end, and what was told.
+    /// Runs steps on what is durable, until the `cut`-th moment. Answers whether they came to their end, and what was
+    /// told.
     fn run(
         &self,
         cut: usize,
         steps: impl Fn(&mut RollbackLog, &mut SwapEffects<'_>) -> Result<(), RollbackError>,
-    ) -> Result<Vec<String>, &'static str> {
+    ) -> Result<Vec<Text>, &'static str> {
         let mut intent_log = self.disk.borrow().clone();
         let (mut passed, mut last) = (0, "");
         let mut save = |j: &RollbackLog| {
@@ -276,7 +278,7 @@ fn files_created_during_a_rollback_are_kept_and_reported() {
     assert!(b.run(cut.unwrap(), forward).is_err());
     fs::write(b.path("src/a"), "written meanwhile").unwrap();
     let told = b.run(usize::MAX, forward).unwrap();
-    assert!(told.len() == 1 && told[0].contains("src/a was created again"), "{told:?}");
+    assert!(told.len() == 1 && told[0].english().contains("src/a was created again"), "{told:?}");
     assert_eq!(b.tree(), after);
     let late = b.path(&format!("src/{FOLDER}/{LATE}/0/a"));
     assert_eq!(fs::read(late).unwrap(), b"written meanwhile");

@@ -1,6 +1,8 @@
+use zoneward_base::message::Text;
+use zoneward_model::records::CheckpointKind;
+use zoneward_model::records::users::UserKey;
+
 use super::*;
-use zoneward_consensus::model::CheckpointKind;
-use zoneward_consensus::users::UserKey;
 
 fn offered(source: Source) -> OfferedSource {
     OfferedSource { name: source.path.clone(), source, files: 2, bytes: 1000 }
@@ -92,7 +94,7 @@ fn an_import_reports_fewer_rights_and_lowers_settings_to_them() {
     state.users.insert(UserId([1; 16]), user("ann", few));
     let (got, said) = plan(&state, NODE, &brought(dir.path()), &asked(dir.path()));
     assert_eq!((got.granted, got.new), (few, false));
-    let all = said.fewer.join("; ");
+    let all = Text::join(said.fewer.iter(), "; ");
     for part in [
         "up to 3: they had up to 20",
         "1 copies: they had",
@@ -100,16 +102,16 @@ fn an_import_reports_fewer_rights_and_lowers_settings_to_them() {
         "priority 15 becomes 3",
         "2 copies become 1",
     ] {
-        assert!(all.contains(part), "{part}: {all}");
+        assert!(all.english().contains(part), "{part}: {all}");
     }
-    assert_eq!(said.clashes, Vec::<String>::new());
+    assert_eq!(said.clashes, Vec::<Text>::new());
     for s in &got.sources {
         assert_eq!(few.exceeded(&state, &s.source), None);
     }
-    // More room than there is for their data is no matter of settings.
+    // More space than there is for their data is no matter of settings.
     state.users.get_mut(&UserId([1; 16])).unwrap().rights.quota_bytes = Some(1999);
     let (_, said) = plan(&state, NODE, &brought(dir.path()), &asked(dir.path()));
-    assert!(said.clashes[0].contains("2000 bytes"), "{said:?}");
+    assert!(said.clashes[0].english().contains("2000 bytes"), "{said:?}");
 }
 
 #[test]
@@ -135,7 +137,7 @@ fn an_import_lists_all_obstacles_before_it_starts() {
     let at = [("b", "a/in"), ("unknown", "c")];
     let at = at.map(|(was, to)| (here.join(was).into_os_string().into_vec(), here.join(to)));
     let (got, said) = plan(&state, NODE, &offer, &ImportOptions { at: at.into(), ..ImportOptions::default() });
-    let all = said.clashes.join("\n");
+    let all = Text::join(said.clashes.iter(), "\n");
     for part in [
         "is locked here",
         "has another key",
@@ -146,12 +148,12 @@ fn an_import_lists_all_obstacles_before_it_starts() {
         "holds no source",
         "pattern",
     ] {
-        assert!(all.contains(part), "{part}: {all}");
+        assert!(all.english().contains(part), "{part}: {all}");
     }
     assert_eq!(got.schedules.keys().collect::<Vec<_>>(), ["nightly-ann"]);
-    assert!(said.notes.iter().any(|n| n.contains("nightly-ann")), "{said:?}");
+    assert!(said.notes.iter().any(|n| n.english().contains("nightly-ann")), "{said:?}");
     // Another name is another person.
     let (got, said) =
         plan(&state, NODE, &offer, &ImportOptions { name: Some("ann2".into()), ..ImportOptions::default() });
-    assert!(got.new && !said.clashes.join("\n").contains("locked"));
+    assert!(got.new && !Text::join(said.clashes.iter(), "\n").english().contains("locked"));
 }

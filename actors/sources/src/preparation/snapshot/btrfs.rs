@@ -27,7 +27,7 @@ fn subvolume(path: &Path) -> Result<PathBuf, SnapshotError> {
             _ => {}
         }
     }
-    Err(SnapshotError::Unfit("the root of its subvolume is not mounted".into()))
+    Err(SnapshotError::Unfit(t!("the root of its subvolume is not mounted")))
 }
 
 pub fn plan(path: &Path, name: &str, apart: bool) -> Result<PlannedSnapshot, SnapshotError> {
@@ -53,7 +53,7 @@ fn refuse_subvolumes_below(root: &Path, inside: &Path) -> Result<(), SnapshotErr
     let below = below.filter_map(|p| p.strip_prefix(&own).ok());
     let ours = |p: &Path| p.to_str().is_some_and(|t| t.starts_with(BTRFS_PREFIX));
     match below.filter(|p| !ours(p)).find(|p| p.starts_with(inside)) {
-        Some(p) => Err(SnapshotError::Unfit(format!(
+        Some(p) => Err(SnapshotError::Unfit(t!(
             "{} is a subvolume inside it, and a snapshot would leave it out: --one-file-system leaves it out, or make it \
              a source of its own",
             root.join(p).display()
@@ -65,7 +65,7 @@ fn refuse_subvolumes_below(root: &Path, inside: &Path) -> Result<(), SnapshotErr
 pub fn remove(path: &Path) -> Result<(), SnapshotError> {
     let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
     if !name.starts_with(BTRFS_PREFIX) {
-        return Err(SnapshotError::Unfit(format!("{} is not a snapshot that Zoneward made", path.display())));
+        return Err(SnapshotError::Unfit(t!("{} is not a snapshot that Zoneward made", path.display())));
     }
     match std::fs::symlink_metadata(path) {
         // It was written down and never made; or its file system is not mounted now: then it is found when it is.

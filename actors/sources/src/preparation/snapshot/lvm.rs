@@ -1,4 +1,4 @@
-//! LVM snapshots of the logical volume that holds a source. They are mounted read-only in the home.
+//! LVM snapshots of the logical volume that holds a source. They are mounted read-only in the state directory.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,12 +9,12 @@ use zoneward_zone::mounts::{inside, mount_of, mounts};
 use super::{PlannedSnapshot, SnapshotError, SnapshotRecord, io_at, tool};
 
 const NAME: &str = "zoneward-";
-/// Room for what changes while the snapshot is there, where the volume is not a thin one.
-const ROOM: &str = "15%ORIGIN";
+/// Space for what changes while the snapshot is there, where the volume is not a thin one.
+const SPACE: &str = "15%ORIGIN";
 
 pub fn plan(path: &Path, name: &str, at: &Path) -> Result<PlannedSnapshot, SnapshotError> {
     let all = mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
-    let mount = mount_of(&all, path).ok_or_else(|| SnapshotError::Unfit("it is on no mounted file system".into()))?;
+    let mount = mount_of(&all, path).ok_or_else(|| SnapshotError::Unfit(t!("it is on no mounted file system")))?;
     let (volume, create) = plan_volume(Path::new(&mount.device), name)?;
     let mut show = Command::new("mount");
     show.args(["-t", &mount.fs_type, "-o", options(&mount.fs_type)]).arg(format!("/dev/{volume}")).arg(at);
@@ -33,14 +33,14 @@ pub fn plan_volume(device: &Path, name: &str) -> Result<(String, Command), Snaps
     let origin = fields.next().unwrap_or_default();
     let pool = fields.next();
     if group.is_empty() || origin.is_empty() {
-        return Err(SnapshotError::Unfit(format!("{} is no logical volume", device.display())));
+        return Err(SnapshotError::Unfit(t!("{} is no logical volume", device.display())));
     }
     let volume = format!("{group}/{NAME}{name}");
     let mut create = Command::new("lvcreate");
     create.args(["--snapshot", "--permission", "r", "--name", &format!("{NAME}{name}")]);
     match pool {
         Some(pool) if !pool.is_empty() => create.args(["--setactivationskip", "n"]),
-        _ => create.args(["--extents", ROOM]),
+        _ => create.args(["--extents", SPACE]),
     };
     create.arg(format!("{group}/{origin}"));
     Ok((volume, create))
@@ -83,7 +83,7 @@ pub fn remove_volume(volume: &str) -> Result<(), SnapshotError> {
 
 fn require_own(volume: &str) -> Result<(), SnapshotError> {
     if !volume.split_once('/').is_some_and(|(_, name)| name.starts_with(NAME)) {
-        return Err(SnapshotError::Unfit(format!("{volume} is not a snapshot that Zoneward made")));
+        return Err(SnapshotError::Unfit(t!("{volume} is not a snapshot that Zoneward made")));
     }
     Ok(())
 }

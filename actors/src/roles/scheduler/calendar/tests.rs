@@ -1,14 +1,14 @@
 mod lost;
 
-use zoneward_consensus::apply::apply;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, CopyState, LayerPart, RefusedSource};
-use zoneward_consensus::policy::DailyWindow;
-use zoneward_consensus::turns::DeviceFitness;
+use zoneward_model::commands::Command;
+use zoneward_model::commands::apply::apply;
+use zoneward_model::planning::backup_queue::DeviceFitness;
+use zoneward_model::records::policy::DailyWindow;
+use zoneward_model::records::{CheckpointKind, CopyState, LayerPart, RefusedSource};
 use zoneward_sectors::ids::{CopyId, Digest, LayerId, TargetId, ZoneAlias};
-use zoneward_zone::clock::minute_of_day;
+use zoneward_zone::util::clock::minute_of_day;
 
-use super::super::turns;
+use super::super::backup_queue;
 use super::*;
 
 const HOUR: u64 = 3_600_000;
@@ -43,7 +43,7 @@ fn zone() -> State {
     all.push(Command::PutSource { source: source(1, &[]) });
     all.push(Command::PutSource { source: source(2, &[2]) });
     all.push(put("daily", |_| {}));
-    all.push(Command::Upgrade { level: zoneward_consensus::command::LEVEL, devices: 2 });
+    all.push(Command::Upgrade { level: zoneward_model::commands::LEVEL, devices: 2 });
     for command in all {
         at(&mut state, DAY, &command);
     }
@@ -51,7 +51,7 @@ fn zone() -> State {
 }
 
 fn put(name: &str, change: impl Fn(&mut Schedule)) -> Command {
-    let mut schedule = zoneward_consensus::policy::Policy::default().schedules["daily"].clone();
+    let mut schedule = zoneward_model::records::policy::Policy::default().schedules["daily"].clone();
     schedule.time_zone = Some("UTC".into());
     change(&mut schedule);
     Command::PutSchedule { name: name.into(), schedule }
@@ -60,7 +60,7 @@ fn put(name: &str, change: impl Fn(&mut Schedule)) -> Command {
 fn at(state: &mut State, ms: u64, command: &Command) {
     let index = state.revision + 1;
     let done = apply(state, index, ms, n(1), command).0;
-    assert_eq!(done, zoneward_consensus::CommandOutcome::Done, "{command:?}");
+    assert_eq!(done, zoneward_model::CommandOutcome::Done, "{command:?}");
 }
 
 fn idle() -> BTreeMap<NodeId, MachineLoad> {
@@ -131,7 +131,7 @@ fn a_daily_schedule_runs_exactly_once_a_day() {
     };
     let index = state.revision + 1;
     let refused = apply(&mut state, index, now + 5, n(2), &again).0;
-    assert!(matches!(refused, zoneward_consensus::CommandOutcome::Refused(_)));
+    assert!(matches!(refused, zoneward_model::CommandOutcome::Refused(_)));
     // Somebody gave it up: that moment is over.
     let mut stopped = state.clone();
     at(&mut stopped, now + 5, &Command::AbandonCheckpoint { checkpoint: CheckpointId([1; 16]) });
@@ -225,7 +225,7 @@ fn a_node_on_battery_or_away_leaves_its_sources_for_the_next_time() {
     assert_eq!(begins(&daily(&state, due, &away)), Some(1));
     assert_eq!(daily(&state, due, &BTreeMap::new()), ScheduleStatus::Waits(due, ScheduleWait::Nodes));
     // A node that drains takes on nothing.
-    at(&mut state, DAY, &Command::SetNode { node: n(2), name: None, standing: Some(Standing::Draining) });
+    at(&mut state, DAY, &Command::SetNode { node: n(2), name: None, standing: Some(MemberState::Draining) });
     assert_eq!(begins(&daily(&state, due, &idle())), Some(1));
 }
 
@@ -261,9 +261,10 @@ fn a_device_that_can_do_nothing_keeps_no_later_schedule_from_its_time() {
     at(&mut state, DAY, &put("daily", |s| s.sources = vec![SourceId([1; 16])]));
     let begins = |nodes: &BTreeMap<NodeId, MachineLoad>| due(&state, DAY + HOUR, nodes).map(|d| d.name);
     assert_eq!(begins(&idle()).as_deref(), Some("a"));
-    let able = turns::able(&idle(), &|id| if id == n(2) { DeviceFitness::NoTarget } else { DeviceFitness::Able });
+    let able =
+        backup_queue::able(&idle(), &|id| if id == n(2) { DeviceFitness::NoTarget } else { DeviceFitness::Able });
     assert_eq!(begins(&able).as_deref(), Some("daily"));
-    assert_eq!(begins(&turns::able(&idle(), &|_| DeviceFitness::NoTarget)), None);
+    assert_eq!(begins(&backup_queue::able(&idle(), &|_| DeviceFitness::NoTarget)), None);
 }
 
 #[test]
@@ -344,7 +345,7 @@ fn a_schedule_goes_on_though_the_state_lies_years_ahead() {
     assert_eq!(nights, 7);
 }
 
-/// The same while the other device is away, so that no credited time is told.
+/// The same while the other device is away, so that no trusted time is told.
 #[test]
 fn a_schedule_goes_on_by_what_its_node_saw_where_neither_dates_nor_credit_tell() {
     let (mut state, mut seen) = (zone(), FirstSeen::default());

@@ -1,4 +1,4 @@
-//! A blocking client for the calls of Garage's admin API that Zoneward uses, over a Unix socket in the home.
+//! A blocking client for the calls of Garage's admin API that Zoneward uses, over a Unix socket in the state directory.
 //!
 //! Each call has a timeout and a limit for its answer. Errors leave out the URL, which may contain the name of an
 //! object.
@@ -13,10 +13,10 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use zeroize::Zeroizing;
-use zoneward_consensus::bucket_store::{EngineRole, EngineRoles};
+use zoneward_base::message::Text;
+use zoneward_model::records::bucket_store::{EngineRole, EngineRoles};
 use zoneward_sectors::ids::Digest;
-use zoneward_zone::log::chain;
-use zoneward_zone::path_warnings::shorten;
+use zoneward_zone::util::log::chain;
 
 use super::GarageError;
 
@@ -101,10 +101,10 @@ impl GarageAdmin {
 
     /// Without a body it is a GET.
     fn call<T: DeserializeOwned>(&self, call: &'static str, query: &[(&str, &str)], body: Option<Value>) -> Result<T> {
-        let silent = |why: String| GarageError::Silent { call, why };
+        let silent = |why: Text| GarageError::Silent { call, why };
         // The URL may have the key of an object.
         let broken = |e: reqwest::Error| silent(chain(&e.without_url()));
-        let mut url = reqwest::Url::parse(&format!("http://garage/v2/{call}")).map_err(|e| silent(e.to_string()))?;
+        let mut url = reqwest::Url::parse(&format!("http://garage/v2/{call}")).map_err(|e| silent(Text::of(e)))?;
         url.query_pairs_mut().extend_pairs(query);
         let request = match body {
             Some(body) => self.client.post(url).body(body.to_string()),
@@ -126,10 +126,10 @@ impl GarageAdmin {
         let bytes = if bytes.is_empty() { b"null" } else { &bytes[..] };
         if !status.is_success() {
             let said: Value = serde_json::from_slice(bytes).unwrap_or_default();
-            let why = shorten(said["message"].as_str().unwrap_or_default().to_owned(), WHY_LEN_MAX);
+            let why = Text::plain(said["message"].as_str().unwrap_or_default()).shortened(WHY_LEN_MAX);
             return Err(GarageError::Refused { call, status: status.as_u16(), why });
         }
-        serde_json::from_slice(bytes).map_err(|_| silent("its answer has an unknown form".into()))
+        serde_json::from_slice(bytes).map_err(|_| silent(t!("its answer has an unknown form")))
     }
 
     fn send(&self, call: &'static str, query: &[(&str, &str)], body: Value) -> Result<()> {
@@ -144,7 +144,7 @@ impl GarageAdmin {
             error: BTreeMap<String, String>,
         }
         let Answers { success, error } = self.call(call, &[("node", &engine.to_string())], body)?;
-        let why = || shorten(error.into_values().collect(), WHY_LEN_MAX);
+        let why = || Text::join(error.into_values(), "").shortened(WHY_LEN_MAX);
         success.into_values().next().ok_or_else(|| GarageError::Silent { call, why: why() })
     }
 
@@ -210,7 +210,7 @@ impl GarageAdmin {
 
     /// Makes the layout with this number. Garage refuses any but the next.
     pub fn apply_layout(&self, version: u64, wanted: &EngineRoles) -> Result<()> {
-        // A try that was cut may have left changes.
+        // A try that was interrupted may have left changes.
         let now: Value = self.call("RevertClusterLayout", &[], Some(json!({})))?;
         let is_wanted = |id: &&str| id.parse().is_ok_and(|id: Digest| wanted.contains_key(&id));
         let gone = list(&now["roles"]).filter_map(|role| role["id"].as_str()).filter(|id| !is_wanted(id));

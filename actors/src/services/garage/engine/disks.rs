@@ -6,11 +6,11 @@
 
 use std::path::Path;
 
-use zoneward_consensus::bucket_store::StoreDisk;
+use zoneward_model::records::bucket_store::StoreDisk;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
-use zoneward_zone::store_mark::MARK;
-pub use zoneward_zone::store_mark::{is_there, mark_in};
+use zoneward_zone::storage::store_mark::MARK;
+pub use zoneward_zone::storage::store_mark::{is_there, mark_in};
 
 use super::{GarageError, io_at};
 
@@ -48,7 +48,7 @@ pub fn prepare(folder: &Path, mark: Digest) -> Result<(), GarageError> {
 
 /// Free bytes of a folder's file system.
 pub fn free_bytes(folder: &Path) -> Option<u64> {
-    rustix::fs::statvfs(folder).ok().map(|room| room.f_bavail.saturating_mul(room.f_frsize))
+    rustix::fs::statvfs(folder).ok().map(|space| space.f_bavail.saturating_mul(space.f_frsize))
 }
 
 pub(crate) fn require_writable(disk: &StoreDisk) -> Result<(), GarageError> {

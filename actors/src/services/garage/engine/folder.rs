@@ -1,4 +1,4 @@
-//! The engine's folder in the home: its key, its settings, its sockets and its database.
+//! The engine's folder in the state directory: its key, its settings, its sockets and its database.
 //!
 //! Garage does not sync all that it needs after a power cut. So this file writes the key durably, keeps a synced copy
 //! of the layout, and can sync the database's log. A lock on the folder lasts as long as the engine, so two never run
@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
 use zeroize::Zeroizing;
-use zoneward_consensus::bucket_store::StoreDisk;
+use zoneward_model::records::bucket_store::StoreDisk;
 use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, hex};
-use zoneward_sources::shared::tool::{Tool, WaitLimits};
+use zoneward_sources::kinds::shared::tool::{Tool, WaitLimits};
 use zoneward_zone::home::files;
 
 use super::program::GarageProgram;
@@ -34,7 +34,7 @@ const LAYOUT: &str = "cluster_layout";
 const KEPT_LAYOUT: &str = "cluster_layout.kept";
 /// Garage's note of which disk has which blocks. Without it, Garage looks on all.
 const DISK_NOTE: &str = "data_layout";
-/// No disk has been nearly full since all blocks were last read. Doubt deletes it, which needs no room.
+/// No disk has been nearly full since all blocks were last read. Doubt deletes it, which needs no space.
 const WHOLE_BLOCKS: &str = "blocks_are_whole";
 pub(crate) const ADMIN_SOCKET: &str = "admin.sock";
 pub(crate) const S3_SOCKET: &str = "s3.sock";
@@ -54,7 +54,7 @@ pub(crate) struct EngineSettings {
 
 pub(crate) struct EngineFolder {
     path: PathBuf,
-    /// A home's path may be too long for a socket, so sockets are named through this.
+    /// A state directory's path may be too long for a socket, so sockets are named through this.
     open: File,
 }
 

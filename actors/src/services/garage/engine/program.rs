@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde::{Deserialize, Serialize};
-use zoneward_sources::shared::tool::{Tool, WaitLimits, which};
+use zoneward_sources::kinds::shared::tool::{Tool, WaitLimits, which};
 
 /// The release line that Zoneward is tested with.
 pub const TESTED: &str = "2.2";

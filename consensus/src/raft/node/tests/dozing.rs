@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::*;
 
-async fn doze_off(cluster: &Cluster) {
+async fn enter_idle(cluster: &Cluster) {
     sleep(Duration::from_millis(limits::REST_AFTER_MS + 20_000)).await;
     assert!(cluster.running().iter().all(|node| node.doze().is_on()));
 }
@@ -21,18 +21,18 @@ async fn looks_in_a_minute(node: &Consensus) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_zone_dozes_until_an_entry_comes() {
+async fn an_idle_zone_idles_until_an_entry_comes() {
     let mut cluster = Cluster::new(170, FAIR);
     let leader = three(&mut cluster).await;
     let term = leader.metrics().term;
-    doze_off(&cluster).await;
+    enter_idle(&cluster).await;
     for node in cluster.running() {
         assert!(looks_in_a_minute(&node).await <= 7);
     }
     leader.propose(3000, &s::add_target(2, None)).await.unwrap();
     sleep(Duration::from_millis(limits::HEARTBEAT_MS)).await;
     assert!(cluster.running().iter().all(|node| !node.doze().is_on()));
-    doze_off(&cluster).await;
+    enter_idle(&cluster).await;
     assert_eq!(leader.metrics().term, term);
 }
 
@@ -41,7 +41,7 @@ async fn work_replaces_a_leader_that_died_in_its_rest_as_quickly_as_any() {
     for second in 0..4 {
         let mut cluster = Cluster::new(171 + second, FAIR);
         three(&mut cluster).await;
-        doze_off(&cluster).await;
+        enter_idle(&cluster).await;
         sleep(Duration::from_secs(second)).await;
         cluster.crash(1).await;
         let begun = Instant::now();
@@ -55,7 +55,7 @@ async fn work_replaces_a_leader_that_died_in_its_rest_as_quickly_as_any() {
 async fn a_dead_leader_is_replaced_without_work_too() {
     let mut cluster = Cluster::new(175, FAIR);
     three(&mut cluster).await;
-    doze_off(&cluster).await;
+    enter_idle(&cluster).await;
     cluster.crash(1).await;
     sleep(Duration::from_secs(7)).await;
     assert!(leader_of(&cluster.running()).is_some());
@@ -67,7 +67,7 @@ async fn a_resting_leader_that_is_needed_keeps_the_lead() {
     let leader = three(&mut cluster).await;
     let term = leader.metrics().term;
     for node in cluster.running() {
-        doze_off(&cluster).await;
+        enter_idle(&cluster).await;
         node.roll_call().await.unwrap();
         for _ in 0..100 {
             sleep(Duration::from_millis(50)).await;
@@ -83,21 +83,21 @@ async fn a_node_that_was_off_catches_up_at_once() {
     let leader = three(&mut cluster).await;
     cluster.crash(3).await;
     let revision = leader.propose(3000, &s::add_target(2, None)).await.unwrap().revision;
-    doze_off(&cluster).await;
+    enter_idle(&cluster).await;
     let back = cluster.start(3).await;
     sleep(Duration::from_secs(2)).await;
     assert_eq!(back.view().revision, revision);
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_that_are_cut_off_doze_and_find_each_other_again() {
+async fn nodes_that_are_cut_off_idle_and_find_each_other_again() {
     let mut cluster = Cluster::new(178, FAIR);
     three(&mut cluster).await;
     cluster.net.isolate(&[n(3)]);
     cluster.crash(1).await;
-    doze_off(&cluster).await;
+    enter_idle(&cluster).await;
     assert!(looks_in_a_minute(&cluster.node(3)).await <= 7);
     cluster.net.heal();
-    sleep(Duration::from_millis(limits::DOZE_MS + 3_000)).await;
+    sleep(Duration::from_millis(limits::IDLE_MS + 3_000)).await;
     assert!(leader_of(&cluster.running()).is_some());
 }

@@ -1,11 +1,12 @@
 //! Stores that go back, and the door.
 
+use zoneward_model::membership::roster::{Anchor, Forgery, by_owner};
+use zoneward_model::records::MemberState;
+
 use super::*;
-use crate::model::Standing;
-use crate::raft::{Knock, KnockAnswer, KnockingPeer, RefetchError};
-use crate::roster::{Anchor, Forgery, by_owner};
+use crate::raft::{BootstrapPeer, BootstrapResponse, Knock, ResyncError};
 use crate::sim::refetches::knock;
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 
 /// Three voters with a roster.
 async fn signed(cluster: &mut Cluster) -> Consensus {
@@ -27,7 +28,7 @@ async fn signed(cluster: &mut Cluster) -> Consensus {
 
 async fn offer(leader: &Consensus) -> crate::raft::SnapshotMeta {
     let answer = knock(leader, n(3), Knock::Refetch { starts: 7 }).await;
-    let KnockAnswer::Offer(meta) = answer else { panic!("{answer:?}") };
+    let BootstrapResponse::Offer(meta) = answer else { panic!("{answer:?}") };
     meta
 }
 
@@ -51,13 +52,13 @@ async fn a_follower_that_lost_acknowledged_entries_is_told_and_counts_again_afte
     let old = old.view();
     cluster.crash(3).await;
     let answer = knock(&leader, n(3), Knock::Refetch { starts: 7 }).await;
-    assert!(matches!(answer, KnockAnswer::NoLead { has_majority: false, .. }), "{answer:?}");
+    assert!(matches!(answer, BootstrapResponse::NoLead { has_majority: false, .. }), "{answer:?}");
 
     cluster.start(2).await;
     let leader = new_leader(&cluster, &[1, 2]).await;
     leader.propose(2000, &s::add_target(10, None)).await.unwrap();
     let (meta, anchor) = (offer(&leader).await, Anchor::of(&leader.view()).unwrap());
-    let (disk, starts) = cluster.refetch(n(3), (&leader, &meta), (&anchor, &old)).await.unwrap();
+    let (disk, starts) = cluster.resync(n(3), (&leader, &meta), (&anchor, &old)).await.unwrap();
     assert_eq!(starts, 7 + limits::STARTS_SKIPPED);
     cluster.disks.insert(n(3), disk);
     cluster.crash(if leader.node() == n(1) { 2 } else { 1 }).await;
@@ -82,11 +83,11 @@ async fn a_refetched_state_is_checked_against_all_that_the_node_still_knows() {
         (later, &none, Forgery::Older),
         (anchor, &ahead, Forgery::Behind),
     ] {
-        let e = cluster.refetch(n(3), (&leader, &meta), (&anchor, old)).await.unwrap_err();
-        assert!(matches!(&e, RefetchError::Forged(found) if *found == why), "{e}");
+        let e = cluster.resync(n(3), (&leader, &meta), (&anchor, old)).await.unwrap_err();
+        assert!(matches!(&e, ResyncError::Forged(found) if *found == why), "{e}");
     }
     let read = Knock::Read { snapshot: meta.snapshot_id, offset: 0 };
-    assert!(matches!(knock(&leader, n(9), read).await, KnockAnswer::Stranger));
+    assert!(matches!(knock(&leader, n(9), read).await, BootstrapResponse::Stranger));
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,17 +95,17 @@ async fn only_the_owners_roster_opens_the_door_and_only_for_a_newcomer() {
     let mut cluster = Cluster::new(3, FAIR);
     let leader = signed(&mut cluster).await;
     let away = cluster.node(3);
-    let given_up = Command::SetNode { node: n(2), name: None, standing: Some(Standing::Faulty) };
+    let given_up = Command::SetNode { node: n(2), name: None, standing: Some(MemberState::Faulty) };
     leader.propose(2000, &given_up).await.unwrap();
     leader.remove(n(2)).await.unwrap();
     alike(&[leader.clone(), away.clone()]).await;
     let Ok(Command::ByOwner { roster, .. }) = by_owner(&leader.view(), &s::owner(), n(1), Some(s::add_node(4))) else {
         panic!("the owner cannot sign")
     };
-    let meets = async |at: &Consensus, key, roster: &crate::roster::Roster| {
-        let visitor = KnockingPeer { peer: Peer { public_key: s::public_key(key), ..Peer::default() }, member: None };
+    let meets = async |at: &Consensus, key, roster: &zoneward_model::membership::roster::Roster| {
+        let visitor = BootstrapPeer { peer: Peer { public_key: s::public_key(key), ..Peer::default() }, member: None };
         let knock = Knock::Meet { roster: roster.clone(), generation: u32::MAX };
-        matches!(at.answer_door(visitor, knock, 2000).await, KnockAnswer::Welcome)
+        matches!(at.answer_door(visitor, knock, 2000).await, BootstrapResponse::Welcome)
     };
     let mut forged = roster.clone();
     forged.seats[3].public_key = s::public_key(5);
@@ -114,5 +115,5 @@ async fn only_the_owners_roster_opens_the_door_and_only_for_a_newcomer() {
     assert!(!away.known().contains_key(&n(4)));
     assert!(meets(&away, 4, &roster).await && away.known().contains_key(&n(4)));
     let answer = knock(&away, n(4), Knock::Refetch { starts: 0 }).await;
-    assert!(matches!(answer, KnockAnswer::Stranger), "its own log does not have the newcomer: {answer:?}");
+    assert!(matches!(answer, BootstrapResponse::Stranger), "its own log does not have the newcomer: {answer:?}");
 }

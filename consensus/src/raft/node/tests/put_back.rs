@@ -1,10 +1,10 @@
 //! A leader goes back to a copy of its disk, and knows nothing of the entries that it wrote since.
 
 use openraft::raft::AppendEntriesRequest;
+use zoneward_model::planted::Planted;
 
 use super::*;
-use crate::planted::Planted;
-use crate::store::trial::Trial;
+use crate::store::faulty_disk::Trial;
 
 fn elsewhere() -> Peer {
     Peer { address: "elsewhere:1".into(), ..Peer::default() }

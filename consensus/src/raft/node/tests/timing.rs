@@ -1,5 +1,7 @@
 //! How long a zone is without a leader, and what must not unseat one.
 
+use zoneward_base::message::Text;
+
 use super::*;
 use crate::sim::net::Weather;
 
@@ -91,12 +93,12 @@ async fn a_long_command_on_a_slow_line_keeps_its_leader() {
         // 4 Mbit/s.
         cluster.net.calm(Weather { delay_us: (5_000, 20_000), rate: 500, ..FAIR });
         let warning = "x".repeat(limits::WARNING_LEN_MAX);
-        let stats = crate::model::TaskStats::default();
+        let stats = zoneward_model::records::TaskStats::default();
         let long = Command::FinishTask {
             checkpoint: s::checkpoint(1),
             source: s::source(1),
             stats,
-            warnings: vec![warning; 1500],
+            warnings: vec![Text::plain(warning); 1500],
             ground: None,
             entries: 1,
         };

@@ -1,7 +1,8 @@
 //! Without a daemon, the store writes the same as raft would.
 
+use zoneward_model::limits::LOG_KEPT_ALONE;
+
 use super::*;
-use crate::limits::LOG_KEPT_ALONE;
 
 fn alone(disk: &Trial, commands: &[Command]) -> Store {
     let mut store = Store::open_on(disk.clone()).unwrap();
@@ -96,7 +97,7 @@ fn a_trimmed_log_forgets_a_snapshot_that_ends_before_it() {
 /// One voter of three is left. The owner's signature makes it the only voter, in a term that the others cannot reach.
 #[test]
 fn the_owners_signature_makes_one_of_three_voters_the_only_one() {
-    use crate::quorum;
+    use crate::force_quorum;
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use zoneward_base::crypto::{Secret32, Signer, SigningKey};
@@ -114,18 +115,18 @@ fn the_owners_signature_makes_one_of_three_voters_the_only_one() {
     let zone = store.state().zone.clone().unwrap();
     let before = store.ledger.head.clone();
     let command = |generation, key: &SigningKey, node| {
-        let signature = STANDARD.encode(key.sign(&quorum::message(zone.id, generation, node)));
+        let signature = STANDARD.encode(key.sign(&force_quorum::message(zone.id, generation, node)));
         Command::RecoverQuorum { generation, signature }
     };
     let other = SigningKey::from_seed(&Secret32([8; 32]));
     for bad in [command(1, &other, s::node()), command(2, &owner, s::node()), command(1, &owner, NodeId::from(9))] {
-        let e = quorum::recover(&mut store, 5000, s::node(), bad).unwrap_err();
+        let e = force_quorum::recover(&mut store, 5000, s::node(), bad).unwrap_err();
         assert!(matches!(e, StoreError::Refused(_)), "{e:?}");
         assert_eq!((store.ledger.head.vote, store.ledger.head.last), (before.vote, before.last), "nothing was changed");
     }
-    let foreign = quorum::recover(&mut store, 5000, NodeId::from(9), command(1, &owner, NodeId::from(9)));
+    let foreign = force_quorum::recover(&mut store, 5000, NodeId::from(9), command(1, &owner, NodeId::from(9)));
     assert!(matches!(foreign, Err(StoreError::Foreign { .. })), "{foreign:?}");
-    quorum::recover(&mut store, 5000, s::node(), command(1, &owner, s::node())).unwrap();
+    force_quorum::recover(&mut store, 5000, s::node(), command(1, &owner, s::node())).unwrap();
     let state = store.state().clone();
     assert_eq!(state.zone.as_ref().map(|z| z.generation), Some(1));
     assert!(store.membership().voter_ids().eq([s::node()]));
@@ -133,7 +134,7 @@ fn the_owners_signature_makes_one_of_three_voters_the_only_one() {
     assert!(term > before.vote.map_or(0, |v| v.leader_id().term) + 1000, "{term}");
     // The node continues alone, and its entries are still there after the next start.
     store.propose(6000, s::node(), s::add_target(9, None)).unwrap();
-    let again = quorum::recover(&mut store, 7000, s::node(), command(1, &owner, s::node()));
+    let again = force_quorum::recover(&mut store, 7000, s::node(), command(1, &owner, s::node()));
     assert!(matches!(again, Err(StoreError::Refused(_))), "each generation once: {again:?}");
-    quorum::recover(&mut store, 7000, s::node(), command(2, &owner, s::node())).unwrap();
+    force_quorum::recover(&mut store, 7000, s::node(), command(2, &owner, s::node())).unwrap();
 }

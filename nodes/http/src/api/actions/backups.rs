@@ -5,8 +5,8 @@ use std::sync::Arc;
 use actix_web::web;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_consensus::model::{CheckpointKind, State};
-use zoneward_ops::Asker;
+use zoneward_model::records::{CheckpointKind, State};
+use zoneward_ops::Caller;
 use zoneward_ops::backups::{self, BeginBackup, StopSelection};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
@@ -62,7 +62,7 @@ pub fn companions(state: &State, first: CheckpointId) -> Vec<CompanionView> {
 
 pub async fn begin(
     api: &web::Data<Api>,
-    by: Asker,
+    by: Caller,
     first: CheckpointId,
     body: &NewCheckpoint,
 ) -> Result<Arc<State>, Problem> {
@@ -75,10 +75,10 @@ pub async fn begin(
 }
 
 /// Gives up a running checkpoint, named by its id or number.
-pub async fn stop(api: &web::Data<Api>, by: Asker, named: &str) -> Result<(), Problem> {
+pub async fn stop(api: &web::Data<Api>, by: Caller, named: &str) -> Result<(), Problem> {
     let state = api.now();
     let found = state.checkpoints.values().find(|c| c.id.to_string() == named || c.seq.to_string() == named);
-    let c = found.ok_or_else(|| Problem::not_found("no backup has this id or number"))?;
+    let c = found.ok_or_else(|| Problem::not_found(&t!("no backup has this id or number")))?;
     let which = StopSelection::Checkpoint { id: c.id, seq: c.seq };
     operate(api, by, |cx| backups::stop(cx, which)).await.map(drop)
 }

@@ -6,19 +6,19 @@
 
 use std::net::IpAddr;
 
-use actix_web::http::StatusCode;
 use actix_web::web::{self, Data};
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
-use zoneward_ops::activity_log::ActivityEvent;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_zone::clock::now_ms;
+use zoneward_ops::health::activity_log::ActivityEvent;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::api::{Api, Problem};
 use crate::console_auth::LoginAccount;
 use crate::console_auth::audit_log::{AuditEntry, ConsoleAct};
-use crate::console_auth::browsers::{BrowserLabel, SignInStanding};
+use crate::console_auth::browsers::{BrowserLabel, SignInStatus};
 use crate::console_auth::codes::SpentCode;
 use crate::console_auth::password::{self, Password, WeakPassword};
 use crate::console_auth::people::Person;
@@ -157,14 +157,14 @@ async fn hashing<T: Send + 'static>(
     let turn = TURN.lock().await;
     // The turn goes with the work, which outlasts a request whose client has left.
     let done = web::block(move || (work(), drop(turn)).0).await.map_err(|_| Problem::internal("the daemon stops"))?;
-    done.map_err(|e| Problem::internal(format!("the password cannot be hashed: {e}")))
+    done.map_err(|e| Problem::internal(t!("the password cannot be hashed: {e}")))
 }
 
 /// How a request's cookies stand. `is_use`: a person asks, and not a page by itself.
-pub fn admit(api: &Data<Api>, cookies: &[String], is_use: bool) -> SignInStanding {
+pub fn admit(api: &Data<Api>, cookies: &[String], is_use: bool) -> SignInStatus {
     let now = now_ms();
     let standing = api.console_auth.browsers().admit(cookies.iter().map(String::as_str), now, is_use);
-    if let SignInStanding::Locked(Some(visitor)) = &standing {
+    if let SignInStatus::Locked(Some(visitor)) = &standing {
         locked(api, visitor);
     }
     if api.console_auth.browsers().is_due(now) {
@@ -202,7 +202,7 @@ pub async fn sign_out(api: &Api, id: &str) -> Result<(), Problem> {
     // Also if it is gone: the write of an earlier try may have failed.
     save(api).await?;
     if !found {
-        return Err(Problem::not_found("no such browser is signed in"));
+        return Err(Problem::not_found(&t!("no such browser is signed in")));
     }
     Ok(())
 }
@@ -230,8 +230,8 @@ pub(super) async fn save(api: &Api) -> Result<(), Problem> {
     let saved = web::block(move || console_auth.save()).await.map_err(|_| Problem::internal("the daemon stops"))?;
     saved.map_err(|e| {
         let failure = Failure::new(table::SIGN_INS_UNWRITABLE, "the change holds only until the daemon stops")
-            .why(api.outside(&e.to_string()))
+            .why(api.outside(&Text::of(&e)))
             .help("is the home's disk full? Make room, then do it again");
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, failure)
+        Problem::from(failure)
     })
 }

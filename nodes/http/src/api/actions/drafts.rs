@@ -9,15 +9,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use parking_lot::{Mutex, MutexGuard};
 use zeroize::Zeroizing;
-use zoneward_consensus::hosts::is_site_domain;
-use zoneward_ops::Asker;
-use zoneward_ops::targets::folder::FolderDoubt;
+use zoneward_base::message::Text;
+use zoneward_model::planning::failure_domains::is_site_domain;
+use zoneward_ops::Caller;
+use zoneward_ops::targets::folder::FolderWarning;
 use zoneward_ops::targets::{self, TargetCandidate};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::CopyId;
 use zoneward_targets::{Credentials, Url};
 
-use super::checks::{self, TargetCheck, TargetCheckOutcome};
+use super::target_checks::{self, TargetCheck, TargetCheckOutcome};
 use super::targets::{NewTarget, candidate};
 use crate::api::changes::{aside, operate};
 use crate::api::{Api, Problem};
@@ -36,7 +37,7 @@ struct Draft {
     /// Its newest test.
     check: Option<String>,
     /// As of the last [`look`].
-    doubts: Vec<FolderDoubt>,
+    doubts: Vec<FolderWarning>,
 }
 
 #[derive(Default)]
@@ -51,7 +52,8 @@ impl Drafts {
 
     fn with<T>(&self, id: &str, work: impl FnOnce(&mut Draft) -> Result<T, Problem>) -> Result<T, Problem> {
         let mut all = self.all();
-        let draft = all.iter_mut().find(|d| d.id == id).ok_or_else(|| Problem::not_found("this form has expired"))?;
+        let draft =
+            all.iter_mut().find(|d| d.id == id).ok_or_else(|| Problem::not_found(&t!("this form has expired")))?;
         draft.used = Instant::now();
         work(draft)
     }
@@ -69,7 +71,7 @@ pub struct DraftView {
     /// The keys that its server must have, as the server's own tools print them.
     pub fingerprints: Vec<String>,
     pub check: Option<TargetCheck>,
-    pub doubts: Vec<FolderDoubt>,
+    pub doubts: Vec<FolderWarning>,
 }
 
 impl DraftView {
@@ -79,9 +81,9 @@ impl DraftView {
     }
 }
 
-fn consent(doubts: &[FolderDoubt]) -> Option<String> {
-    let grave: Vec<_> = doubts.iter().filter(|doubt| doubt.is_grave()).map(FolderDoubt::text).collect();
-    (!grave.is_empty()).then(|| sha256(&[grave.join("\n").as_bytes()]).to_string())
+fn consent(doubts: &[FolderWarning]) -> Option<String> {
+    let grave: Vec<_> = doubts.iter().filter(|doubt| doubt.is_grave()).map(FolderWarning::text).collect();
+    (!grave.is_empty()).then(|| sha256(&[Text::join(grave.iter(), "\n").english().as_bytes()]).to_string())
 }
 
 /// The answers to the form of a draft.
@@ -115,7 +117,7 @@ pub async fn begin_with_picture(api: &Data<Api>, grey: Zeroizing<Vec<u8>>) -> Re
 /// Looks at the place of a draft again: its disk may have come or gone.
 pub async fn look(api: &Data<Api>, id: &str) -> Result<(), Problem> {
     let url = api.drafts.with(id, |draft| Ok(draft.new.url().clone()))?;
-    let found = operate(api, Asker::Browser, move |cx| targets::doubts(cx, &url)).await?;
+    let found = operate(api, Caller::Browser, move |cx| targets::doubts(cx, &url)).await?;
     api.drafts.with(id, |draft| {
         draft.doubts = found;
         Ok(())
@@ -124,7 +126,7 @@ pub async fn look(api: &Data<Api>, id: &str) -> Result<(), Problem> {
 
 pub fn draft(api: &Api, id: &str) -> Result<DraftView, Problem> {
     api.drafts.with(id, |draft| {
-        let check = draft.check.as_ref().and_then(|id| checks::check(api, id).ok());
+        let check = draft.check.as_ref().and_then(|id| target_checks::check(api, id).ok());
         let name = draft.new.name().to_owned();
         let domain = draft.new.domain().map(str::to_owned);
         let access = &mut draft.new.address.access;
@@ -149,7 +151,7 @@ pub fn draft(api: &Api, id: &str) -> Result<DraftView, Problem> {
 pub async fn add(api: &Data<Api>, id: &str, answers: DraftAnswers) -> Result<(), Problem> {
     look(api, id).await?;
     api.drafts.with(id, |draft| {
-        let last = draft.check.as_ref().and_then(|id| checks::check(api, id).ok());
+        let last = draft.check.as_ref().and_then(|id| target_checks::check(api, id).ok());
         if last.is_none_or(|check| check.state == TargetCheckOutcome::Failed) {
             // The credentials are kept even if the name is refused.
             let taken = draft.new.address.add_credentials(answers.credentials);
@@ -162,7 +164,7 @@ pub async fn add(api: &Data<Api>, id: &str, answers: DraftAnswers) -> Result<(),
             if is_elsewhere && matches!(draft.new.url(), Url::File(_)) && !answers.is_kept_away {
                 return Err(super::targets::found_here());
             }
-            draft.check = Some(checks::of_new(api, draft.new.clone(), true)?.id);
+            draft.check = Some(target_checks::of_new(api, draft.new.clone(), true)?.id);
         }
         Ok(())
     })

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use actix_web::web;
 use serde::Deserialize;
 use utoipa::ToSchema;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::model::{Standing, State};
-use zoneward_ops::Asker;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::records::{MemberState, State};
+use zoneward_ops::Caller;
 use zoneward_ops::nodes::{self, ChangeNode};
 
 use super::ChangeBasis;
@@ -42,18 +42,18 @@ pub enum Drain {
 
 pub async fn change(
     api: &web::Data<Api>,
-    by: Asker,
+    by: Caller,
     id: &str,
     basis: ChangeBasis<'_>,
     body: NodePatch,
 ) -> Result<Arc<State>, Problem> {
     let state = api.now();
     let old = known_node(&state, id)?;
-    let seen = Some(basis.check(edit_check::of_node(old))?);
+    let seen = Some(basis.check(edit_conflicts::of_node(old))?);
     let standing = body.standing.map(|s| match s {
-        Drain::Member => Standing::Member,
-        Drain::Draining => Standing::Draining,
-        Drain::Standby => Standing::Standby,
+        Drain::Member => MemberState::Member,
+        Drain::Draining => MemberState::Draining,
+        Drain::Standby => MemberState::Standby,
     });
     let request = ChangeNode { node: old.id, name: body.name, standing, domain: body.domain, seen };
     operate(api, by, |cx| nodes::change(cx, request)).await?;

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
-use zoneward_consensus::model::State;
-use zoneward_ops::units::show_path;
+use zoneward_model::records::State;
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::ids::hex;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use super::browsers::{SignInRefusal, new_password, save, try_password};
 use crate::api::share::SourceShare;
@@ -24,7 +24,7 @@ pub enum PersonFault {
     Name,
     NameTaken,
     TooMany,
-    /// A folder of `inner` lies in one of `outer`, who was not given it.
+    /// A folder of `inner` is in one of `outer`, who was not given it.
     Inside {
         folder: String,
         inner: String,
@@ -38,10 +38,10 @@ pub enum PersonFault {
 }
 
 pub fn no_person() -> Problem {
-    Problem::not_found("this device knows no such person")
+    Problem::not_found(&t!("this device knows no such person"))
 }
 
-/// A member gets all that lies in their folders. That must not bring them another member's folder unasked.
+/// A member gets all that is in their folders. That must not bring them another member's folder unasked.
 fn inside(state: &State, inner: &Profile, outer: &Profile) -> Option<PersonFault> {
     let share = SourceShare::Only(outer.sources.clone());
     let mut others = inner.sources.difference(&outer.sources).filter_map(|id| state.source_ever(*id));
@@ -105,8 +105,8 @@ impl PersonChange {
     }
 }
 
-/// Adds a person, or changes the one with this id. An empty password leaves theirs. `by` is the browser that stays signed
-/// in. Returns the id.
+/// Adds a person, or changes the one with this id. An empty password leaves theirs. `by` is the browser that stays
+/// signed in. Returns the id.
 pub async fn put(
     api: &Api,
     id: Option<&str>,
@@ -116,7 +116,7 @@ pub async fn put(
     let state = api.node.cluster.view();
     profile.sources.retain(|id| profile.role == PersonRole::Member && state.source_ever(*id).is_some());
     if profile.sources.len() > SOURCES_MAX {
-        return Err(Problem::value("sources", format!("at most {SOURCES_MAX}")));
+        return Err(Problem::value("sources", t!("at most {SOURCES_MAX}")));
     }
     let fresh = match id.is_some() && password.is_empty() {
         true => None,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zoneward_sectors::ids::Digest;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use super::browsers::save;
 use crate::api::{Api, Problem};
@@ -26,7 +26,7 @@ pub struct PhonePass {
 pub async fn let_in(api: &Api, person: Option<String>) -> Result<PhonePass, Problem> {
     let auth = &api.console_auth;
     if person.as_ref().is_some_and(|id| auth.browsers().person(id).is_none()) {
-        return Err(Problem::not_found("this device knows no such person"));
+        return Err(Problem::not_found(&t!("this device knows no such person")));
     }
     let mut places = auth.places.subscribe();
     if places.borrow().as_ref().is_none_or(|places| places.tls.is_none()) {

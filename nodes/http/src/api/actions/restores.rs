@@ -6,10 +6,11 @@ use actix_web::web::{self, Data};
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::roles::restorer::put_back::{PutBackCall, device_of};
 use zoneward_actors::roles::restorer::{RestoreJob, RestoreOrder, RestoreRefusal};
-use zoneward_consensus::devices::bare;
-use zoneward_ops::Asker;
+use zoneward_base::message::Text;
+use zoneward_model::sources::path_clashes::bare;
+use zoneward_ops::Caller;
 use zoneward_sectors::ids::RestoreId;
-use zoneward_sources::allowed;
+use zoneward_sources::consent::allowed;
 
 use crate::api::changes::{aside, ask_zone};
 use crate::api::file_jobs::unread;
@@ -20,17 +21,17 @@ use crate::api::{Api, Problem};
 
 pub fn refused(why: RestoreRefusal) -> Problem {
     match why {
-        RestoreRefusal::Full => Problem::too_many(&why.to_string(), 60),
+        RestoreRefusal::Full => Problem::too_many(&Text::of(&why), 60),
         RestoreRefusal::NotAbsolute
         | RestoreRefusal::Destination(_)
         | RestoreRefusal::InSource
         | RestoreRefusal::NotNew
         | RestoreRefusal::Foreign
         | RestoreRefusal::NotFolder(_)
-        | RestoreRefusal::NotWritable(_) => Problem::value("/to", why.to_string()),
-        RestoreRefusal::NothingLeft => Problem::conflict(why.to_string()),
-        RestoreRefusal::NoCheckpoint => Problem::value("/checkpoint", why.to_string()),
-        RestoreRefusal::NotHeld | RestoreRefusal::NotOwn => Problem::value("/paths", why.to_string()),
+        | RestoreRefusal::NotWritable(_) => Problem::value("/to", Text::of(&why)),
+        RestoreRefusal::NothingLeft => Problem::conflict(Text::of(&why)),
+        RestoreRefusal::NoCheckpoint => Problem::value("/checkpoint", Text::of(&why)),
+        RestoreRefusal::NotHeld | RestoreRefusal::NotOwn => Problem::value("/paths", Text::of(&why)),
     }
 }
 
@@ -76,19 +77,19 @@ pub async fn put_back(
 pub async fn let_others_put_back(api: &Data<Api>, may: bool) -> Result<(), Problem> {
     let home = api.home.clone();
     let done = aside(move || allowed::let_others_put_back(&home, may)).await?;
-    done.map_err(|e| Problem::internal(api.outside(&zoneward_zone::log::chain(&e))))
+    done.map_err(|e| Problem::internal(api.outside(&zoneward_zone::util::log::chain(&e))))
 }
 
 /// Starts a restore of what another one left undone.
-pub async fn again(api: &Data<Api>, id: RestoreId, before: &str, asker: Asker) -> Result<RestoreView, Problem> {
+pub async fn again(api: &Data<Api>, id: RestoreId, before: &str, caller: Caller) -> Result<RestoreView, Problem> {
     let before = job(api, before)?;
-    once(api, id, move |node| node.restores.again(node, id, before, is_foreign(node, asker)?).map_err(refused)).await
+    once(api, id, move |node| node.restores.again(node, id, before, is_foreign(node, caller)?).map_err(refused)).await
 }
 
 /// Whether the asker is a token of another device. This waits for the disk.
-pub fn is_foreign(node: &RunningNode, asker: Asker) -> Result<bool, Problem> {
+pub fn is_foreign(node: &RunningNode, caller: Caller) -> Result<bool, Problem> {
     let is_own =
-        node.parts.as_ref().map(|parts| asker.is_of_this_device(parts.consent(&node.cluster.view()))).transpose();
+        node.parts.as_ref().map(|parts| caller.is_of_this_device(parts.consent(&node.cluster.view()))).transpose();
     is_own
         .map(|is_own| is_own == Some(false))
         .map_err(|_| Problem::internal("the list of allowed sources cannot be read"))

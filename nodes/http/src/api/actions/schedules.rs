@@ -5,12 +5,12 @@ use std::sync::Arc;
 use actix_web::web;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::model::State;
-use zoneward_ops::Asker;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::records::State;
+use zoneward_ops::Caller;
 use zoneward_ops::schedules::limits::{NewLimit, SetLimits};
 use zoneward_ops::schedules::{self, SetSchedule};
-use zoneward_ops::window::parse_window;
+use zoneward_ops::text::window::parse_window;
 
 use super::ChangeBasis;
 use crate::api::actions::backups::Kind;
@@ -40,7 +40,8 @@ pub struct NewSchedule {
     /// Makes it drill its databases and machines instead of backing them up.
     #[serde(default)]
     pub drill: Option<DrillPlan>,
-    /// Sources with a priority below 0 get a later checkpoint of their own. Unchanged if it is not given; at first `true`.
+    /// Sources with a priority below 0 get a later checkpoint of their own. Unchanged if it is not given; at first
+    /// `true`.
     #[serde(default)]
     pub important_first: Option<bool>,
 }
@@ -57,7 +58,7 @@ pub struct DrillPlan {
 /// Puts a schedule in the place of the one that was seen. Without a `basis` it must be new.
 pub async fn put(
     api: &web::Data<Api>,
-    by: Asker,
+    by: Caller,
     name: &str,
     basis: Option<ChangeBasis<'_>>,
     new: NewSchedule,
@@ -66,8 +67,8 @@ pub async fn put(
     let state = api.now();
     let old = state.policy.schedules.get(name);
     let seen = match (old, basis) {
-        (Some(_), Some(basis)) => basis.check(edit_check::of_schedule(name, old))?,
-        (None, None) => edit_check::of_schedule(name, None),
+        (Some(_), Some(basis)) => basis.check(edit_conflicts::of_schedule(name, old))?,
+        (None, None) => edit_conflicts::of_schedule(name, None),
         _ => return Err(Problem::stale()),
     };
     let id = |(i, text): (usize, &String)| {
@@ -92,10 +93,10 @@ pub async fn put(
     Ok(api.now())
 }
 
-pub async fn remove(api: &web::Data<Api>, by: Asker, name: &str, basis: ChangeBasis<'_>) -> Result<(), Problem> {
+pub async fn remove(api: &web::Data<Api>, by: Caller, name: &str, basis: ChangeBasis<'_>) -> Result<(), Problem> {
     let state = api.now();
-    let old = state.policy.schedules.get(name).ok_or_else(|| Problem::not_found("no schedule has this name"))?;
-    let seen = basis.check(edit_check::of_schedule(name, Some(old)))?;
+    let old = state.policy.schedules.get(name).ok_or_else(|| Problem::not_found(&t!("no schedule has this name")))?;
+    let seen = basis.check(edit_conflicts::of_schedule(name, Some(old)))?;
     let name = name.to_owned();
     operate(api, by, move |cx| schedules::remove(cx, &name, Some(seen))).await.map(drop)
 }
@@ -114,6 +115,6 @@ pub async fn limit_speed(
         upload_bytes_s: rates.upload,
         download_bytes_s: rates.download,
     });
-    let seen = edit_check::of_limits(&state.policy.limits);
-    operate(api, Asker::Browser, move |cx| schedules::limits::set(cx, &request, Some(seen))).await.map(drop)
+    let seen = edit_conflicts::of_limits(&state.policy.limits);
+    operate(api, Caller::Browser, move |cx| schedules::limits::set(cx, &request, Some(seen))).await.map(drop)
 }

@@ -8,25 +8,26 @@ use std::sync::Arc;
 use actix_web::web;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
-use zoneward_consensus::devices::meet;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::names::SourceName;
+use zoneward_base::message::Text;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::names::SourceName;
+use zoneward_model::sources::path_clashes::meet;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::source_paths::targets_met;
+use zoneward_ops::paths::source_paths::targets_met;
 use zoneward_ops::sources::consent::{self, AllowRequest};
 use zoneward_ops::sources::{
     self, AddSource, ChangeSource, ChangedSource, IfKnown, PatternChange, ReadChange, SharedPath, SourceNote,
     SourceReaders, SourceSettings,
 };
-use zoneward_ops::{Asker, OpContext, OpOutcome};
+use zoneward_ops::{Caller, OpContext, OpOutcome};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
-use zoneward_sources::folder::permitted::is_permitted;
+use zoneward_sources::kinds::folder::permitted::is_permitted;
 use zoneward_targets::Credentials;
 
 use super::ChangeBasis;
 use crate::api::changes::{aside, operate};
-use crate::api::names::{on_this_device, unescaped};
+use crate::api::protocol::names::{on_this_device, unescaped};
 use crate::api::queries::setup::known_source;
 use crate::api::{Api, Problem};
 
@@ -37,7 +38,8 @@ const EXCLUDES_MAX: usize = 1000;
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSource {
-    /// Absolute, without `.` and `..`; or `KIND://NAME`, which is read only after `zoneward source allow` on its device.
+    /// Absolute, without `.` and `..`; or `KIND://NAME`, which is read only after `zoneward source allow` on its
+    /// device.
     pub path: String,
     /// For a database server: `[USER@]` and a socket, `HOST:PORT` or `container:NAME`. For a disk: its path.
     /// For a machine: `qemu:///system`, `qemu:///session` or the path of a QMP socket.
@@ -110,7 +112,7 @@ pub fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(d: D) -> Result<Opt
 }
 
 /// Adds a source under this id.
-pub async fn add(api: &web::Data<Api>, by: Asker, id: SourceId, new: NewSource) -> Result<Arc<State>, Problem> {
+pub async fn add(api: &web::Data<Api>, by: Caller, id: SourceId, new: NewSource) -> Result<Arc<State>, Problem> {
     let readers = new.nodes.as_deref().map(node_ids).transpose()?.map_or(SourceReaders::Default, SourceReaders::These);
     let meant = meant_path(&api.now(), new.path).await?;
     let path = match SourceName::parse(&meant).has_scheme() {
@@ -143,7 +145,7 @@ pub async fn add_remote(
     let reading = ReadChange { from: Some(from), credentials: Some(credentials), ..ReadChange::default() };
     put(
         api,
-        Asker::Browser,
+        Caller::Browser,
         id,
         (name.into(), SourceReaders::Default),
         SourceSettings { reading, ..SourceSettings::default() },
@@ -152,7 +154,7 @@ pub async fn add_remote(
 }
 
 /// Adds an application that runs on this device.
-pub async fn add_application(api: &web::Data<Api>, by: Asker, application: String) -> Result<SourceId, Problem> {
+pub async fn add_application(api: &web::Data<Api>, by: Caller, application: String) -> Result<SourceId, Problem> {
     let id = SourceId::random();
     let warnings = operate(api, by, move |cx| warnings(cx, sources::applications::add(cx, &application, id)?)).await?;
     api.noticed.put(&api.now(), id, warnings);
@@ -161,7 +163,7 @@ pub async fn add_application(api: &web::Data<Api>, by: Asker, application: Strin
 
 async fn put(
     api: &web::Data<Api>,
-    by: Asker,
+    by: Caller,
     id: SourceId,
     (path, readers): (PathBuf, SourceReaders),
     settings: SourceSettings,
@@ -177,7 +179,7 @@ async fn put(
 
 pub async fn change(
     api: &web::Data<Api>,
-    by: Asker,
+    by: Caller,
     id: &str,
     basis: ChangeBasis<'_>,
     body: SourcePatch,
@@ -185,7 +187,7 @@ pub async fn change(
     let state = api.now();
     let old = known_source(&state, id)?;
     let id = old.id;
-    let seen = Some(basis.check(edit_check::of_source(old))?);
+    let seen = Some(basis.check(edit_conflicts::of_source(old))?);
     let readers = body.nodes.as_deref().map(node_ids).transpose()?;
     let has_patterns = body.excludes.is_some();
     let settings = SourceSettings {
@@ -209,21 +211,21 @@ pub async fn change(
 }
 
 /// Stops backing a source up; what is stored stays.
-pub async fn remove(api: &web::Data<Api>, by: Asker, id: &str, basis: ChangeBasis<'_>) -> Result<Arc<State>, Problem> {
+pub async fn remove(api: &web::Data<Api>, by: Caller, id: &str, basis: ChangeBasis<'_>) -> Result<Arc<State>, Problem> {
     let state = api.now();
     let old = known_source(&state, id)?;
     let id = old.id;
-    let seen = basis.check(edit_check::of_source(old))?;
+    let seen = basis.check(edit_conflicts::of_source(old))?;
     operate(api, by, move |cx| sources::remove(cx, id, Some(seen))).await?;
     Ok(api.now())
 }
 
 /// Lets this device read the path of a source, but not run its commands.
-pub async fn allow(api: &web::Data<Api>, by: Asker, id: &str, basis: ChangeBasis<'_>) -> Result<(), Problem> {
+pub async fn allow(api: &web::Data<Api>, by: Caller, id: &str, basis: ChangeBasis<'_>) -> Result<(), Problem> {
     let state = api.now();
     let source = known_source(&state, id)?;
-    basis.check(edit_check::of_source(source))?;
-    let warnings = api.noticed.of(source).into_iter().filter(|w| w != NOT_ALLOWED).collect();
+    basis.check(edit_conflicts::of_source(source))?;
+    let warnings = api.noticed.of(source).into_iter().filter(|w| *w != NOT_ALLOWED).collect();
     let request = AllowRequest { source: Some(source.id), folder: None, with_commands: false };
     operate(api, by, |cx| consent::allow(cx, request)).await?;
     api.noticed.put(&api.now(), source.id, warnings);
@@ -234,20 +236,20 @@ pub async fn allow(api: &web::Data<Api>, by: Asker, id: &str, basis: ChangeBasis
 const NOT_ALLOWED: &str = "it is not read until somebody allows it on this device: zoneward source allow PATH";
 
 /// The field `warnings` of a source that was added or changed.
-fn warnings(cx: &OpContext, outcome: OpOutcome<ChangedSource>) -> Result<Vec<String>, Failure> {
+fn warnings(cx: &OpContext, outcome: OpOutcome<ChangedSource>) -> Result<Vec<Text>, Failure> {
     let OpOutcome { value: change, mut warnings } = outcome;
     warnings.extend(change.notes.into_iter().filter_map(|note| match note {
         SourceNote::HoldsTarget(target) => {
-            Some(format!("it holds files of the target {target}: the zone's backups are left out"))
+            Some(t!("it holds files of the target {target}: the zone's backups are left out"))
         }
         SourceNote::Workload(text) | SourceNote::Choice(text) => Some(text),
-        // Warnings stay with the source, and these notes name nothing to mend.
+        // Warnings stay with the source, and these notes name nothing to repair.
         SourceNote::SameShare(_) | SourceNote::SamePath(_) | SourceNote::NeedsDaemon { .. } => None,
     }));
     warnings.extend(change.pattern_notes.texts(false));
     let allowed = cx.consent(&cx.state()).map(|consent| is_permitted(consent, &change.source)).transpose()?;
     if allowed.flatten() == Some(false) {
-        warnings.push(NOT_ALLOWED.to_owned());
+        warnings.push(Text::from(NOT_ALLOWED));
     }
     Ok(warnings)
 }
@@ -259,7 +261,7 @@ pub async fn targets_in(api: &web::Data<Api>, path: PathBuf) -> Result<Vec<Strin
     aside(move || targets_met(&state, &path, |target| node.reaches(target))).await
 }
 
-/// The path that a text means. Its escaped reading counts if it lies in a source, or on this device.
+/// The path that a text means. Its escaped reading counts if it is in a source, or on this device.
 async fn meant_path(state: &State, text: String) -> Result<Vec<u8>, Problem> {
     let explains = |path: &[u8], s: &Source| meet(&s.path, path) && !meet(&s.path, text.as_bytes());
     if let Some(path) = unescaped(&text).filter(|path| state.sources_ever().any(|s| explains(path, s))) {
@@ -287,14 +289,14 @@ fn target_ids(texts: &[String]) -> Result<Vec<TargetId>, Problem> {
     ids(texts, "targets", "no target has this id")
 }
 
-fn ids<T: std::str::FromStr>(texts: &[String], field: &str, unknown: &str) -> Result<Vec<T>, Problem> {
+fn ids<T: std::str::FromStr>(texts: &[String], field: &str, unknown: &'static str) -> Result<Vec<T>, Problem> {
     let id = |(i, text): (usize, &String)| text.parse().map_err(|_| Problem::value(&format!("/{field}/{i}"), unknown));
     texts.iter().enumerate().map(id).collect()
 }
 
 fn patterns(replace: Option<Vec<String>>) -> Result<PatternChange, Problem> {
     if replace.as_ref().is_some_and(|all| all.len() > EXCLUDES_MAX) {
-        return Err(Problem::value("/excludes", format!("at most {EXCLUDES_MAX} patterns")));
+        return Err(Problem::value("/excludes", t!("at most {EXCLUDES_MAX} patterns")));
     }
     Ok(PatternChange { replace, ..PatternChange::default() })
 }

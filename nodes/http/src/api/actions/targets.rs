@@ -9,12 +9,13 @@ use actix_web::web::Data;
 use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::model::State;
-use zoneward_ops::Asker;
+use zoneward_base::message::Text;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::records::State;
+use zoneward_ops::Caller;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::health::quotas::{self, TermInput};
 use zoneward_ops::targets::{self, CopiesPolicy, NewCredentials, TargetAddress, TargetCandidate, TargetChange};
-use zoneward_ops::terms::{self, TermInput};
 use zoneward_sectors::ids::{Digest, TargetId};
 use zoneward_targets::Credentials;
 use zoneward_targets::code::is_code;
@@ -93,7 +94,7 @@ pub async fn candidate(api: &Data<Api>, new: NewTarget) -> Result<TargetCandidat
         return Err(Problem::value("/address", "an absolute path, a URL or a code zwt1-… is expected"));
     }
     let address = TargetAddress::parse(text).map_err(|failure| Problem::of_failure(api, failure))?;
-    let checked = operate(api, Asker::Token(None), move |cx| {
+    let checked = operate(api, Caller::Token(None), move |cx| {
         let mut made = TargetCandidate::at(cx, address).map_err(without_reason_for_overlap)?;
         new.credentials.map_or(Ok(()), |credentials| made.address.add_credentials(credentials))?;
         made.label(&cx.state(), new.name, new.domain)?;
@@ -117,7 +118,7 @@ pub fn found_here() -> Problem {
 fn seen(api: &Api, id: &str, basis: ChangeBasis<'_>) -> Result<(TargetId, Digest), Problem> {
     let state = api.now();
     let target = known_target(&state, id)?;
-    Ok((target.id, basis.check(edit_check::of_target(target))?))
+    Ok((target.id, basis.check(edit_conflicts::of_target(target))?))
 }
 
 pub async fn change(
@@ -129,7 +130,7 @@ pub async fn change(
     fn parsed<T>(
         text: Option<String>,
         pointer: &str,
-        parse: fn(&str) -> Result<TermInput<T>, String>,
+        parse: fn(&str) -> Result<TermInput<T>, Text>,
     ) -> Result<Option<TermInput<T>>, Problem> {
         text.map(|text| parse(&text).map_err(|why| Problem::value(pointer, why))).transpose()
     }
@@ -146,7 +147,7 @@ pub async fn change(
         swap_every,
         credentials,
     } = patch;
-    if quota.as_deref().is_some_and(terms::lacks_unit) {
+    if quota.as_deref().is_some_and(quotas::lacks_unit) {
         return Err(Problem::value("/quota", "a size needs its unit, as in 500GiB"));
     }
     let change = TargetChange {
@@ -158,21 +159,21 @@ pub async fn change(
         paused,
         evacuating,
         may_await_target: false,
-        price: parsed(price, "/price", terms::parse_price)?,
-        paid_until: parsed(paid_until, "/paid_until", terms::parse_day)?,
-        quota: parsed(quota, "/quota", terms::parse_quota)?,
+        price: parsed(price, "/price", quotas::parse_price)?,
+        paid_until: parsed(paid_until, "/paid_until", quotas::parse_day)?,
+        quota: parsed(quota, "/quota", quotas::parse_quota)?,
         audit_budget: parsed(audit_budget, "/audit_budget", targets::audits::parse_budget)?,
         in_return: None,
         parity: None,
-        swap: parsed(swap_every, "/swap_every", terms::parse_swap)?,
+        swap: parsed(swap_every, "/swap_every", quotas::parse_swap)?,
     };
-    operate(api, Asker::Token(None), move |cx| targets::change(cx, id, change)).await?;
+    operate(api, Caller::Token(None), move |cx| targets::change(cx, id, change)).await?;
     Ok(api.now())
 }
 
 /// Removes a target whose copies are all made elsewhere, and begins to evacuate any other.
 pub async fn remove(api: &Data<Api>, id: &str, basis: ChangeBasis<'_>) -> Result<Arc<State>, Problem> {
     let (id, seen) = seen(api, id, basis)?;
-    operate(api, Asker::Token(None), move |cx| targets::remove(cx, id, CopiesPolicy::Evacuate, Some(seen))).await?;
+    operate(api, Caller::Token(None), move |cx| targets::remove(cx, id, CopiesPolicy::Evacuate, Some(seen))).await?;
     Ok(api.now())
 }

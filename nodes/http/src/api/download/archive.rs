@@ -1,9 +1,10 @@
-//! A stored folder as a ZIP file, which any computer or phone can open (decision 0460). It is sent while it is read, and
-//! its memory does not grow with the folder.
+//! A stored folder as a ZIP file, which any computer or phone can open (decision 0460). It is sent while it is read,
+//! and its memory does not grow with the folder.
 //!
-//! It holds files and folders under [`names`] that every system can take, all in one top folder. A link could lead whoever
-//! unpacks it elsewhere, so links and special files are only listed in the [`notes`]. So is a file that is damaged in every
-//! copy. A target that is out of reach breaks the download instead, because the next try may get everything.
+//! It holds files and folders under [`names`] that every system can take, all in one top folder. A link could lead
+//! whoever unpacks it elsewhere, so links and special files are only listed in the [`notes`]. So is a file that is
+//! damaged in every copy. A target that is out of reach breaks the download instead, because the next try may get
+//! everything.
 
 mod names;
 mod notes;
@@ -17,12 +18,13 @@ use std::sync::Arc;
 use actix_web::web::{Bytes, Data};
 use jiff::tz::TimeZone;
 use tokio::sync::mpsc;
+use zoneward_base::message::Text;
+use zoneward_ops::i18n::Lang;
 use zoneward_ops::moments::RestoreTime;
-use zoneward_ops::units::show_path;
-use zoneward_ops::words::Lang;
+use zoneward_ops::text::units::show_path;
 use zoneward_restore::history::{ContentQueue, History};
 use zoneward_restore::moment::ZoneAtTime;
-use zoneward_sectors::entry::{Entry, EntryKind, Stamp};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, Stamp};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files;
 
@@ -33,7 +35,7 @@ use self::spool::ArchiveSpool;
 use self::writer::{NAME_LEN_MAX, ZipHeader, ZipWriter};
 use super::{AHEAD_LEN, DownloadAccess, DownloadAlarms, DownloadPiece, begin, missing, open, saved_as};
 use crate::api::file_jobs::unread;
-use crate::api::queries::alarms::ruin::{examine, shared_source};
+use crate::api::queries::alarms::ransomware::{examine, shared_source};
 use crate::api::queries::files::{chosen, stored_name};
 use crate::api::{Api, HttpResult, Problem};
 
@@ -74,7 +76,7 @@ pub async fn archive((api, share): DownloadAccess<'_>, request: ArchiveRequest<'
     send(api, name.clone(), part, request.lang, move |api, alarms| open(api, &share, on, &name, alarms)).await
 }
 
-/// The good versions of a source's ruined files, and no other file.
+/// The good versions of a source's corrupted files, and no other file.
 pub async fn good_versions((api, share): DownloadAccess<'_>, source: &str, lang: Lang) -> HttpResult {
     let state = api.now();
     let name = state.name_on(api.node.id(), shared_source(&state, share, source)?);
@@ -83,7 +85,7 @@ pub async fn good_versions((api, share): DownloadAccess<'_>, source: &str, lang:
     let open = move |api: &Api, _: &DownloadAlarms| {
         let found = examine(api, &share, &source, &api.node.stop)?;
         if found.ruin.files.is_empty() {
-            return Err(Problem::not_found("no ruined file was found"));
+            return Err(Problem::not_found(&t!("no ruined file was found")));
         }
         found.view(&api.node.stop).map_err(|e| unread(api, e))
     };
@@ -129,7 +131,7 @@ async fn send(
             }
             Err(Stop::Refused(problem)) => Err(problem),
             Err(Stop::Unread(e)) => Err(unread(api, e)),
-            Err(Stop::Unsent(e)) => Err(Problem::internal(e.to_string())),
+            Err(Stop::Unsent(e)) => Err(Problem::internal(Text::of(&e))),
         }
     };
     saved_as("application/zip", file_name.as_bytes(), begin(api, read).await?)
@@ -210,7 +212,7 @@ fn write(
         }
     }
     if !is_begun {
-        let no_part = Problem::not_found("the folder has no part of this number");
+        let no_part = Problem::not_found(&t!("the folder has no part of this number"));
         return Err(Stop::Refused(if wanted.number == 1 { missing() } else { no_part }));
     }
     archive.write_batch()?;
@@ -244,7 +246,7 @@ impl Archive<'_> {
             return Ok(self.notes.add_with_reason(
                 ArchiveNote::Unreadable,
                 &show_path(path),
-                "its path is too long",
+                &t!("its path is too long"),
             )?);
         }
         meta.size = extents.sums().len;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_consensus::model::{Source, State};
-use zoneward_ops::units::show_path;
+use zoneward_model::records::{Source, State};
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::SourceId;
 
 /// A name for each source: the last part of its path, with a number where several have the same, by age.
@@ -33,7 +33,7 @@ pub fn source_names(state: &State) -> BTreeMap<SourceId, String> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_ops::troubles::fixtures::source;
+    use zoneward_ops::health::issues::fixtures::source;
 
     use super::*;
 

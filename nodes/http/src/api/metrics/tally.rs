@@ -1,10 +1,11 @@
-//! Counts completed checkpoints. The state forgets them and their numbers have gaps, so the count is kept in the home.
+//! Counts completed checkpoints. The state forgets them and their numbers have gaps, so the count is kept in the state
+//! directory.
 
 use std::path::Path;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::model::State;
+use zoneward_model::records::State;
 use zoneward_zone::home::{HomeFile, files};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -26,7 +27,7 @@ impl Tally {
         let new: Vec<u64> = state.complete().iter().map(|c| c.seq).filter(|seq| *seq > counted.seq).collect();
         if let Some(&seq) = new.last() {
             *counted = Counted { complete: counted.complete.saturating_add(new.len() as u64), seq };
-            zoneward_zone::log::dropped("save the count of backups", file.store(counted));
+            zoneward_zone::util::log::dropped("save the count of backups", file.store(counted));
         }
         counted.complete
     }
@@ -34,8 +35,8 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::model::CheckpointState::{Abandoned, Published, Running, Stored};
-    use zoneward_ops::troubles::fixtures::add_checkpoint;
+    use zoneward_model::records::CheckpointState::{Abandoned, Published, Running, Stored};
+    use zoneward_ops::health::issues::fixtures::add_checkpoint;
 
     use super::*;
 

@@ -10,18 +10,18 @@ use jiff::{Timestamp, ToSpan};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_backup::retention::UNDELETED;
-use zoneward_consensus::limits::STAGED_MAX;
-use zoneward_consensus::model::{Checkpoint, CheckpointState, Node, Standing, State, TaskState};
-use zoneward_ops::activity_log::days::outcome_of;
-use zoneward_ops::activity_log::{ActivityEvent, ActivityLine, Outcome, devices_of};
-use zoneward_ops::troubles::{Trouble, TroubleKind, holds};
-use zoneward_ops::units::{show_path, utc_time};
-use zoneward_zone::clock::now_ms;
+use zoneward_model::limits::STAGED_MAX;
+use zoneward_model::records::{Checkpoint, CheckpointState, MemberState, Node, State, TaskState};
+use zoneward_ops::health::activity_log::days::outcome_of;
+use zoneward_ops::health::activity_log::{ActivityEvent, ActivityLine, Outcome, devices_of};
+use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind, holds};
+use zoneward_ops::text::units::{show_path, utc_time};
+use zoneward_zone::util::clock::now_ms;
 
 use crate::api::actions::jobs::{self, JobView};
 use crate::api::queries::restores::RestoreView;
 use crate::api::queries::run_log::{self, RunLogEvent};
-use crate::api::schedules::{self, ScheduleView};
+use crate::api::routes::schedules::{self, ScheduleView};
 use crate::api::steps::{self, StepView};
 use crate::api::views::CheckpointView;
 use crate::api::waits::{self, WaitView};
@@ -58,7 +58,7 @@ pub struct ActivityView {
 /// The pause, and the devices that hold work back.
 #[derive(Debug, Default)]
 pub struct WorkHolds {
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<HealthIssue>,
     pub can_pause: bool,
     /// Some device has work under way.
     pub is_busy: bool,
@@ -66,8 +66,8 @@ pub struct WorkHolds {
 
 impl WorkHolds {
     pub fn of(api: &Api, state: &State, reports: &NodeReports) -> Self {
-        let troubles = holds(state, reports, api.node.id(), zoneward_zone::clock::now_ms());
-        let is_paused = troubles.iter().any(|t| matches!(t.kind, TroubleKind::TransfersPaused { .. }));
+        let troubles = holds(state, reports, api.node.id(), zoneward_zone::util::clock::now_ms());
+        let is_paused = troubles.iter().any(|t| matches!(t.kind, HealthIssueKind::TransfersPaused { .. }));
         let is_busy = !state.leases.is_empty();
         // A backup that a person began during the pause can be paused again.
         let can_pause = !is_paused || is_busy;
@@ -84,7 +84,7 @@ pub struct RunningView {
     pub seq: u64,
     #[schema(format = DateTime)]
     pub started: String,
-    /// It rewrites stored data to free room, and reads no source.
+    /// It rewrites stored data to free space, and reads no source.
     pub prunes: bool,
     pub sources: Vec<RunningSource>,
     /// Sums over its steps.
@@ -95,7 +95,7 @@ pub struct RunningView {
     pub seconds_left: Option<u64>,
     /// Its sectors that devices hold in their homes for other devices.
     pub temporary_bytes: u64,
-    /// The most that those can take: on each device two sectors of the largest size, or the room that its disk has.
+    /// The most that those can take: on each device two sectors of the largest size, or the space that its disk has.
     pub temporary_limit_bytes: u64,
     /// Seconds since any of its steps moved a byte.
     pub still_seconds: u64,
@@ -145,7 +145,8 @@ impl RunningSource {
 pub struct DayView {
     #[schema(format = Date)]
     pub date: String,
-    /// `failed` if no backup stored anything, `partial` if a source's last backup was incomplete; `null` without a backup.
+    /// `failed` if no backup stored anything, `partial` if a source's last backup was incomplete; `null` without a
+    /// backup.
     pub outcome: Option<Outcome>,
     /// A backup could have been made: the zone had made its first, and the day is over.
     pub due: bool,
@@ -236,7 +237,7 @@ pub async fn running(
 }
 
 /// The bytes that a backup holds in the devices' homes, and their limit.
-fn temporary_room(state: &State, reports: &NodeReports, c: &Checkpoint, steps: &[StepView]) -> (u64, u64) {
+fn temporary_space(state: &State, reports: &NodeReports, c: &Checkpoint, steps: &[StepView]) -> (u64, u64) {
     let sector_max = state.zone.as_ref().map_or(0, |zone| 1u64 << zone.sector_max_log2);
     let of_device = |n: &Node| {
         let node = n.id.to_string();
@@ -245,14 +246,14 @@ fn temporary_room(state: &State, reports: &NodeReports, c: &Checkpoint, steps: &
         let staged = state.sectors.values().filter(|s| s.checkpoint == c.id).filter_map(|s| s.staged.get(&n.id));
         let used: u64 = coming.chain(staged.filter_map(|id| Some(state.copies.get(id)?.stored_len))).sum();
         let free = reports.get(&n.id).and_then(|r| r.free_bytes).unwrap_or(u64::MAX);
-        let most = if n.standing == Standing::Member { STAGED_MAX as u64 * sector_max } else { 0 };
+        let most = if n.standing == MemberState::Member { STAGED_MAX as u64 * sector_max } else { 0 };
         (used, most.min(free.saturating_add(used)).max(used))
     };
     state.nodes.values().map(of_device).fold((0, 0), |sum, (used, limit)| (sum.0 + used, sum.1 + limit))
 }
 
 fn progress(api: &Api, state: &State, reports: &NodeReports, c: &Checkpoint, steps: &[StepView]) -> RunningView {
-    let (temporary_bytes, temporary_limit_bytes) = temporary_room(state, reports, c, steps);
+    let (temporary_bytes, temporary_limit_bytes) = temporary_space(state, reports, c, steps);
     let id = c.id.to_string();
     let own: Vec<_> = steps.iter().filter(|s| s.kind == "pack" && s.checkpoint.as_ref() == Some(&id)).collect();
     let step_of = |source: String| own.iter().find(|s| s.work.iter().any(|w| w["source"] == *source));
@@ -362,7 +363,7 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<BackupDetails, Problem>
     let reports = api.reports().await?;
     let state = api.now();
     let c = state.find_checkpoint(id).ok().or_else(|| state.checkpoints.get(&id.parse().ok()?));
-    let c = c.ok_or_else(|| Problem::not_found("the zone no longer keeps this backup"))?;
+    let c = c.ok_or_else(|| Problem::not_found(&t!("the zone no longer keeps this backup")))?;
     let checkpoint = CheckpointView::of(api, &state, c, true).await?;
     let figures = || progress(api, &state, &reports, c, &steps::of(api, &state, &reports));
     let named = c.refused.iter().filter_map(|r| state.source_ever(r.source));
@@ -400,12 +401,12 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<BackupDetails, Problem>
 #[cfg(test)]
 mod tests {
     use Outcome::{Done, Failed, Partial, Stopped};
-    use zoneward_ops::troubles::fixtures::{House, node};
+    use zoneward_ops::health::issues::fixtures::{House, node};
 
     use super::*;
 
     #[test]
-    fn temporary_room_is_limited_by_two_sectors_or_the_free_room_of_each_device_that_takes_work() {
+    fn temporary_space_is_limited_by_two_sectors_or_the_free_space_of_each_device_that_takes_work() {
         let mut h = House::new();
         let digest = zoneward_sectors::crypto::sha256(&[]);
         let zone = serde_json::json!({
@@ -414,12 +415,12 @@ mod tests {
             "secret_epoch": 0,
         });
         h.state.zone = serde_json::from_value(zone).unwrap();
-        h.state.nodes.get_mut(&node(2)).unwrap().standing = Standing::Witness;
+        h.state.nodes.get_mut(&node(2)).unwrap().standing = MemberState::Witness;
         (h.report(0).free_bytes, h.report(1).free_bytes) = (Some(500 << 30), Some(300));
         let c = h.state.checkpoints.values().next().unwrap();
         let (on, checkpoint) = (node(1).to_string(), Some(c.id.to_string()));
         let step = StepView { node: on, checkpoint, temporary_bytes: 70, ..StepView::default() };
-        assert_eq!(temporary_room(&h.state, &Arc::new(h.reports.clone()), c, &[step]), (70, (2 << 30) + 370));
+        assert_eq!(temporary_space(&h.state, &Arc::new(h.reports.clone()), c, &[step]), (70, (2 << 30) + 370));
     }
 
     #[test]

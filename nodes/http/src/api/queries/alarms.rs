@@ -1,18 +1,18 @@
 //! The alarms of sources, and those that concern the files of an answer.
 
-pub mod ruin;
+pub mod ransomware;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_backup::ruin::RuinedMoments;
-use zoneward_consensus::alarms::{Alarm, AlarmCause, AlarmVerdict, LastGood};
-use zoneward_consensus::model::{Checkpoint, Source, State};
-use zoneward_ops::alarms::last_good;
+use zoneward_backup::ransomware::CorruptedMoments;
+use zoneward_model::records::{Checkpoint, Source, State};
+use zoneward_model::retention::alarms::{Alarm, AlarmCause, AlarmVerdict, LastGood};
+use zoneward_ops::health::alarms::last_good;
 use zoneward_ops::moments::{RestoreTime, TakenView};
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 use zoneward_zone::Zone;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::api::Api;
 use crate::api::share::SourceShare;
@@ -94,8 +94,8 @@ impl AlarmView {
     }
 }
 
-/// The ruin in the newest moments, which no backup has judged yet.
-pub fn of_moments(zone: &Zone, ruined: &[RuinedMoments]) -> Vec<AlarmView> {
+/// The corruption in the newest moments, which no backup has judged yet.
+pub fn of_moments(zone: &Zone, ruined: &[CorruptedMoments]) -> Vec<AlarmView> {
     let mut all = Vec::new();
     for ruin in ruined {
         let Some(source) = zone.state().source_ever(ruin.source) else { continue };
@@ -122,8 +122,8 @@ pub fn standing(state: &State, me: NodeId) -> Vec<AlarmView> {
     sources.into_iter().filter_map(view).collect()
 }
 
-/// The alarms for whoever gets these names from a checkpoint or a time. No name means all. `taken` has the states that were
-/// really taken, once they are known.
+/// The alarms for whoever gets these names from a checkpoint or a time. No name means all. `taken` has the states that
+/// were really taken, once they are known.
 pub fn around(
     (api, share): (&Api, &SourceShare),
     (checkpoint, when): (CheckpointId, RestoreTime),
@@ -143,9 +143,11 @@ pub fn around(
         let name = show_path(&state.name_on(me, source));
         let taken = taken.iter().find(|taken| taken.source == name);
         let alarm = content(&state, source, (checkpoint, when), taken).and_then(|it| state.alarms_in(&it).pop());
-        let tells_of_ruin = alarm.as_ref().is_some_and(Alarm::is_of_ruin);
+        let tells_of_corruption = alarm.as_ref().is_some_and(Alarm::is_of_corruption);
         match (alarm, taken) {
-            (_, Some(taken)) if taken.ruined > 0 && !tells_of_ruin => all.push(AlarmView::of_moment(source, taken)),
+            (_, Some(taken)) if taken.ruined > 0 && !tells_of_corruption => {
+                all.push(AlarmView::of_moment(source, taken))
+            }
             (Some(alarm), _) => all.push(AlarmView::of(&state, me, source, &alarm)),
             (None, _) => {}
         }

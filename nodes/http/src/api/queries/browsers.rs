@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_ops::units::utc_time;
-use zoneward_zone::clock::now_ms;
+use zoneward_ops::text::units::utc_time;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::api::Api;
 use crate::console_auth::browsers::KnownBrowser;
@@ -55,17 +55,17 @@ pub fn browsers(api: &Api) -> BrowsersView {
 
 /// All that somebody who is not signed in gets to know.
 #[derive(Clone, Debug)]
-pub struct Entrance {
+pub struct LoginInfo {
     pub zone: String,
     pub password: bool,
     /// Somebody has a sign-in of their own.
     pub people: bool,
 }
 
-pub fn entrance(api: &Api) -> Entrance {
+pub fn entrance(api: &Api) -> LoginInfo {
     let zone = api.node.cluster.view().zone.as_ref().map(|z| z.name.clone()).unwrap_or_default();
     let kept = api.console_auth.browsers();
-    Entrance {
+    LoginInfo {
         zone,
         password: kept.password().is_some() || !kept.people().is_empty(),
         people: !kept.people().is_empty(),

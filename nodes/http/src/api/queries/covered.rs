@@ -6,15 +6,16 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::continuous::TimeSpan;
+use zoneward_base::message::Text;
+use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_ops::moments::changes::{ChangeTally, ChangeView};
 use zoneward_ops::moments::coverage::{CoveredTimes, SpanView};
-use zoneward_ops::units::show_path;
+use zoneward_ops::text::units::show_path;
 use zoneward_restore::history::{History, QueryProgress};
 use zoneward_sectors::ids::SourceId;
 
 use crate::api::file_jobs::{FileJobLane, FileJobPending, run_job_once};
-use crate::api::queries::alarms::ruin::shared_source;
+use crate::api::queries::alarms::ransomware::shared_source;
 use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::SourceShare;
 use crate::api::{Api, Problem};
@@ -34,7 +35,8 @@ pub struct CoveredView {
     /// Only `changes` fills it: the oldest first. Those within a 120th of the stretch count as one.
     pub changes: Vec<ChangeView>,
     /// Why further moments may exist that cannot be read.
-    pub doubts: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub doubts: Vec<Text>,
     /// The times after its `last_good` are suspect.
     pub alarm: Option<AlarmView>,
 }
@@ -48,29 +50,28 @@ pub async fn covered(
 ) -> Result<CoveredView, Problem> {
     let state = api.now();
     let source = shared_source(&state, share, id)?;
-    let read = |api: &Api,
-                watch: &Arc<QueryProgress>,
-                (share, id, stretch): (SourceShare, SourceId, Option<TimeSpan>)| {
-        let zone = share.zone(&api.node)?;
-        let history = History::watched(&zone, watch.clone()).with_moments(&zone, &[id])?;
-        let recorded = history.timeline().map(|timeline| timeline.covered(id)).unwrap_or_default();
-        let CoveredTimes { spans, warning } = CoveredTimes::of(zone.state(), id, recorded);
-        let mut changes = Vec::new();
-        if let Some((stretch, source)) = stretch.zip(zone.state().source_ever(id)) {
-            let mut tally = ChangeTally::new(&spans, stretch);
-            history.tolerate(tally.read(&zone, &history, source, watch))?;
-            changes = tally.finish();
-        }
-        let alarm = alarms::of_moments(&zone, &history.ruined_moments(&zone)?).pop();
-        let doubts = history.doubts().iter().map(|why| api.outside(why)).chain(warning.map(str::to_owned)).collect();
-        Ok(CoveredView {
-            covered: spans.into_iter().map(SpanView::from).collect(),
-            changes,
-            doubts,
-            alarm,
-            ..CoveredView::default()
-        })
-    };
+    let read =
+        |api: &Api, watch: &Arc<QueryProgress>, (share, id, stretch): (SourceShare, SourceId, Option<TimeSpan>)| {
+            let zone = share.zone(&api.node)?;
+            let history = History::watched(&zone, watch.clone()).with_moments(&zone, &[id])?;
+            let recorded = history.timeline().map(|timeline| timeline.covered(id)).unwrap_or_default();
+            let CoveredTimes { spans, warning } = CoveredTimes::of(zone.state(), id, recorded);
+            let mut changes = Vec::new();
+            if let Some((stretch, source)) = stretch.zip(zone.state().source_ever(id)) {
+                let mut tally = ChangeTally::new(&spans, stretch);
+                history.tolerate(tally.read(&zone, &history, source, watch))?;
+                changes = tally.finish();
+            }
+            let alarm = alarms::of_moments(&zone, &history.corrupted_moments(&zone)?).pop();
+            let doubts = history.doubts().iter().map(|why| api.outside(why)).chain(warning.map(Text::from)).collect();
+            Ok(CoveredView {
+                covered: spans.into_iter().map(SpanView::from).collect(),
+                changes,
+                doubts,
+                alarm,
+                ..CoveredView::default()
+            })
+        };
     let found = run_job_once(api, (FileJobLane::History, patience), (share.clone(), source.id, stretch), read).await?;
     let found = found.unwrap_or_else(|reading| CoveredView { reading: Some(reading), ..CoveredView::default() });
     let name = show_path(&state.name_on(api.node.id(), source));

@@ -6,13 +6,13 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::model::{Source, State};
+use zoneward_model::records::{Source, State};
 use zoneward_ops::moments::RestoreTime;
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_restore::history::History;
 use zoneward_restore::moment::ZoneAtTime;
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sources::database::stored::StoredDump;
+use zoneward_sources::kinds::database::stored::StoredDump;
 
 use super::files::chosen;
 use super::setup::known_source;
@@ -29,7 +29,8 @@ pub struct DatabasesView {
     pub as_of: Option<String>,
     /// Set while the backup is read. `databases` is empty then.
     pub reading: Option<FileJobPending>,
-    /// The tables of each database. A continuous source has no list of tables, and names the databases of its last backup.
+    /// The tables of each database. A continuous source has no list of tables, and names the databases of its last
+    /// backup.
     pub databases: BTreeMap<String, BTreeSet<String>>,
     /// Not empty if this state is suspect.
     pub alarms: Vec<AlarmView>,
@@ -46,7 +47,7 @@ pub fn state_of(state: &State, source: &Source, on: Option<&str>) -> Result<(Che
     }
     let (checkpoint, when) = chosen(state, on.or(Some("latest")))?;
     if when.at_ms().is_none() && checkpoint.content_of(source.id).is_none() {
-        return Err(Problem::value("on", format!("backup {} holds no {}", checkpoint.seq, show_path(&source.path))));
+        return Err(Problem::value("on", t!("backup {} holds no {}", checkpoint.seq, show_path(&source.path))));
     }
     Ok((checkpoint.id, when))
 }

@@ -1,33 +1,31 @@
 //! The size of a folder before it becomes a source. A thread counts it with the scan of a backup, while somebody asks.
 
-use std::collections::VecDeque;
 use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use actix_web::web::Data;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
 use zoneward_sectors::ids::SourceId;
-use zoneward_sources::folder::rules::FolderRules;
-use zoneward_sources::folder::scan::scan;
+use zoneward_sources::kinds::folder::exclude_rules::FolderRules;
+use zoneward_sources::kinds::folder::scan::scan;
 use zoneward_sources::survey::CompareMode;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
-use zoneward_zone::log::chain;
 use zoneward_zone::mounts::probe::refuse_silent;
+use zoneward_zone::util::log::chain;
 
 use crate::api::actions::sources::targets_in;
 use crate::api::changes::aside;
+use crate::api::registry::{Job, JobKind};
 use crate::api::{Api, Problem};
 
-/// Counts that are kept. A further one ends the oldest.
-const KEPT_MAX: usize = 3;
-/// Threads, with those of ended counts that a disk has not let go yet.
-const THREADS_MAX: usize = 8;
 /// The longest count.
 const TIME_MAX: Duration = Duration::from_secs(300);
 /// A count that nobody asked for so long ends, and is forgotten. A page without script asks every 30 s.
@@ -42,7 +40,8 @@ pub struct Estimate {
     /// Paths that cannot be read.
     pub unread: u64,
     /// Why it `failed`.
-    pub why: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub why: Option<Text>,
     /// The names of the targets whose files it holds. Each backup would store the earlier ones again.
     pub targets: Vec<String>,
 }
@@ -61,30 +60,20 @@ pub enum Counting {
 
 struct Count {
     path: PathBuf,
-    asked: Instant,
-    estimate: Estimate,
-    /// Tells it from an earlier count of the same path.
-    begun: Instant,
+    so_far: Mutex<Estimate>,
+    stop: AtomicBool,
 }
 
-#[derive(Default)]
-pub struct Counts {
-    all: Mutex<VecDeque<Count>>,
-    /// Each thread holds a clone.
-    threads: Arc<()>,
-}
+impl JobKind for Count {
+    type Output = Estimate;
+    /// This includes stopped counts that a disk has not let go yet.
+    const RUNNING_MAX: usize = 8;
+    const BUSY: &str = "other folders are still being counted";
+    const KEPT_MAX: usize = 3;
+    const KEPT: Duration = UNASKED_MAX;
 
-impl Counts {
-    fn wanted(&self) -> MutexGuard<'_, VecDeque<Count>> {
-        let mut all = self.all.lock();
-        all.retain(|c| c.asked.elapsed() < UNASKED_MAX);
-        all
-    }
-
-    /// Notes how far a count is. Returns whether anybody still wants to know.
-    fn tell(&self, path: &Path, begun: Instant, estimate: &Estimate) -> bool {
-        let mut all = self.wanted();
-        all.iter_mut().find(|c| c.begun == begun && c.path == path).map(|c| c.estimate.clone_from(estimate)).is_some()
+    fn stop(&self) {
+        self.stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -94,31 +83,29 @@ pub async fn estimate(api: &Data<Api>, at: &str) -> Result<Estimate, Problem> {
     let at = at.to_owned();
     let path = aside(move || super::folders::place(&own, &at)).await??;
     let targets = targets_in(api, path.clone()).await?;
-    let mut all = api.counts.wanted();
-    let now = Instant::now();
-    if let Some(count) = all.iter_mut().find(|c| c.path == path) {
-        count.asked = now;
-        return Ok(Estimate { targets, ..count.estimate.clone() });
-    }
-    if Arc::strong_count(&api.counts.threads) > THREADS_MAX {
-        return Err(Problem::too_many("other folders are still being counted", 5));
+    let mut jobs = api.jobs.lock();
+    if let Some(job) = jobs.find::<Count>(|job| job.kind.path == path) {
+        let found = match job.result() {
+            None => job.kind.so_far.lock().clone(),
+            Some(result) => result?,
+        };
+        return Ok(Estimate { targets, ..found });
     }
     let own = api.clone();
-    let place = path.clone();
-    let thread = api.counts.threads.clone();
-    let work = move || {
+    jobs.start(Count { path, so_far: Mutex::default(), stop: false.into() }, move |job| {
         let failed =
             |e| Estimate { state: Counting::Failed, why: Some(own.outside(&chain(&e))), ..Estimate::default() };
-        own.counts.tell(&place, now, &count(&own, &place, now).unwrap_or_else(failed));
-        drop(thread);
-    };
-    std::thread::Builder::new().name("estimate".into()).spawn(work).map_err(|e| Problem::internal(e.to_string()))?;
-    all.push_front(Count { path, asked: now, estimate: Estimate::default(), begun: now });
-    all.truncate(KEPT_MAX);
+        Ok(count(&own, job).unwrap_or_else(failed))
+    })?;
+    for oldest in jobs.all::<Count>().skip(Count::KEPT_MAX) {
+        oldest.forget();
+    }
     Ok(Estimate { targets, ..Estimate::default() })
 }
 
-fn count(api: &Api, path: &Path, begun: Instant) -> Result<Estimate, ZoneError> {
+fn count(api: &Api, job: &Job<Count>) -> Result<Estimate, ZoneError> {
+    let begun = Instant::now();
+    let path = &job.kind.path;
     let source = Source::new(SourceId::default(), path.as_os_str().as_bytes().to_vec(), Vec::new());
     let live = real(path);
     refuse_silent(&live, &|_| false, false, &api.node.stop)?;
@@ -130,7 +117,9 @@ fn count(api: &Api, path: &Path, begun: Instant) -> Result<Estimate, ZoneError> 
         let bytes = scan.counts.bytes;
         let unread = scan.counts.unread;
         let so_far = Estimate { files, bytes, unread, ..Estimate::default() };
-        if is_over || begun.elapsed() > TIME_MAX || api.node.stopping() || !api.counts.tell(path, begun, &so_far) {
+        job.kind.so_far.lock().clone_from(&so_far);
+        let is_wanted = !job.kind.stop.load(Ordering::Relaxed) && job.asked.lock().elapsed() <= UNASKED_MAX;
+        if is_over || begun.elapsed() > TIME_MAX || !is_wanted {
             return Ok(Estimate { state: if is_over { Counting::Done } else { Counting::Cut }, ..so_far });
         }
     }

@@ -16,27 +16,28 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::restorer::PATHS_MAX;
 use zoneward_actors::roles::restorer::put_back::device_of;
-use zoneward_consensus::devices::split;
-use zoneward_consensus::model::{Checkpoint, Source, State};
-use zoneward_ops::activity_log::devices_of;
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Source, State};
+use zoneward_model::sources::path_clashes::split;
+use zoneward_ops::health::activity_log::devices_of;
+use zoneward_ops::health::issues::device_name;
 use zoneward_ops::moments::{self, RestoreTime, TakenView};
-use zoneward_ops::troubles::device_name;
-use zoneward_ops::typed_time;
-use zoneward_ops::units::{kind_name, show_path, utc_time};
+use zoneward_ops::text::time_input;
+use zoneward_ops::text::units::{kind_name, show_path, utc_time};
 use zoneward_restore::history::{CheckpointRef, FolderPage, History, HistoryItem, LastSighting};
 use zoneward_restore::moment::ZoneAtTime;
 use zoneward_restore::{HeldSource, sources_of};
-use zoneward_sectors::entry::{EntryKind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SectorId, SourceId};
-use zoneward_sources::shared::image::inside::InnerPath;
+use zoneward_sectors::tree::entry::{EntryKind, path_cmp};
+use zoneward_sources::kinds::shared::image::inside::InnerPath;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 pub use self::search::search;
 pub use crate::api::file_jobs::FileJobPending;
 use crate::api::file_jobs::{FileJobLane, run_job, run_job_at};
-use crate::api::names::unescaped;
+use crate::api::protocol::names::unescaped;
 use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::SourceShare;
 use crate::api::{Api, Problem};
@@ -139,7 +140,8 @@ pub struct FilesView {
     /// Continuous folders are shown at their newest moment, which is later than `on`. Their content needs `on=latest`.
     pub moments: bool,
     /// Why versions may be missing.
-    pub doubts: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub doubts: Vec<Text>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
     /// The ids and names of the continuous sources in and around the folder.
@@ -164,7 +166,8 @@ pub struct FilesView {
     pub counting: bool,
     /// The entry at the folder's own path; `null` if there is none, and in a search.
     pub this: Option<FileView>,
-    /// Sources around the folder whose content only the owner's key opens. In a search: those that could not be searched.
+    /// Sources around the folder whose content only the owner's key opens. In a search: those that could not be
+    /// searched.
     pub owner_only: Vec<String>,
     pub items: Vec<FileView>,
     /// The cursor of a folder's next page.
@@ -218,7 +221,7 @@ pub fn stored_name(pointer: &str, text: &str) -> Result<Vec<u8>, Problem> {
 /// The stored names of the paths of one restore.
 pub fn stored_names(paths: &[String]) -> Result<Vec<Vec<u8>>, Problem> {
     if !(1..=PATHS_MAX).contains(&paths.len()) {
-        return Err(Problem::value("/paths", format!("1 … {PATHS_MAX} paths")));
+        return Err(Problem::value("/paths", t!("1 … {PATHS_MAX} paths")));
     }
     paths.iter().map(|path| stored_name("/paths", path)).collect()
 }
@@ -233,7 +236,7 @@ pub fn put_back_on(api: &Api, share: &SourceShare, names: &[Vec<u8>]) -> Option<
     device_of(&state, api.node.id(), names).map(|device| device_name(&state, device))
 }
 
-/// A path as this device shows it. Other devices, and the list of troubles, put this device's label before it.
+/// A path as this device shows it. Other devices, and the list of problems, put this device's label before it.
 pub fn shown_here(api: &Api, text: &str) -> Result<String, Problem> {
     let name = stored_name("at", text)?;
     let own = api.node.cluster.view().label(api.node.id());
@@ -241,15 +244,15 @@ pub fn shown_here(api: &Api, text: &str) -> Result<String, Problem> {
 }
 
 pub fn checkpoint<'a>(state: &'a State, on: Option<&str>) -> Result<&'a Checkpoint, Problem> {
-    state.find_checkpoint(on.unwrap_or("latest")).map_err(|e| Problem::not_found(&e.to_string()))
+    state.find_checkpoint(on.unwrap_or("latest")).map_err(|e| Problem::not_found(&Text::of(&e)))
 }
 
 /// The state that the parameter `on` means. A time comes with the last checkpoint before it, or else the first one.
 pub fn chosen<'a>(state: &'a State, on: Option<&str>) -> Result<(&'a Checkpoint, RestoreTime), Problem> {
     let Some(text) = on else { return Ok((checkpoint(state, on)?, RestoreTime::Checkpoint)) };
-    match typed_time::parse(text) {
+    match time_input::parse(text) {
         Ok(ms) => Ok((checkpoint_before(state, ms)?, RestoreTime::At(ms))),
-        Err(why) if text.contains([':', ' ']) || why != typed_time::FORMS => Err(Problem::value("on", why)),
+        Err(why) if text.contains([':', ' ']) || why != time_input::FORMS => Err(Problem::value("on", why)),
         Err(_) => Ok((checkpoint(state, on)?, moments::when(state, text, None).unwrap_or_default())),
     }
 }
@@ -281,7 +284,7 @@ fn all_held(
             )));
         }
         if name != b"/" && history.lacks(on, name)? {
-            return Ok(Err(Problem::value("/paths", format!("backup {seq} holds no {}", show_path(name)))));
+            return Ok(Err(Problem::value("/paths", t!("backup {seq} holds no {}", show_path(name)))));
         }
     }
     Ok(Ok(()))
@@ -325,7 +328,7 @@ async fn fill(
         Ok(found) => found,
         Err(reading) => return Ok(FilesView { reading: Some(reading), ..view }),
     };
-    let doubts: Vec<String> = doubts.iter().map(|why| api.outside(why)).collect();
+    let doubts: Vec<Text> = doubts.iter().map(|why| api.outside(why)).collect();
     let mut files: Vec<&mut FileView> = items.iter_mut().filter(|item| !item.is_folder()).collect();
     let names = files.iter().map(|file| stored_name("path", &file.path)).collect::<Result<Vec<_>, _>>()?;
     let mut followed = manner.followed(api, b"/");
@@ -482,7 +485,7 @@ fn list(zone: &Zone, history: &History, q: FolderQuery) -> Result<FilesView, Zon
     let owner_only = shut.among(stored, |source| is_within(&q.at, source));
     let items = all.into_iter().map(|(view, _)| view).collect();
     let next = next.as_deref().map(show_path);
-    let alarms = alarms::of_moments(zone, &history.ruined_moments(zone)?);
+    let alarms = alarms::of_moments(zone, &history.corrupted_moments(zone)?);
     Ok(FilesView { this, owner_only, items, next, alarms, doubts: history.doubts(), ..FilesView::default() })
 }
 

@@ -1,4 +1,4 @@
-//! Folders of this device to choose a source from. Only names of folders are told, and none in the home.
+//! Folders of this device to choose a source from. Only names of folders are told, and none in the state directory.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -7,17 +7,18 @@ use std::path::{Path, PathBuf};
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::model::State;
-use zoneward_ops::units::show_path;
+use zoneward_base::message::Text;
+use zoneward_model::records::State;
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::fsx;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::real;
-use zoneward_zone::log::chain;
 use zoneward_zone::mounts::probe::refuse_silent;
+use zoneward_zone::util::log::chain;
 
 use crate::api::actions::sources::path_of;
 use crate::api::changes::aside;
-use crate::api::names::on_this_device;
+use crate::api::protocol::names::on_this_device;
 use crate::api::{Api, Problem};
 
 /// Names in one answer.
@@ -37,7 +38,7 @@ pub struct Folders {
     pub names: Vec<String>,
     /// There may be more than are named.
     pub more: bool,
-    /// Folders of this device that people usually back up, and that lie in no source.
+    /// Folders of this device that people usually back up, and that are in no source.
     pub suggestions: Vec<Suggestion>,
 }
 
@@ -63,20 +64,20 @@ pub async fn folders(api: &Data<Api>, at: &str) -> Result<Folders, Problem> {
     let at = at.to_owned();
     aside(move || {
         let at = place(&api, &at)?;
-        let (names, more) = names_in(&at, &real(&api.home)).map_err(|e| Problem::value("at", e.to_string()))?;
+        let (names, more) = names_in(&at, &real(&api.home)).map_err(|e| Problem::value("at", Text::of(&e)))?;
         let suggestions = suggestions(&api, &api.now());
         Ok(Folders { at: text(&at), parent: at.parent().map(text), names, more, suggestions })
     })
     .await?
 }
 
-/// The path that a text names, if it is there, answers, and is not in the home. This may wait for a disk.
+/// The path that a text names, if it is there, answers, and is not in the state directory. This may wait for a disk.
 pub(super) fn place(api: &Api, text: &str) -> Result<PathBuf, Problem> {
-    let bad = |why: String| Problem::value("at", why);
+    let bad = |why: Text| Problem::value("at", why);
     let path = path_of(on_this_device(text).as_os_str().as_bytes(), "at")?;
     refuse_silent(&path, &|_| true, true, &api.node.stop).map_err(|e| bad(chain(&ZoneError::from(e))))?;
-    match fs::canonicalize(&path).map_err(|e| bad(e.to_string()))?.starts_with(real(&api.home)) {
-        true => Err(bad("it is the home of a zone, or lies in it".into())),
+    match fs::canonicalize(&path).map_err(|e| bad(Text::of(&e)))?.starts_with(real(&api.home)) {
+        true => Err(bad(t!("it is the home of a zone, or lies in it"))),
         false => Ok(path),
     }
 }

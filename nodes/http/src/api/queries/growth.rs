@@ -1,6 +1,6 @@
-//! How a target has filled. Like the forecast, it goes by the copies that lie there now.
+//! How a target has filled. Like the forecast, it goes by the copies that are there now.
 
-use zoneward_consensus::levels::DAY_MS;
+use zoneward_model::health::safety_rating::DAY_MS;
 
 use crate::api::Api;
 

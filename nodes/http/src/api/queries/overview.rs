@@ -6,21 +6,21 @@ use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::health_checker::backlog::backed_up_ms;
-use zoneward_consensus::model::State;
-use zoneward_ops::troubles::{Headline, Trouble, TroubleView};
-use zoneward_ops::units::utc_time;
+use zoneward_model::records::State;
+use zoneward_ops::health::issues::{Headline, HealthIssue, TroubleView};
+use zoneward_ops::text::units::utc_time;
 
 use super::activity::{self, DayView, RunningView};
 use super::alarms::{self, AlarmView};
 use super::top::TopBar;
-use crate::api::levels::{LevelView, LevelsView};
 use crate::api::queries::restores::RestoreView;
-use crate::api::troubles::{self, FoundTroubles};
+use crate::api::routes::health_issues::{self, FoundIssues};
+use crate::api::routes::safety_rating::{LevelView, LevelsView};
 use crate::api::views::SourceView;
 use crate::api::{Api, NodeReports, Problem};
 
-/// A zone that mends itself is mentioned once that has taken so long.
-const MENDING: Duration = Duration::from_secs(60);
+/// A zone that repairs itself is mentioned once that has taken so long.
+const REPAIRING: Duration = Duration::from_secs(60);
 
 /// The zone at a glance.
 #[derive(Debug, Serialize, ToSchema)]
@@ -28,16 +28,16 @@ const MENDING: Duration = Duration::from_secs(60);
 pub struct OverviewView {
     #[serde(skip)]
     pub headline: Headline,
-    /// As in [`zoneward_ops::troubles::Brief`].
+    /// As in [`zoneward_ops::health::issues::StatusSummary`].
     #[serde(skip)]
     pub begins_with_cause: bool,
     #[serde(skip)]
-    pub effect: Option<Trouble>,
+    pub effect: Option<HealthIssue>,
     /// No backup has ended yet.
     pub empty: bool,
     /// There are backups, but no source is left: nothing is backed up any more.
     pub no_sources: bool,
-    /// A trouble endangers data or keeps files from their backup, whatever the levels say.
+    /// A problem endangers data or keeps files from their backup, whatever the levels say.
     pub needs_attention: bool,
     pub reliability: LevelView,
     /// `null` unless backups or restores are hindered: from level 5 on, or after a minute at level 4.
@@ -50,9 +50,9 @@ pub struct OverviewView {
     pub alarms: Vec<AlarmView>,
     /// At most three things to do, the worst first.
     pub to_do: Vec<TroubleView>,
-    /// Further things to do, those that were put off included.
+    /// Further things to do, those that were deferred included.
     pub more_to_do: usize,
-    /// Whether a thing can be put off: not from reliability 5 on, unless the zone is `empty`.
+    /// Whether a thing can be deferred: not from reliability 5 on, unless the zone is `empty`.
     pub may_put_off: bool,
     /// There is a source and a target.
     pub can_back_up: bool,
@@ -65,7 +65,7 @@ pub struct OverviewView {
     #[schema(format = DateTime)]
     pub last_backup: Option<String>,
     pub backlog: BacklogView,
-    /// The target with the least room, of those that tell it.
+    /// The target with the least space, of those that tell it.
     pub room: Option<RoomView>,
     /// The target whose paid time ends first.
     pub paid: Option<PaidView>,
@@ -94,7 +94,7 @@ impl BacklogView {
         use zoneward_actors::roles::health_checker::backlog::OVERDUE_MS;
         let mut view = Self::default();
         let mut oldest = None;
-        let now = zoneward_zone::clock::now_ms();
+        let now = zoneward_zone::util::clock::now_ms();
         for source in state.sources.values() {
             let mut tasks = state.history().rev().flat_map(|c| &c.tasks);
             view.never_stored += u64::from(!tasks.any(|task| task.source == source.id));
@@ -132,10 +132,10 @@ pub struct PaidView {
 pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, TopBar), Problem> {
     let reports = api.reports().await?;
     let state = api.now();
-    let found = troubles::find(api.clone(), state.clone(), reports.clone()).await?;
-    let FoundTroubles { levels, outlooks, brief, .. } = &found;
+    let found = health_issues::find(api.clone(), state.clone(), reports.clone()).await?;
+    let FoundIssues { levels, outlooks, brief, .. } = &found;
     let LevelsView { reliability, availability } = LevelsView::of(api, levels);
-    let hindered = api.marks.mending(availability.number) >= MENDING || availability.number >= 5;
+    let hindered = api.marks.repair_state(availability.number) >= REPAIRING || availability.number >= 5;
     let targets = || state.usable_targets().filter_map(|t| Some((t.name.clone(), outlooks.get(&t.id)?)));
     let room = targets()
         .filter_map(|(target, o)| Some(RoomView { target, free_bytes: o.free_bytes?, full_in_days: o.full_in_days }));
@@ -151,8 +151,8 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, TopBar), Problem
         reliability,
         availability: hindered.then_some(availability),
         on_trust: super::setup::on_trust(api, &state),
-        not_back: brief.not_back.iter().map(|t| troubles::view(api, t)).collect(),
-        to_do: brief.to_do.iter().map(|t| troubles::view(api, t)).collect(),
+        not_back: brief.not_back.iter().map(|t| health_issues::view(api, t)).collect(),
+        to_do: brief.to_do.iter().map(|t| health_issues::view(api, t)).collect(),
         alarms: alarms::standing(&state, api.node.id()),
         more_to_do: brief.more,
         may_put_off: brief.may_put_off,
@@ -170,7 +170,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, TopBar), Problem
     Ok((view, TopBar::of(api, &state, levels)))
 }
 
-/// Both levels with every trouble.
+/// Both levels with every problem.
 #[derive(Debug)]
 pub struct Safety {
     pub headline: Headline,
@@ -181,8 +181,8 @@ pub struct Safety {
 pub async fn safety(api: &Data<Api>) -> Result<(Safety, TopBar), Problem> {
     let reports = api.reports().await?;
     let state = api.now();
-    let found = troubles::find(api.clone(), state.clone(), reports).await?;
-    let troubles = found.troubles.iter().map(|t| troubles::view(api, t)).collect();
+    let found = health_issues::find(api.clone(), state.clone(), reports).await?;
+    let troubles = found.troubles.iter().map(|t| health_issues::view(api, t)).collect();
     Ok((
         Safety { headline: found.brief.headline, levels: LevelsView::of(api, &found.levels), troubles },
         TopBar::of(api, &state, &found.levels),

@@ -1,7 +1,8 @@
 //! The people of this device's console, the folders that they can be given, and what they did.
 
-use zoneward_ops::activity_log::devices_of;
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_base::message::Text;
+use zoneward_ops::health::activity_log::devices_of;
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_sectors::ids::SourceId;
 
 use crate::api::changes::aside;
@@ -68,7 +69,7 @@ pub async fn audit_log(api: &Api, skip: usize) -> Result<Vec<AuditEntry>, Proble
     let console_auth = api.console_auth.clone();
     aside(move || console_auth.audit_log.read(skip, ENTRIES + 1))
         .await?
-        .map_err(|e| Problem::internal(api.outside(&e.to_string())))
+        .map_err(|e| Problem::internal(api.outside(&Text::of(&e))))
 }
 
 /// The name of the source, target, device or person with this id. `kind` is the folder of its page.

@@ -3,15 +3,17 @@
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::levels::LevelCause;
-use zoneward_consensus::model::{State, TargetRecord};
+use zoneward_base::message::Text;
+use zoneward_model::health::safety_rating::RatingCause;
+use zoneward_model::records::{State, TargetRecord};
 use zoneward_ops::errors::typed;
-use zoneward_ops::status::{all_read, head_code};
-use zoneward_ops::troubles::{TroubleKind, TroubleView, device_name};
-use zoneward_ops::units::utc_time;
+use zoneward_ops::health::issues::{HealthIssueKind, TroubleView, device_name};
+use zoneward_ops::health::status::{all_read, head_code};
+use zoneward_ops::text::units::utc_time;
 
+use crate::api::routes::health_issues;
 use crate::api::steps::{self, StepView};
-use crate::api::{Api, Problem, troubles};
+use crate::api::{Api, Problem};
 
 /// The zone's readiness for a loss. It has no secret.
 #[derive(Debug, Default, Serialize, ToSchema)]
@@ -52,7 +54,8 @@ pub struct StartView {
     pub newest: bool,
     pub needs_credentials: bool,
     /// The first command of a recovery from it.
-    pub command: String,
+    #[schema(value_type = String)]
+    pub command: Text,
 }
 
 impl StartView {
@@ -63,7 +66,7 @@ impl StartView {
         Some(Self {
             id: t.id.to_string(),
             name: t.name.clone(),
-            command: format!("zoneward recover --target {}{credentials} --state-only", typed(&url)),
+            command: t!("zoneward recover --target {}{credentials} --state-only", typed(&url)),
             url,
             head,
             newest: state.head.as_ref().is_some_and(|newest| newest.n == head),
@@ -72,11 +75,11 @@ impl StartView {
     }
 }
 
-fn is_damage(kind: &TroubleKind) -> bool {
-    use LevelCause::{AllLost, CopiesDamaged, CopiesMissing, Lost, OlderDamaged, StoredInPart};
+fn is_damage(kind: &HealthIssueKind) -> bool {
+    use RatingCause::{AllLost, CopiesDamaged, CopiesMissing, Lost, OlderDamaged, StoredInPart};
     matches!(
         kind,
-        TroubleKind::Level(
+        HealthIssueKind::Level(
             CopiesDamaged { .. }
                 | CopiesMissing { .. }
                 | OlderDamaged { .. }
@@ -87,21 +90,21 @@ fn is_damage(kind: &TroubleKind) -> bool {
     )
 }
 
-fn is_rollback(kind: &TroubleKind) -> bool {
+fn is_rollback(kind: &HealthIssueKind) -> bool {
     matches!(
         kind,
-        TroubleKind::Rollback { .. }
-            | TroubleKind::RollbackUnreadable { .. }
-            | TroubleKind::RollbackUnreported {}
-            | TroubleKind::Maintenance { .. }
+        HealthIssueKind::Rollback { .. }
+            | HealthIssueKind::RollbackUnreadable { .. }
+            | HealthIssueKind::RollbackUnreported {}
+            | HealthIssueKind::Maintenance { .. }
     )
 }
 
-fn kit(kind: &TroubleKind) -> Option<&'static str> {
+fn kit(kind: &HealthIssueKind) -> Option<&'static str> {
     match kind {
-        TroubleKind::KitInHome { .. } => Some("on_device"),
-        TroubleKind::KitUnproved {} => Some("unproved"),
-        TroubleKind::KitOutdated {} => Some("outdated"),
+        HealthIssueKind::KitInHome { .. } => Some("on_device"),
+        HealthIssueKind::KitUnproved {} => Some("unproved"),
+        HealthIssueKind::KitOutdated {} => Some("outdated"),
         _ => None,
     }
 }
@@ -109,9 +112,10 @@ fn kit(kind: &TroubleKind) -> Option<&'static str> {
 pub async fn recovery(api: &Data<Api>) -> Result<RecoveryView, Problem> {
     let reports = api.reports().await?;
     let state = api.now();
-    let all = troubles::find(api.clone(), state.clone(), reports.clone()).await?.troubles;
-    let such =
-        |is: fn(&TroubleKind) -> bool| all.iter().filter(|t| is(&t.kind)).map(|t| troubles::view(api, t)).collect();
+    let all = health_issues::find(api.clone(), state.clone(), reports.clone()).await?.troubles;
+    let such = |is: fn(&HealthIssueKind) -> bool| {
+        all.iter().filter(|t| is(&t.kind)).map(|t| health_issues::view(api, t)).collect()
+    };
     let makes_a_copy = |step: &StepView| ["rebuild", "upload", "stage"].contains(&step.kind.as_str());
     let mut targets: Vec<_> = state.targets.values().filter_map(|t| StartView::of(&state, t)).collect();
     targets.sort_by(|a, b| b.head.cmp(&a.head).then_with(|| a.name.cmp(&b.name)));

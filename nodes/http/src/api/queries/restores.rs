@@ -8,16 +8,17 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::restorer::put_back::{self, PutBackCall, PutBackReply};
 use zoneward_actors::roles::restorer::{RestoreJob, RestoreStage};
-use zoneward_consensus::devices::meet;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::path_clashes::meet;
+use zoneward_ops::health::issues::device_name;
 use zoneward_ops::moments::{RestoreTime, TakenView};
-use zoneward_ops::troubles::device_name;
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_sectors::ids::NodeId;
 
 use crate::api::changes::aside;
 use crate::api::queries::alarms::{self, AlarmView};
-use crate::api::reads::id;
+use crate::api::routes::records::id;
 use crate::api::share::SourceShare;
 use crate::api::{Api, Problem};
 
@@ -32,7 +33,8 @@ pub struct PutAside {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct FailedPath {
     pub path: String,
-    pub why: String,
+    #[schema(value_type = String)]
+    pub why: Text,
 }
 
 /// A restore.
@@ -49,7 +51,8 @@ pub struct RestoreView {
     /// With a time, or `latest` of a continuous source: the state of each source, once the restore runs.
     pub taken: Vec<TakenView>,
     /// Why newer moments may exist that could not be read.
-    pub doubts: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub doubts: Vec<Text>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
     pub paths: Vec<String>,
@@ -71,7 +74,8 @@ pub struct RestoreView {
     #[schema(format = DateTime)]
     pub ended: Option<String>,
     /// The reason why it is `waiting`, in words.
-    pub waits_for: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub waits_for: Option<Text>,
     /// Bytes restored so far; equal to `total_bytes` when it is `done`.
     pub done_bytes: u64,
     /// Bytes of the wanted files, without holes. Until it is `running`, an upper bound.
@@ -100,19 +104,23 @@ pub struct RestoreView {
     /// Entries from other devices that lost special rights or were left out, because `as_stored` was not set.
     pub withheld: u64,
     /// Users and groups whose files did not get their name, in words; the first ones.
-    pub owner_warnings: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub owner_warnings: Vec<Text>,
     /// How much was there, in no checkpoint, and is kept elsewhere now.
     pub put_aside_count: u64,
     /// The first of it.
     pub put_aside: Vec<PutAside>,
     /// The first failures, in words.
-    pub failures: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub failures: Vec<Text>,
     /// The same, with the path below `to` and the reason apart.
     pub failed_paths: Vec<FailedPath>,
-    /// The first restored files that changed during their backup, and may be corrupt. Each makes the state `incomplete`.
+    /// The first restored files that changed during their backup, and may be corrupt. Each makes the state
+    /// `incomplete`.
     pub torn: Vec<FailedPath>,
     /// Why it failed.
-    pub why: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub why: Option<Text>,
 }
 
 impl RestoreView {
@@ -209,7 +217,7 @@ pub async fn on_device(
 ) -> Result<RestoreView, Problem> {
     let node = api.node.clone();
     let name = device_name(&api.now(), device);
-    let refused = |why: String, help: String| {
+    let refused = |why: Text, help: Text| {
         let problem = Problem::conflict(why);
         Problem::new(problem.status, problem.failure.help(help))
     };
@@ -223,12 +231,12 @@ pub async fn on_device(
         Ok(PutBackReply::NoSuchJob) => Err(no_restore()),
         Ok(PutBackReply::Refused(why)) => Err(Problem::conflict(api.outside(&why))),
         Ok(PutBackReply::NotAllowed) => Err(refused(
-            format!("{name} lets no other device put files back on it"),
-            format!(
+            t!("{name} lets no other device put files back on it"),
+            t!(
                 "do it in the console on {name}. There the owner can also allow it for good, on that device's page in Setup"
             ),
         )),
-        Err(why) => Err(refused(why, format!("see that {name} is on and runs this release, then try again"))),
+        Err(why) => Err(refused(why, t!("see that {name} is on and runs this release, then try again"))),
     }
 }
 
@@ -249,7 +257,7 @@ fn narrowed(api: &Api, share: &SourceShare, device: NodeId, job: RestoreJob) -> 
 }
 
 fn no_restore() -> Problem {
-    Problem::not_found("this device has no such restore")
+    Problem::not_found(&t!("this device has no such restore"))
 }
 
 pub fn job(api: &Api, text: &str) -> Result<RestoreJob, Problem> {

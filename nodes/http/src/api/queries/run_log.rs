@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_consensus::model::{Checkpoint, State, TaskState};
-use zoneward_ops::activity_log::devices_of;
-use zoneward_ops::units::show_path;
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, State, TaskState};
+use zoneward_ops::health::activity_log::devices_of;
+use zoneward_ops::text::units::show_path;
 
 /// A name is `None` if its device or source was removed, and the zone has forgotten it.
 #[derive(Debug, PartialEq)]
@@ -22,7 +23,7 @@ pub enum RunLogEvent {
     Passed {
         source: Option<String>,
         device: Option<String>,
-        why: String,
+        why: Text,
     },
     /// The last of its copies has reached a target.
     Stored {

@@ -5,26 +5,28 @@ use std::sync::Arc;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::levels::{KnownPlace, PlaceDistance};
-use zoneward_consensus::model::{Node, Source, State, TargetRecord};
-use zoneward_consensus::policy::WorkLimit;
-use zoneward_consensus::retention_rules::RetentionRules;
-use zoneward_ops::Asker;
+use zoneward_base::message::Text;
+use zoneward_model::health::safety_rating::{KnownLocation, PlaceDistance};
+use zoneward_model::records::policy::WorkLimit;
+use zoneward_model::records::{Node, Source, State, TargetRecord};
+use zoneward_model::retention::retention_policy::RetentionPolicy;
+use zoneward_ops::Caller;
 use zoneward_ops::bucket_store::StoreView;
+use zoneward_ops::health::issues::{HealthIssue, nobody_told};
 use zoneward_ops::sources::applications::{self, Application};
 use zoneward_ops::targets::balance::Balance;
 use zoneward_ops::targets::disks::{self, AttachedDisk};
-use zoneward_ops::troubles::{Trouble, nobody_told};
-use zoneward_sources::folder::permitted::is_permitted;
-use zoneward_zone::clock::now_ms;
-use zoneward_zone::log::chain;
+use zoneward_sources::kinds::folder::permitted::is_permitted;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::chain;
 
 use crate::api::actions::jobs::{self, JobView};
 use crate::api::changes::{aside, operate};
-use crate::api::reads::id;
-use crate::api::schedules::{self, ScheduleView};
+use crate::api::routes::health_issues;
+use crate::api::routes::records::id;
+use crate::api::routes::schedules::{self, ScheduleView};
 use crate::api::views::{NodeView, SourceView, StoredBackups, TargetView};
-use crate::api::{Api, NodeReports, Problem, troubles};
+use crate::api::{Api, NodeReports, Problem};
 
 /// The lists of `/sources`, `/targets`, `/nodes`, `/schedules` and `/troubles` at one revision.
 #[derive(Debug, Default)]
@@ -34,42 +36,42 @@ pub struct Setup {
     pub nodes: Vec<NodeView>,
     pub schedules: Vec<ScheduleView>,
     pub limits: Vec<WorkLimit>,
-    pub rules: Option<RetentionRules>,
+    pub rules: Option<RetentionPolicy>,
     /// Some source is a database or a machine.
     pub can_drill: bool,
     /// Those of this device, the newest first.
     pub jobs: Vec<JobView>,
     pub store: Option<StoreView>,
-    /// The targets that friends give in return for room here.
+    /// The targets that friends give in return for space here.
     pub balances: Vec<Balance>,
     /// The names of the browsers that are signed in to this node, as in `/browsers`.
     pub browsers: Vec<String>,
     /// Other devices may have files put back on this one.
     pub others_put_back: bool,
-    /// No channel of notices can be used.
+    /// No channel of notifications can be used.
     pub is_nobody_told: bool,
     /// Each with the id of the source, target or node that it is about.
-    pub troubles: Vec<(String, Trouble)>,
+    pub troubles: Vec<(String, HealthIssue)>,
 }
 
 impl Setup {
     pub fn source(&self, id: &str) -> Result<&SourceView, Problem> {
-        self.sources.iter().find(|s| s.id == id).ok_or_else(|| Problem::not_found("no source has this id"))
+        self.sources.iter().find(|s| s.id == id).ok_or_else(|| Problem::not_found(&t!("no source has this id")))
     }
 
     pub fn target(&self, id: &str) -> Result<&TargetView, Problem> {
-        self.targets.iter().find(|t| t.id == id).ok_or_else(|| Problem::not_found("no target has this id"))
+        self.targets.iter().find(|t| t.id == id).ok_or_else(|| Problem::not_found(&t!("no target has this id")))
     }
 
     pub fn node(&self, id: &str) -> Result<&NodeView, Problem> {
-        self.nodes.iter().find(|n| n.id == id).ok_or_else(|| Problem::not_found("no device has this id"))
+        self.nodes.iter().find(|n| n.id == id).ok_or_else(|| Problem::not_found(&t!("no device has this id")))
     }
 }
 
 pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
     let reports = api.reports().await?;
     let state = api.now();
-    let found = troubles::find(api.clone(), state.clone(), reports.clone()).await?;
+    let found = health_issues::find(api.clone(), state.clone(), reports.clone()).await?;
     let mut nodes: Vec<_> = state.nodes.values().map(|n| NodeView::of(api, n, &reports)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     let friends = state.clone();
@@ -82,13 +84,13 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
     });
     let home = api.home.clone();
     // A list that cannot be read allows nothing.
-    let may = aside(move || zoneward_sources::allowed::others_may_put_back(&home)).await?;
+    let may = aside(move || zoneward_sources::consent::allowed::others_may_put_back(&home)).await?;
     let home = api.home.clone();
     let known = state.clone();
     let is_nobody_told = aside(move || nobody_told(&home, &known).is_some()).await?;
     Ok(Setup {
         is_nobody_told,
-        store: crate::api::store::view(api, &state, &reports),
+        store: crate::api::routes::store::view(api, &state, &reports),
         jobs: jobs::all(api),
         balances: balances.await?,
         others_put_back: may.unwrap_or(false),
@@ -103,18 +105,18 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
         troubles: found
             .troubles
             .into_iter()
-            .filter_map(|t| Some((troubles::subject_id(&state, &t.subject)?, t)))
+            .filter_map(|t| Some((health_issues::subject_id(&state, &t.subject)?, t)))
             .collect(),
     })
 }
 
 /// The disks that are plugged in to this device, or why they cannot be listed.
-pub async fn disks() -> Result<Result<Vec<AttachedDisk>, String>, Problem> {
+pub async fn disks() -> Result<Result<Vec<AttachedDisk>, Text>, Problem> {
     aside(disks::all).await
 }
 
 /// The applications that run on this device, and are no source.
-pub async fn applications(api: &Data<Api>, by: Asker) -> Result<Vec<Application>, Problem> {
+pub async fn applications(api: &Data<Api>, by: Caller) -> Result<Vec<Application>, Problem> {
     operate(api, by, |cx| cx.require_setup().map(|()| applications::find(&cx.state(), cx.me()))).await
 }
 
@@ -136,8 +138,8 @@ pub fn targets(api: &Api, state: &State, reports: &NodeReports) -> Vec<TargetVie
 /// The names of the targets that count as elsewhere only by their domain: they were found in the house.
 pub fn on_trust(api: &Api, state: &State) -> Vec<String> {
     let all = api.node.places.all();
-    let is_said = |t: &&TargetRecord| KnownPlace::of_target(state, &all, t).distance == PlaceDistance::Elsewhere;
-    let is_near = |t: &&TargetRecord| KnownPlace::found(state, &all, t).distance <= PlaceDistance::Site;
+    let is_said = |t: &&TargetRecord| KnownLocation::of_target(state, &all, t).distance == PlaceDistance::Elsewhere;
+    let is_near = |t: &&TargetRecord| KnownLocation::found(state, &all, t).distance <= PlaceDistance::Site;
     state.targets.values().filter(is_said).filter(is_near).map(|t| t.name.clone()).collect()
 }
 
@@ -157,13 +159,13 @@ pub async fn allowed(api: &Data<Api>, source: &str) -> Result<Allowed, Problem> 
 }
 
 pub fn known_source<'a>(state: &'a State, text: &str) -> Result<&'a Source, Problem> {
-    state.sources.get(&id(text)?).ok_or_else(|| Problem::not_found("no source has this id"))
+    state.sources.get(&id(text)?).ok_or_else(|| Problem::not_found(&t!("no source has this id")))
 }
 
 pub fn known_target<'a>(state: &'a State, text: &str) -> Result<&'a TargetRecord, Problem> {
-    state.targets.get(&id(text)?).ok_or_else(|| Problem::not_found("no target has this id"))
+    state.targets.get(&id(text)?).ok_or_else(|| Problem::not_found(&t!("no target has this id")))
 }
 
 pub fn known_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Problem> {
-    state.nodes.get(&id(text)?).ok_or_else(|| Problem::not_found("no device has this id"))
+    state.nodes.get(&id(text)?).ok_or_else(|| Problem::not_found(&t!("no device has this id")))
 }

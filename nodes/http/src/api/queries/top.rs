@@ -1,11 +1,11 @@
 //! The few facts that stand above every page.
 
 use actix_web::web::Data;
+use zoneward_model::health::safety_rating::SafetyRatings;
+use zoneward_model::records::State;
 
-use zoneward_consensus::levels::Levels;
-use zoneward_consensus::model::State;
-
-use crate::api::{Api, Problem, levels};
+use crate::api::routes::safety_rating;
+use crate::api::{Api, Problem};
 
 #[derive(Clone, Debug)]
 pub struct TopBar {
@@ -17,7 +17,7 @@ pub struct TopBar {
 }
 
 impl TopBar {
-    pub fn of(api: &Data<Api>, state: &State, levels: &Levels) -> Self {
+    pub fn of(api: &Data<Api>, state: &State, levels: &SafetyRatings) -> Self {
         Self {
             name: state.zone.as_ref().map(|z| z.name.clone()).unwrap_or_default(),
             level: levels.reliability.number,
@@ -29,5 +29,5 @@ impl TopBar {
 pub async fn top(api: &Data<Api>) -> Result<TopBar, Problem> {
     let state = api.now();
     let reports = api.reports().await?;
-    Ok(TopBar::of(api, &state, &levels::of_now(api, &state, &reports)))
+    Ok(TopBar::of(api, &state, &safety_rating::of_now(api, &state, &reports)))
 }

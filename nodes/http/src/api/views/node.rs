@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::habit::Habit;
-use zoneward_consensus::levels::SILENT_MS;
-use zoneward_consensus::model::Node;
-use zoneward_ops::units::utc_time;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::health::safety_rating::SILENT_MS;
+use zoneward_model::membership::uptime::UptimeClass;
+use zoneward_model::records::Node;
+use zoneward_ops::text::units::utc_time;
 use zoneward_sectors::ids::NodeId;
 
 use super::word;
@@ -20,7 +20,7 @@ pub struct NodeView {
     pub name: String,
     /// `member`, `draining`, `faulty`, `witness` or `standby`.
     pub standing: String,
-    /// `asked`: its home is to be wiped; `done`: it is.
+    /// `asked`: its state directory is to be wiped; `done`: it is.
     pub wipe: Option<String>,
     #[schema(format = DateTime)]
     pub joined: String,
@@ -41,7 +41,7 @@ pub struct NodeView {
     /// When the answering node last heard it; `null` while it is up, or if it was not heard since that node started.
     #[schema(format = DateTime)]
     pub silent_since: Option<String>,
-    /// Free on the disk of its home. This and the next three are as it last said; `null` if it did not.
+    /// Free on the disk of its state directory. This and the next three are as it last said; `null` if it did not.
     pub free_bytes: Option<u64>,
     pub on_battery: Option<bool>,
     /// It is often off, as a laptop is.
@@ -65,8 +65,8 @@ impl NodeView {
             standing: word(n.standing),
             wipe: n.wipe.map(word),
             joined: utc_time(n.joined_ms),
-            version: zoneward_ops::release::split(&n.version).0.to_owned(),
-            commit: zoneward_ops::release::split(&n.version).1.map(str::to_owned),
+            version: zoneward_ops::process::release::split(&n.version).0.to_owned(),
+            commit: zoneward_ops::process::release::split(&n.version).1.map(str::to_owned),
             address: api.node.cluster.members().get(&n.id).map(|p| p.address.clone()).filter(|a| !a.is_empty()),
             domain: n.domain.clone(),
             voter: m.voters.contains(&n.id),
@@ -76,15 +76,15 @@ impl NodeView {
             silent_since: if up { None } else { report.map(|r| utc_time(r.at_ms)) },
             free_bytes: report.and_then(|r| r.free_bytes),
             on_battery: report.and_then(|r| r.machine_load.on_battery),
-            sleeps: report.and_then(|r| r.habit).map(|habit| habit == Habit::Sleeps),
+            sleeps: report.and_then(|r| r.habit).map(|habit| habit == UptimeClass::Sleeps),
             clock_ahead_seconds: report.map(|r| r.clock_ahead_ms / 1000),
-            seen: edit_check::of_node(n).to_string(),
+            seen: edit_conflicts::of_node(n).to_string(),
         }
     }
 }
 
 /// Whether a node was heard just now.
 pub fn is_up(reports: &NodeReports, id: NodeId) -> bool {
-    let now = zoneward_zone::clock::now_ms();
+    let now = zoneward_zone::util::clock::now_ms();
     reports.get(&id).is_some_and(|r| now.saturating_sub(r.at_ms) < SILENT_MS)
 }

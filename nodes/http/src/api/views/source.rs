@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::scheduler::calendar;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::model::{RefusedSource, Source, State, TaskState};
-use zoneward_consensus::names::SourceName;
-use zoneward_consensus::workloads::Workload;
+use zoneward_base::message::Text;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::records::{RefusedSource, Source, State, TaskState};
+use zoneward_model::sources::names::SourceName;
+use zoneward_model::sources::workloads::Workload;
+use zoneward_ops::health::issues::device_name;
 use zoneward_ops::mirrors::{MirrorView, MoveView};
 use zoneward_ops::moments::coverage::CoverageView;
-use zoneward_ops::troubles::device_name;
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_ops::workloads::DrillView;
 use zoneward_sectors::ids::SourceId;
-use zoneward_zone::clock::now_ms;
+use zoneward_zone::util::clock::now_ms;
 
 use crate::api::Api;
 
@@ -34,7 +35,8 @@ pub struct SourceView {
     pub from: Option<String>,
     /// The last drill of a database server or a machine.
     pub drill: Option<DrillView>,
-    /// A database is drilled after its first backup, and then each week, unless it is write-only or a schedule drills it.
+    /// A database is drilled after its first backup, and then each week, unless it is write-only or a schedule drills
+    /// it.
     pub auto_drill: bool,
     /// The live folder and its mirrors; empty without mirrors.
     pub mirrors: Vec<MirrorView>,
@@ -61,7 +63,8 @@ pub struct SourceView {
     pub snapshot: String,
     /// Only the owner's key opens its backups. It is set on the command line only.
     pub write_only: bool,
-    /// For what it has commands: `before`, `after`, `snapshot`, `stream`, `drill`. They are shown and set on the command line only.
+    /// For what it has commands: `before`, `after`, `snapshot`, `stream`, `drill`. They are shown and set on the
+    /// command line only.
     pub commands: Vec<String>,
     /// Nodes that can read it; empty: all can.
     pub nodes: Vec<String>,
@@ -71,9 +74,10 @@ pub struct SourceView {
     pub entries: u64,
     /// The newest checkpoint that can be restored and looked at it.
     pub last_checkpoint: Option<u64>,
-    /// Noticed by the answering node when the source or its patterns were set there: patterns that fit nothing, or are kept
-    /// otherwise than they were given, and a link that is not followed. Empty once that node has started anew.
-    pub warnings: Vec<String>,
+    /// Noticed by the answering node when the source or its patterns were set there: patterns that fit nothing, or are
+    /// kept otherwise than they were given, and a link that is not followed. Empty once that node has started anew.
+    #[schema(value_type = Vec<String>)]
+    pub warnings: Vec<Text>,
     /// The names of `nodes`.
     pub devices: Vec<String>,
     /// When it was read for its newest backup. This and the next three are `null` before the first one.
@@ -103,7 +107,8 @@ pub struct RefusalView {
     pub since: String,
     /// Of the newest refusal: `zoneward explain` explains it.
     pub result_code: u16,
-    pub why: String,
+    #[schema(value_type = String)]
+    pub why: Text,
 }
 
 impl SourceView {
@@ -156,7 +161,7 @@ impl SourceView {
             copies_present: stored.copies,
             next_run: next_run_ms(state, s, now_ms()).map(utc_time),
             refused: stored.refused.map(refusal),
-            seen: edit_check::of_source(s).to_string(),
+            seen: edit_conflicts::of_source(s).to_string(),
         }
     }
 }

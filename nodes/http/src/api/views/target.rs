@@ -3,14 +3,15 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::NodeReport;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::levels::{KnownPlace, TargetAnswer};
-use zoneward_consensus::model::{State, TargetRecord};
-use zoneward_consensus::terms::{Price, outlook};
-use zoneward_ops::targets::alone::RestorableView;
-use zoneward_ops::terms;
-use zoneward_ops::troubles::device_name;
-use zoneward_ops::units::utc_time;
+use zoneward_base::message::Text;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::health::quotas::{Price, outlook};
+use zoneward_model::health::safety_rating::{KnownLocation, TargetAnswer};
+use zoneward_model::records::{State, TargetRecord};
+use zoneward_ops::health::issues::device_name;
+use zoneward_ops::health::quotas;
+use zoneward_ops::targets::restorable::RestorableView;
+use zoneward_ops::text::units::utc_time;
 
 use super::{is_up, word};
 use crate::api::{Api, NodeReports};
@@ -36,7 +37,7 @@ pub struct TargetView {
     /// Stored copies, and their bytes.
     pub copies: u64,
     pub used_bytes: u64,
-    /// Bytes that may lie there, as a person said, else as its operator does.
+    /// Bytes that may be there, as a person said, else as its operator does.
     pub quota_bytes: Option<u64>,
     /// Bytes that can still be written, within that quota; `null` where nobody tells.
     pub free_bytes: Option<u64>,
@@ -109,7 +110,7 @@ pub struct TargetAuditsView {
 
 impl TargetAuditsView {
     fn of(state: &State, t: &TargetRecord, now_ms: u64) -> Self {
-        let pace = zoneward_consensus::audits::pace(state, t, now_ms);
+        let pace = zoneward_model::health::audits::pace(state, t, now_ms);
         Self {
             budget_bytes: pace.budget_bytes,
             budget_is_set: t.terms.audit_bytes.is_some(),
@@ -128,7 +129,8 @@ impl TargetAuditsView {
 pub struct AwayView {
     /// The node's name.
     pub device: String,
-    pub why: String,
+    #[schema(value_type = String)]
+    pub why: Text,
 }
 
 /// A price.
@@ -139,7 +141,7 @@ pub struct PriceView {
     pub amount: String,
     /// ISO 4217.
     pub currency: String,
-    /// `month`, or `TiB/month` for what lies there.
+    /// `month`, or `TiB/month` for what is there.
     pub per: String,
 }
 
@@ -158,9 +160,9 @@ impl TargetView {
     }
 
     pub fn of(api: &Api, state: &State, t: &TargetRecord, reports: &NodeReports) -> Self {
-        let now = zoneward_zone::clock::now_ms();
-        let o = outlook(state, t, terms::heard(reports, t.id), now);
-        let seen = zoneward_ops::observations::of_node(&api.node, state, reports, now);
+        let now = zoneward_zone::util::clock::now_ms();
+        let o = outlook(state, t, quotas::heard(reports, t.id), now);
+        let seen = zoneward_ops::health::observations::of_node(&api.node, state, reports, now);
         let up = seen.targets.get(&t.id) == Some(&TargetAnswer::Yes);
         let heard = reports.values().filter(|r| !up && is_up(reports, r.node));
         // This node's own report may be a second older than `up`.
@@ -170,14 +172,14 @@ impl TargetView {
             Some(AwayView { device: device_name(state, r.node), why: api.outside(why) })
         };
         let stored = state.copies.values().filter(|c| c.target == t.id && c.is_stored());
-        let alone = zoneward_consensus::rotation::alone(state, t);
+        let alone = zoneward_model::planning::rotation::alone(state, t);
         let price = |p: &Price| PriceView {
-            amount: terms::amount(p.micros),
+            amount: quotas::amount(p.micros),
             currency: p.currency.clone(),
-            per: terms::per(p).into(),
+            per: quotas::per(p).into(),
         };
         let cost =
-            |p: &Price| MoneyView { amount: terms::cost(o.cost_micros.unwrap_or(0)), currency: p.currency.clone() };
+            |p: &Price| MoneyView { amount: quotas::cost(o.cost_micros.unwrap_or(0)), currency: p.currency.clone() };
         Self {
             id: t.id.to_string(),
             name: t.name.clone(),
@@ -196,13 +198,13 @@ impl TargetView {
             price: o.price.as_ref().map(price),
             cost_per_month: o.price.as_ref().map(cost),
             paid_until: o.paid_until_ms.map(utc_time),
-            paid_until_from: o.paid_until_ms.map(|_| terms::from(&o).into()),
+            paid_until_from: o.paid_until_ms.map(|_| quotas::from(&o).into()),
             renew_in_days: o.renew_in_days,
             reached_by: t.reached_by.iter().map(ToString::to_string).collect(),
             up,
             away: heard.filter_map(away).collect(),
-            place: word(KnownPlace::of_target(state, &seen.places, t).distance),
-            found_place: word(KnownPlace::found(state, &seen.places, t).distance),
+            place: word(KnownLocation::of_target(state, &seen.places, t).distance),
+            found_place: word(KnownLocation::found(state, &seen.places, t).distance),
             last_audit: stored.filter_map(|c| c.audited_ms.max(c.read_ms)).max().map(utc_time),
             audits: TargetAuditsView::of(state, t, now),
             left_to_copy: t.leaving.then(|| state.left_on(t.id) as u64),
@@ -210,8 +212,8 @@ impl TargetView {
             swapped_out: !up && state.is_excused(t, now),
             whole_as_of: alone.as_of.map(|c| utc_time(c.content_ms())),
             restores: RestorableView::all(state, &alone),
-            lacks_sources: zoneward_ops::targets::alone::lacking(state, &alone),
-            seen: edit_check::of_target(t).to_string(),
+            lacks_sources: zoneward_ops::targets::restorable::lacking(state, &alone),
+            seen: edit_conflicts::of_target(t).to_string(),
         }
     }
 }

@@ -10,19 +10,19 @@ use zoneward_zone::home::files::{HOME_LOCK, STATE};
 
 use crate::errors::{Failure, typed};
 
-/// How a zone comes back whose home cannot be used any more.
+/// How a zone comes back whose state directory cannot be used any more.
 pub const ANEW: &str = "keep this home as it is. If other devices of the zone are left, join again with an empty home: \
                         zoneward node invite there. Only if none is left, recover the zone into another home, from a \
                         target and the recovery kit: zoneward --home DIR recover --target URL";
 
-/// The folder to be given back: the home that a path lies in, or the folder around it.
+/// The folder to be given back: the state directory that a path is in, or the folder around it.
 fn folder(path: &Path) -> &Path {
     let holds = |dir: &Path, name: &str| dir.join(name).symlink_metadata().is_ok();
     let is_home = |dir: &&Path| holds(dir, HOME_LOCK.name()) || holds(dir, STATE.name());
     path.ancestors().find(is_home).or(path.parent()).unwrap_or(path)
 }
 
-/// Adds the help for this error of the home's file at `path`.
+/// Adds the help for this error of the state directory's file at `path`.
 pub fn with_help(failure: Failure, path: &Path, e: &io::Error) -> Failure {
     let dir = folder(path);
     let shown = typed(&dir.display().to_string());
@@ -30,18 +30,17 @@ pub fn with_help(failure: Failure, path: &Path, e: &io::Error) -> Failure {
         Some(Errno::ACCESS | Errno::PERM) if !geteuid().is_root() => {
             let roots = [path, dir].iter().any(|p| p.symlink_metadata().is_ok_and(|m| m.uid() != geteuid().as_raw()));
             let since = if roots { "it belongs to another user, as after a command with sudo. " } else { "" };
-            format!("{since}If this zone is yours: sudo chown -R \"$(id -u):$(id -g)\" {shown}")
+            t!("{since:t}If this zone is yours: sudo chown -R \"$(id -u):$(id -g)\" {shown}")
         }
         Some(Errno::NOSPC | Errno::DQUOT) => {
-            format!("make room on the disk of {shown}, then run it again; df -h shows how full it is")
+            t!("make room on the disk of {shown}, then run it again; df -h shows how full it is")
         }
         Some(Errno::ROFS) => {
-            "its disk is read-only, perhaps after a disk error (dmesg says more). zoneward ls and zoneward \
-                              restore still work; for other commands, mount it for writing"
-                .to_owned()
+            t!("its disk is read-only, perhaps after a disk error (dmesg says more). zoneward ls and zoneward \
+                              restore still work; for other commands, mount it for writing")
         }
-        Some(Errno::IO) => return failure.help_elsewhere(format!("its disk may be failing (dmesg says more): {ANEW}")),
-        _ => "fix the cause, then run it again".to_owned(),
+        Some(Errno::IO) => return failure.help_elsewhere(t!("its disk may be failing (dmesg says more): {ANEW:t}")),
+        _ => t!("fix the cause, then run it again"),
     };
     failure.help(help)
 }
@@ -57,11 +56,14 @@ mod tests {
         let path = dir.path().join("secrets/zone-secret");
         let failure = || Failure::new(crate::errors::table::HOME_IO, "");
         let help = |e: Errno| with_help(failure(), &path, &e.into()).help.unwrap();
-        assert!(help(Errno::NOSPC).contains("df -h") && help(Errno::NOSPC).contains(dir.path().to_str().unwrap()));
-        assert!(help(Errno::ROFS).contains("zoneward restore"));
-        assert!(help(Errno::IO).contains("recover --target"));
+        assert!(
+            help(Errno::NOSPC).english().contains("df -h")
+                && help(Errno::NOSPC).english().contains(dir.path().to_str().unwrap())
+        );
+        assert!(help(Errno::ROFS).english().contains("zoneward restore"));
+        assert!(help(Errno::IO).english().contains("recover --target"));
         if !geteuid().is_root() {
-            assert!(help(Errno::ACCESS).ends_with(dir.path().to_str().unwrap()));
+            assert!(help(Errno::ACCESS).english().ends_with(dir.path().to_str().unwrap()));
         }
         assert_eq!(folder(&path), dir.path());
         assert_eq!(folder(Path::new("/no/such/home/zone.redb")), Path::new("/no/such/home"));

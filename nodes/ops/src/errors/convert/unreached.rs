@@ -1,6 +1,6 @@
 //! The next step for a person whose PC or Mac cannot be reached by the first command.
 
-use zoneward_consensus::workloads::Protocol;
+use zoneward_model::sources::workloads::Protocol;
 use zoneward_targets::remote::ConnectFailure;
 
 pub(super) fn advice(protocol: Protocol, why: &ConnectFailure) -> &'static str {

@@ -1,8 +1,8 @@
-//! One repository often holds several series, such as the documents and the pictures of each night, or two computers. If the
-//! rules counted them together, each day's last backup would push out all others (decision 0459).
+//! One repository often holds several series, such as the documents and the pictures of each night, or two computers.
+//! If the rules counted them together, each day's last backup would push out all others (decision 0459).
 //!
-//! A folder does not say which command made it, so the series is told from its path and from its top entries. In doubt they are
-//! split: that only keeps more.
+//! A folder does not say which command made it, so the series is told from its path and from its top entries. In doubt
+//! they are split: that only keeps more.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -103,7 +103,8 @@ impl BackupOutline {
     }
 }
 
-/// The series of each backup, which are given by their dates. They count from 1, and the one with the newest date is the last.
+/// The series of each backup, which are given by their dates. They count from 1, and the one with the newest date is
+/// the last.
 pub(super) fn numbers(all: &[BackupOutline]) -> Vec<usize> {
     let mut series = Vec::<Vec<usize>>::new();
     for (at, outline) in all.iter().enumerate() {

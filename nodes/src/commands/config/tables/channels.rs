@@ -4,26 +4,25 @@
 //! that an export can be applied as it is. They never follow a channel to another server or program.
 
 use clap::Args;
-use hyper::Method;
 use zeroize::Zeroizing;
-use zoneward_ops::channels::delivery_state::{DeliveryFile, DeliveryState};
-use zoneward_ops::channels::{Channel, ChannelKind, ChatService, MailTls, WebEndpoint};
 use zoneward_ops::errors::Failure;
-use zoneward_ops::notices::NoticeSender;
-use zoneward_ops::notices::channel_editor::ChannelEditor;
-use zoneward_ops::words::Lang;
-use zoneward_sources::allowed::is_allowed_for_notices;
+use zoneward_ops::i18n::Lang;
+use zoneward_ops::notifications::alerts::NoticeSender;
+use zoneward_ops::notifications::alerts::channel_editor::ChannelEditor;
+use zoneward_ops::notifications::channels::delivery_state::{DeliveryFile, DeliveryState};
+use zoneward_ops::notifications::channels::{Channel, ChannelKind, ChatService, MailTls, WebEndpoint};
+use zoneward_sources::consent::allowed::is_allowed_for_notices;
 use zoneward_zone::Zone;
 
 use super::{ConfigTable, waits_for_own_device};
 use crate::cli::{GlobalArgs, NotifyAdd};
+use crate::commands::cluster::node::client_failed;
 use crate::commands::config::file::{ConfigEntry, lacks};
 use crate::commands::config::keys::KIND;
 use crate::commands::config::plan::{ConfigSession, twice};
 use crate::commands::config::record::ConfigRecord;
-use crate::commands::node::client_failed;
-use crate::commands::notify::settings;
-use crate::commands::serving;
+use crate::commands::daemon;
+use crate::commands::health::notify::settings;
 
 pub static TABLE: ConfigTable = ConfigTable {
     name: "notify",
@@ -53,10 +52,7 @@ struct ChannelEntry {
 
 /// Has the daemon compare the channels with those of the other devices.
 fn exchange(g: &GlobalArgs) -> Result<(), Failure> {
-    if let Some(daemon) = serving(g) {
-        daemon.send(Method::POST, "/local/notices", &()).map_err(client_failed)?;
-    }
-    Ok(())
+    daemon::post(g, "/local/notices", &()).map(drop).map_err(client_failed)
 }
 
 pub fn newest(g: &GlobalArgs, zone: &Zone) -> Result<DeliveryState, Failure> {
@@ -201,7 +197,7 @@ fn parse(session: &ConfigSession, entry: &ConfigEntry) -> Result<ChannelEntry, F
 fn edit<T>(session: &ConfigSession, work: impl FnOnce(&ChannelEditor) -> T) -> T {
     let shelf = DeliveryFile::of_home(session.zone.home.dir());
     let sender = NoticeSender::Node { state: session.state(), me: session.me() };
-    let stop = zoneward_ops::interrupt::stop();
+    let stop = zoneward_ops::process::interrupt::stop();
     work(&ChannelEditor { shelf: &shelf, sender, stop: &stop, say: &|line| session.g.out().say(line) })
 }
 
@@ -228,7 +224,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     }
     session.channels = book;
     let mut after = record(session, &channel)?;
-    after.foretell(ALLOWED, true);
+    after.predict(ALLOWED, true);
     Ok(after)
 }
 

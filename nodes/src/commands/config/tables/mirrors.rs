@@ -1,11 +1,13 @@
-//! `[[mirror]]`: `mirror add`, `set` and `remove`. Each device keeps the settings of its own folder in its home.
+//! `[[mirror]]`: `mirror add`, `set` and `remove`. Each device keeps the settings of its own folder in its state
+//! directory.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
 use zoneward_ops::OpOutcome;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::mirrors::{self, AddMirror, SettingsChange};
@@ -120,7 +122,7 @@ fn has_folder(source: &Source, node: NodeId) -> bool {
     source.is_live_on(node) || source.mirrors.folders.contains_key(&node)
 }
 
-fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let for_source = waits_for_sources(session, entry.texts("source"))?;
     Ok(waits_for_own_device(session, entry)?.or(for_source))
 }

@@ -4,12 +4,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zoneward_ops::dfs::{map, plain, unmap};
+use zoneward_base::message::Text;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::paths::dfs::{map, plain, unmap};
 use zoneward_ops::sources::bucket;
 use zoneward_ops::targets::place::parse_url;
 use zoneward_sectors::ids::NodeId;
-use zoneward_sources::bucket::seal_id;
+use zoneward_sources::kinds::bucket::seal_id;
 use zoneward_targets::Url;
 use zoneward_zone::open_credentials;
 
@@ -17,7 +18,7 @@ use super::{ConfigTable, device, gone, stored_path, waits_for_join, waits_for_ow
 use crate::commands::config::file::{ConfigEntry, at_key, lacks, lower_kind};
 use crate::commands::config::plan::ConfigSession;
 use crate::commands::config::record::ConfigRecord;
-use crate::commands::target_place::read_credentials;
+use crate::commands::storage::target_place::read_credentials;
 
 pub static TABLE: ConfigTable = ConfigTable {
     name: "dfs",
@@ -88,7 +89,7 @@ fn find(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<ConfigRec
     Ok(places(session).into_iter().find(|place| place.name == name && place.node == node).map(|place| place.record))
 }
 
-fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     if entry.has("credentials-file") { waits_for_own_device(session, entry) } else { waits_for_join(session, entry) }
 }
 

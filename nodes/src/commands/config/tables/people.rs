@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use hyper::Method;
 use zeroize::Zeroizing;
+use zoneward_base::message::Text;
 use zoneward_http::api::actions::people::{PersonChange, PersonFault};
 use zoneward_http::console_auth;
 use zoneward_http::console_auth::browsers::Browsers;
@@ -14,16 +14,16 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::ids::{NodeId, hex};
 use zoneward_zone::Zone;
-use zoneward_zone::log::chain;
+use zoneward_zone::util::log::chain;
 
 use super::{
     ConfigTable, gone, is_own, private_of_others, source, source_names, waits_for_own_device, waits_for_sources,
 };
+use crate::commands::cluster::node::client_failed;
 use crate::commands::config::file::{ConfigEntry, at_key, mistake};
 use crate::commands::config::plan::ConfigSession;
 use crate::commands::config::record::{ConfigRecord, IfUnnamed};
-use crate::commands::node::client_failed;
-use crate::commands::serving;
+use crate::commands::daemon;
 use crate::passphrase;
 
 pub static TABLE: ConfigTable = ConfigTable {
@@ -67,9 +67,9 @@ struct PersonEntry {
     password_file: Option<PathBuf>,
 }
 
-fn parse_days(text: &str) -> Result<u16, String> {
+fn parse_days(text: &str) -> Result<u16, Text> {
     let offered = || DAYS.map(|days| days.to_string()).join(", ");
-    text.parse().ok().filter(|days| DAYS.contains(days)).ok_or_else(|| format!("it must be one of {}", offered()))
+    text.parse().ok().filter(|days| DAYS.contains(days)).ok_or_else(|| t!("it must be one of {}", offered()))
 }
 
 fn unusable(e: &(dyn std::error::Error + 'static)) -> Failure {
@@ -122,7 +122,7 @@ fn find(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<ConfigRec
     Ok(known(session, entry)?.map(|person| record(session, session.me(), &person.profile)))
 }
 
-fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let for_sources = waits_for_sources(session, entry.texts("source"))?;
     Ok(waits_for_own_device(session, entry)?.or(for_sources))
 }
@@ -153,7 +153,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         profile.sources.insert(source(session, name)?.ok_or_else(gone)?);
     }
     if profile.sources.len() > SOURCES_MAX || (role != PersonRole::Member && !args.source.is_empty()) {
-        return Err(at_key("source", mistake(format!("only a member has folders, and at most {SOURCES_MAX}"))));
+        return Err(at_key("source", mistake(t!("only a member has folders, and at most {SOURCES_MAX}"))));
     }
     if role != PersonRole::Member {
         profile.sources.clear();
@@ -166,14 +166,14 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
 /// Without a file, it is one that nobody knows.
 fn first_password(session: &ConfigSession, args: &PersonEntry) -> Result<Password, Failure> {
     let name = &args.name;
-    let refused = |why: String| at_key("password-file", mistake("this password cannot be used").why(why));
+    let refused = |why: Text| at_key("password-file", mistake("this password cannot be used").why(why));
     let text = match &args.password_file {
         Some(file) => {
             let text = passphrase::line_of(file).map_err(refused)?;
             let zone = session.state().zone.as_ref().map_or("", |zone| zone.name.as_str());
             let (least, most) = password::LENGTH.into_inner();
             password::check(&text, &[name.as_str(), zone])
-                .map_err(|_| refused(format!("it needs {least} to {most} characters that are hard to guess")))?;
+                .map_err(|_| refused(t!("it needs {least} to {most} characters that are hard to guess")))?;
             text
         }
         None => Zeroizing::new(hex(&Secret32::random().0)),
@@ -182,25 +182,25 @@ fn first_password(session: &ConfigSession, args: &PersonEntry) -> Result<Passwor
         return Ok(Password::default());
     }
     if args.password_file.is_none() {
-        session.g.out().warn(format!("{name} can sign in once an owner has given them a password in the console"));
+        session.g.out().warn(t!("{name} can sign in once an owner has given them a password in the console"));
     }
-    Password::new(&text).map_err(|e| refused(e.to_string()))
+    Password::new(&text).map_err(|e| refused(Text::of(e)))
 }
 
 fn change(session: &mut ConfigSession, change: PersonChange) -> Result<(), Failure> {
     change.clone().apply(session.zone.state(), &mut session.people).map_err(|fault| match fault {
         PersonFault::Inside { folder, inner, outer } => {
-            at_key("source", mistake(format!("{folder} belongs to {inner}, and lies in a folder of {outer}")))
+            at_key("source", mistake(t!("{folder} belongs to {inner}, and lies in a folder of {outer}")))
         }
-        PersonFault::TooMany => mistake(format!("a console has room for {PEOPLE_MAX} people")),
-        _ => at_key("name", mistake(format!("a person's name has 1 to {NAME_LEN_MAX} characters, on one line"))),
+        PersonFault::TooMany => mistake(t!("a console has room for {PEOPLE_MAX} people")),
+        _ => at_key("name", mistake(t!("a person's name has 1 to {NAME_LEN_MAX} characters, on one line"))),
     })?;
     if !session.is_real() {
         return Ok(());
     }
     // A daemon keeps the console's file in its memory.
-    match serving(session.g) {
-        Some(daemon) => daemon.send(Method::POST, "/local/person", &change).map(drop).map_err(client_failed),
+    match daemon::post(session.g, "/local/person", &change).map_err(client_failed)? {
+        Some(_) => Ok(()),
         None => console_auth::store(session.zone.home.dir(), &session.people).map_err(|e| unusable(&e)),
     }
 }

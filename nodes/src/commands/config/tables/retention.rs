@@ -4,12 +4,12 @@
 //! days, so that a slip in the file costs no backup.
 
 use clap::Args;
-use zoneward_consensus::continuous::KEEP_S;
-use zoneward_consensus::policy::Policy;
-use zoneward_consensus::retention_rules::RetentionRules;
+use zoneward_model::records::policy::Policy;
+use zoneward_model::retention::retention_policy::RetentionPolicy;
+use zoneward_model::sources::continuous::KEEP_S;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::retention::{self, SetRetention};
-use zoneward_ops::units::parse_time;
+use zoneward_ops::text::units::parse_time;
 
 use super::{ConfigTable, never_waits};
 use crate::cli::{KeepArgs, PruningArg};
@@ -67,9 +67,9 @@ fn record(session: &ConfigSession) -> ConfigRecord {
 }
 
 /// The zone's rules with those of the entry. `None` if no rule is left, so that every backup is kept.
-fn rules(old: RetentionRules, entry: &ConfigEntry, keep: KeepArgs) -> Option<RetentionRules> {
+fn rules(old: RetentionPolicy, entry: &ConfigEntry, keep: KeepArgs) -> Option<RetentionPolicy> {
     let within_s = if entry.resets.contains(&"keep-within") { 0 } else { old.within_s };
-    let new = RetentionRules {
+    let new = RetentionPolicy {
         last: keep.keep_last.unwrap_or(old.last),
         hourly: keep.keep_hourly.unwrap_or(old.hourly),
         daily: keep.keep_daily.unwrap_or(old.daily),
@@ -96,13 +96,13 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     if session.is_real() {
         request.owner = session.owner;
     } else if session.is_offline() || session.owner.is_some() {
-        // The owner is asked only once. Without them, the online rehearsal refuses a shorter grace.
+        // The owner is asked only once. Without them, the online rehearsal refuses a shorter grace period.
         request.grace_s.take_if(|grace_s| *grace_s < old.grace_s);
     }
     session.operate(|cx| retention::set(cx, request))?;
     let mut after = record(session);
     if let Some(grace_s) = grace_s {
-        after.foretell("grace", grace(grace_s));
+        after.predict("grace", grace(grace_s));
     }
     Ok(after)
 }

@@ -1,12 +1,13 @@
 //! `[[schedule]]`, `[conditions]`, `[audits]` and `[[limit]]`: the commands of `schedule`.
 
 use clap::Args;
-use zoneward_consensus::audits::AuditPolicy;
-use zoneward_consensus::policy::{Conditions, DailyWindow, Policy, Schedule, WorkLimit};
+use zoneward_base::message::Text;
+use zoneward_model::health::audits::AuditPolicy;
+use zoneward_model::records::policy::{Conditions, DailyWindow, Policy, Schedule, WorkLimit};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::schedules::limits::{self, NewLimit, SetLimits};
 use zoneward_ops::schedules::{self, settings};
-use zoneward_ops::window::{parse_window, show_window};
+use zoneward_ops::text::window::{parse_window, show_window};
 
 use super::{ConfigTable, device, gone, never_waits, source, source_names, waits_for_join, waits_for_sources};
 use crate::cli::{AuditArgs, ConditionArgs, LimitArgs, ScheduleArgs};
@@ -135,7 +136,7 @@ fn named_sources(entry: &ConfigEntry) -> &[String] {
     }
 }
 
-fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     entry.refuse_empty("source")?;
     let replaces_nightly = session.state().policy.schedules.get(NIGHTLY).is_some_and(|old| old.drill.is_none());
     if is_drill(entry) && name(entry) == NIGHTLY && replaces_nightly && !has_backups(session.file) {

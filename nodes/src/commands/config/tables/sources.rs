@@ -8,17 +8,20 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use zoneward_consensus::model::Source;
-use zoneward_consensus::names::{SourceName, dfs_path};
-use zoneward_consensus::reading::ReadOptions;
-use zoneward_consensus::workloads::Workload;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
+use zoneward_model::sources::consistency::ReadOptions;
+use zoneward_model::sources::names::{SourceName, dfs_path};
+use zoneward_model::sources::workloads::Workload;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::source_paths;
+use zoneward_ops::paths::source_paths;
 use zoneward_ops::sources::consent::{self, AllowRequest};
 use zoneward_ops::sources::{self, AddSource, ChangeSource, IfKnown, SharedPath, SourceReaders, SourceSettings};
 use zoneward_sectors::ids::{NodeId, SourceId};
-use zoneward_sources::folder::permitted::is_permitted;
-use zoneward_sources::{ReadingDevice, admission, allowed, remote};
+use zoneward_sources::ReadingDevice;
+use zoneward_sources::consent::{admission, allowed};
+use zoneward_sources::kinds::folder::permitted::is_permitted;
+use zoneward_sources::kinds::remote;
 
 use super::{
     ConfigTable, device, device_of, gone, names, source_name, store, stored_path, targets, waits_for_join,
@@ -175,7 +178,7 @@ fn known<'s>(session: &'s ConfigSession, entry: &ConfigEntry) -> Result<Option<&
     Ok(readers(session, entry)?.and_then(|nodes| at(session, &path, &nodes).pop()))
 }
 
-fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     if let Some(why) = waits_for_join(session, entry)? {
         return Ok(Some(why));
     }
@@ -184,7 +187,7 @@ fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>,
     for name in entry.texts("target") {
         let is_in_file = session.file.of(&targets::TABLE).any(|target| target.text("name") == Some(name.as_str()));
         if is_in_file && state.targets.values().all(|target| target.name != *name) {
-            return Ok(Some(format!("{name} is no target yet")));
+            return Ok(Some(t!("{name} is no target yet")));
         }
     }
     let path = stored_path(session, entry.required("path")?)?;
@@ -192,7 +195,7 @@ fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>,
         && !state.policy.names.contains_key(name)
         && session.file.of(&names::TABLE).any(|dfs| dfs.text("name") == Some(name))
     {
-        return Ok(Some(format!("{} has no path yet", dfs_path(name))));
+        return Ok(Some(t!("{} has no path yet", dfs_path(name))));
     }
     // A database's password file is only named here. It is read at each backup.
     let is_plain_path = |text: &str| text.is_empty() || text.starts_with('/');
@@ -276,18 +279,18 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
             let request = AllowRequest { source: Some(source.id), folder: None, with_commands: true };
             session.operate(|cx| consent::allow(cx, request))?;
         }
-        after.foretell(ALLOWED, true);
+        after.predict(ALLOWED, true);
     } else if was_allowed {
         // The operation allows the commands that it gets.
-        after.foretell(ALLOWED, true);
+        after.predict(ALLOWED, true);
     } else if session.is_offline() && !is_allowed(session, &source)? {
-        session.g.out().warn(format!(
+        session.g.out().warn(t!(
             "{} is not allowed on this device, because the zone has a command or a place for it that the file lacks",
             after.name
         ));
     }
     if let Some(write_only) = write_only {
-        after.foretell(KEPT_WRITE_ONLY, write_only && source.is_on(session.me()));
+        after.predict(KEPT_WRITE_ONLY, write_only && source.is_on(session.me()));
     }
     Ok(after)
 }

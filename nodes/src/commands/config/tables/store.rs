@@ -5,10 +5,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use zoneward_consensus::bucket_store::StoreDisk;
+use zoneward_model::records::bucket_store::StoreDisk;
 use zoneward_ops::bucket_store::{self, DiskChangePlan, DiskRequest, NewDisk};
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::units::parse_size;
+use zoneward_ops::text::units::parse_size;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::home::real;
 
@@ -16,7 +16,8 @@ use super::{ConfigTable, device_of, gone, never_waits, waits_for_own_device};
 use crate::commands::config::file::{ConfigEntry, at_key};
 use crate::commands::config::plan::ConfigSession;
 use crate::commands::config::record::{ConfigRecord, size};
-use crate::commands::store::{seen, served, watched};
+use crate::commands::daemon;
+use crate::commands::storage::store::{seen, watched};
 
 pub static STORE: ConfigTable = ConfigTable {
     name: "store",
@@ -57,7 +58,7 @@ pub static BUCKET: ConfigTable = ConfigTable {
 #[derive(Args)]
 struct StoreEntry {
     /// Copies of each object, each on a device of its own [default: 3]
-    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=3))]
+    #[arg(long, value_parser = crate::cli::between::<u8>(1, 3))]
     copies: Option<u8>,
 }
 
@@ -94,10 +95,7 @@ fn put_store(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigR
         (None, _) => session.operate(|cx| bucket_store::init(cx, copies.unwrap_or(3)))?,
         (Some(old), Some(new)) if old != new => {
             let failure = Failure::new(table::STORE_REFUSED, "a file cannot change the copies of a store");
-            return Err(at_key(
-                "copies",
-                failure.help(format!("this shows the steps: zoneward store set --copies {new}")),
-            ));
+            return Err(at_key("copies", failure.help(t!("this shows the steps: zoneward store set --copies {new}"))));
         }
         (Some(_), _) => {}
     }
@@ -139,7 +137,7 @@ fn put_disk(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRe
     let is_same = |disk: &StoreDisk| disk.size == size && reserve.is_none_or(|reserve| reserve == disk.reserve);
     if !known_disk(session, entry)?.is_some_and(|(_, disk)| is_same(disk)) {
         let request = DiskRequest { new: Some(NewDisk { path, size: Some(size), reserve }), old: None, lose: false };
-        let seen = seen(session.zone, served(session.g)?.as_ref());
+        let seen = seen(session.zone, daemon::status(session.g)?.as_ref());
         let plan = session.operate(|cx| DiskChangePlan::of(cx, &seen, &request))?;
         session.operate(|cx| plan.apply(cx))?;
     }

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Command};
-use zoneward_consensus::model::TargetRecord;
+use zoneward_base::message::Text;
+use zoneward_model::records::TargetRecord;
 use zoneward_ops::errors::Failure;
+use zoneward_ops::health::quotas::{amount, day, per};
 use zoneward_ops::targets::{self, CopiesPolicy, NewCredentials, TargetAddress, TargetCandidate, TargetChange};
-use zoneward_ops::terms::{amount, day, per};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::code::is_code;
 use zoneward_targets::{DirectoryTarget, Url};
@@ -15,11 +16,13 @@ use zoneward_zone::init::credentials_of;
 
 use super::{ConfigTable, is_own, waits_for_own_device};
 use crate::cli::SetTargetArgs;
+use crate::commands::cluster::majority;
 use crate::commands::config::file::{ConfigEntry, SettingsFile, at_key};
 use crate::commands::config::plan::ConfigSession;
 use crate::commands::config::record::{ConfigRecord, IfUnnamed, size, time};
-use crate::commands::target_place::read_credentials;
-use crate::commands::{context, majority, serving, target};
+use crate::commands::context;
+use crate::commands::storage::target;
+use crate::commands::storage::target_place::read_credentials;
 
 pub static TABLE: ConfigTable = ConfigTable {
     name: "target",
@@ -126,7 +129,7 @@ fn known<'s>(session: &'s ConfigSession, entry: &ConfigEntry) -> Result<Option<&
     Ok(all().find(|target| target.url == url).or_else(|| all().find(|target| target.name == name)))
 }
 
-fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let url = url(session.file, entry)?.to_string();
     match known(session, entry)? {
         Some(target) if target.url == url => Ok(None),
@@ -196,14 +199,14 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
 
     let target = session.state().targets.get(&id).ok_or_else(super::gone)?;
     let mut after = record(session, target);
-    after.foretell("url", url.to_string());
+    after.predict("url", url.to_string());
     if has_new_login {
-        after.foretell("credentials-file", true);
+        after.predict("credentials-file", true);
     }
     if let Some(is_on) = parity
         && (is_at_hand || old.is_none())
     {
-        after.foretell("parity", is_on);
+        after.predict("parity", is_on);
     }
     Ok(after)
 }
@@ -211,15 +214,13 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
 /// No copy is given up: a target that holds needed ones is emptied first.
 fn remove(session: &mut ConfigSession, record: &ConfigRecord) -> Result<(), Failure> {
     let id = targets::by_name(session.state(), &record.name)?;
-    if session.is_real()
-        && let Some(daemon) = serving(session.g)
-    {
-        majority::adopt_before_removal(session.g.out(), &daemon)?;
+    if session.is_real() {
+        majority::adopt_before_removal(session.g)?;
     }
     session.operate(|cx| targets::remove(cx, id, CopiesPolicy::Evacuate, None))?;
     if session.is_real() && session.state().targets.contains_key(&id) {
         let name = &record.name;
-        session.g.out().warn(format!(
+        session.g.out().warn(t!(
             "target {name} is emptied first: zoneward target ls shows the progress. Afterwards, apply the file with --remove again"
         ));
     }

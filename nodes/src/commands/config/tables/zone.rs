@@ -1,9 +1,10 @@
 //! `[zone]`: the options of `init`, and the zone's first device.
 
 use clap::Args;
-use zoneward_consensus::model::Standing;
+use zoneward_base::message::Text;
+use zoneward_model::records::MemberState;
 use zoneward_ops::errors::{Failure, table, typed};
-use zoneward_ops::init;
+use zoneward_ops::zone::init;
 
 use super::{ConfigTable, device};
 use crate::cli::InitArgs;
@@ -15,8 +16,8 @@ pub static TABLE: ConfigTable = ConfigTable {
     name: "zone",
     is_list: false,
     options: ZoneEntry::augment_args,
-    // Targets and rules have tables of their own.
-    left_out: &["target", "credentials-file", "retention", "passphrase-on-targets"],
+    // Targets and rules have tables of their own, and one file serves all nodes.
+    left_out: &["target", "credentials-file", "retention", "passphrase-on-targets", "node-name"],
     all: |session| Ok(vec![record(session)]),
     find: |session, _| Ok(Some(record(session))),
     waits,
@@ -42,7 +43,7 @@ fn record(session: &ConfigSession) -> ConfigRecord {
     let state = session.state();
     let record = ConfigRecord::new("", "").if_unnamed(IfUnnamed::Ignore);
     let Some(zone) = &state.zone else { return record };
-    let members = state.nodes.values().filter(|node| node.standing != Standing::Witness);
+    let members = state.nodes.values().filter(|node| node.standing != MemberState::Witness);
     let first = members.min_by_key(|node| node.joined_ms).map(|node| state.label(node.id));
     let sector_min = size(1 << zone.sector_min_log2);
     record
@@ -52,22 +53,22 @@ fn record(session: &ConfigSession) -> ConfigRecord {
         .plain("compression", (zone.zstd_level != init::COMPRESSION).then_some(zone.zstd_level))
 }
 
-fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<String>, Failure> {
+fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let state = session.state();
     // Otherwise a file for a device of another name would be skipped as a whole.
     if let Some(name) = entry.text("node").filter(|name| device(state, name).is_none()) {
-        let rename = format!("zoneward node rename {} {}", typed(&state.label(session.me())), typed(name));
-        let failure = Failure::new(table::NO_SUCH_NODE, format!("no device is called {name:?}"));
-        return Err(at_key("node", failure.help(format!("correct the file, or give this device that name: {rename}"))));
+        let rename = t!("zoneward node rename {} {}", typed(&state.label(session.me())), typed(name));
+        let failure = Failure::new(table::NO_SUCH_NODE, t!("no device is called {name:?}"));
+        return Err(at_key("node", failure.help(t!("correct the file, or give this device that name: {rename}"))));
     }
     let ZoneEntry { init, .. } = session.parse(entry)?;
     let Some(zone) = &state.zone else { return Ok(None) };
     if entry.has("name") && init.name != zone.name {
-        let failure = mistake(format!("this file is for another zone: this one is called {:?}", zone.name));
+        let failure = mistake(t!("this file is for another zone: this one is called {:?}", zone.name));
         return Err(at_key("name", failure));
     }
     let comparisons =
         [("sector-min", init.sector_min == zone.sector_min_log2), ("compression", init.compression == zone.zstd_level)];
     let other = comparisons.into_iter().find(|(key, is_same)| entry.has(key) && !is_same);
-    Ok(other.map(|(key, _)| format!("the zone has another {key}, which counts only when a zone is made")))
+    Ok(other.map(|(key, _)| t!("the zone has another {key}, which counts only when a zone is made")))
 }

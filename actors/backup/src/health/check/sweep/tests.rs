@@ -21,7 +21,12 @@ fn line(layer: LayerId, path: usize) -> Option<Option<LayerId>> {
 impl SweepVisitor for Drawn {
     type Facts = LayerId;
 
-    fn read(&mut self, layer: LayerId, part: usize, into: &mut ShortLines<LayerId>) -> Result<bool, ZoneError> {
+    fn read(
+        &mut self,
+        layer: LayerId,
+        part: usize,
+        into: &mut PrefixCompressedLines<LayerId>,
+    ) -> Result<bool, ZoneError> {
         assert!(self.read.insert((layer, part)), "a part is read twice");
         if self.faulty == Some(layer) && part == 2 {
             return Err(CatalogError::Other.into());
@@ -79,7 +84,7 @@ fn each_chain_gets_its_own_entries_and_faults_from_one_reading() {
 
 #[test]
 fn a_part_must_follow_the_one_before() {
-    let push = |path: &str| ShortLines::after(Some(b"b".to_vec())).push(path.into(), Some(())).is_ok();
+    let push = |path: &str| PrefixCompressedLines::after(Some(b"b".to_vec())).push(path.into(), Some(())).is_ok();
     assert_eq!(["a", "b", "c"].map(push), [false, false, true]);
 }
 

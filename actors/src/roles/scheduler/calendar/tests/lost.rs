@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A checkpoint of source 1 in one sector, whose only copy lies on target 1.
+/// A checkpoint of source 1 in one sector, whose only copy is on target 1.
 fn backed_up(state: &mut State) {
     let (target, sector, copy) = (TargetId([1; 16]), SectorId([1; 16]), CopyId([1; 16]));
     let (checkpoint, source, layer) = (CheckpointId([1; 16]), SourceId([1; 16]), LayerId([1; 16]));

@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 use actix_web::web::Data;
 use zoneward_backup::health::drill::DrillChooser;
 use zoneward_backup::repack::readers::ReaderLock;
-use zoneward_consensus::model::{Checkpoint, Source};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Source};
 use zoneward_ops::errors::convert::doubt_text;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::moments::{RestoreTime, TakenView};
-use zoneward_ops::recover::rest::note_restored;
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_ops::workloads::{self, DroppableDatabases, RestoreInto, RestoredWorkload, RunningCopy};
+use zoneward_ops::zone::recover::pending::note_restored;
 use zoneward_ops::{OpContext, OpOutcome};
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sources::shared::lookout::with_lookout;
+use zoneward_sources::kinds::shared::abort_watch::with_lookout;
 use zoneward_zone::errors::WorkloadError;
 
 use super::{JobResult, JobState, JobWork, SourceJob};
@@ -25,7 +26,7 @@ use crate::api::queries::setup::known_source;
 use crate::api::share::SourceShare;
 use crate::api::{Api, Problem};
 
-/// A private copy that nobody has ended is removed after this time: it lies on a disk, unencrypted.
+/// A private copy that nobody has ended is removed after this time: it is on a disk, unencrypted.
 const COPY_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 fn as_of(checkpoint: Option<&Checkpoint>, source: &Source) -> Option<String> {
@@ -40,8 +41,7 @@ pub fn drill(source: &Source) -> Result<JobWork, Problem> {
         let _reader = ReaderLock::in_home(cx.home());
         let (seq, finding) = job.value(workloads::drill(cx, job.source.id, DrillChooser::Zone, &job.watch)?);
         let name = show_path(&job.source.path);
-        let failed =
-            |why| Failure::new(table::DRILL_FAILED, format!("the drill of {name} in backup {seq} failed")).why(why);
+        let failed = |why| Failure::new(table::DRILL_FAILED, t!("the drill of {name} in backup {seq} failed")).why(why);
         let as_of = as_of(cx.state().checkpoints.values().find(|c| c.seq == seq), &job.source);
         Ok(JobResult { as_of, count: finding.map_err(failed)? as u64, ..JobResult::default() })
     }))
@@ -123,7 +123,7 @@ pub fn load(api: &Data<Api>, source: &Source, on: Option<String>, load: Load) ->
         })?;
         let RestoredWorkload::Databases(loaded) = job.value(restored) else { return Err(*no_database().failure) };
         let users = (!loaded.users.is_empty())
-            .then(|| format!("these users were missing, and are back: {}", loaded.users.join(", ")));
+            .then(|| t!("these users were missing, and are back: {}", Text::join(loaded.users.iter(), ", ")));
         note_restored(cx.home(), is_whole_in_place.then_some(job.source.id));
         Ok(job.value(OpOutcome::with_warnings(
             JobResult { as_of, names: loaded.made, ..JobResult::default() },

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_consensus::mirrors::MoveReason;
-use zoneward_consensus::model::{Source, State};
+use zoneward_model::records::{Source, State};
+use zoneward_model::sources::mirrors::MoveReason;
 use zoneward_ops::OpOutcome;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::mirrors::{self, AddMirror, MirrorObserver, MovedSource, SettingsChange, Takeover};
-use zoneward_ops::units::{show_path, shown, utc_time};
+use zoneward_ops::text::units::{show_path, shown, utc_time};
 use zoneward_restore::mirror::PathSample;
 use zoneward_sectors::ids::SourceId;
 

@@ -2,15 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_ops::alarms::{Undo, kept_folders};
+use zoneward_base::message::Text;
 use zoneward_ops::errors::convert::doubt_text;
-use zoneward_ops::units::show_path;
+use zoneward_ops::health::alarms::{Undo, kept_folders};
+use zoneward_ops::text::units::show_path;
 use zoneward_sectors::restore::RestoreReport;
 
 use crate::api::queries::alarms::{AlarmView, GoodView};
 
-/// The work of a job. It is done on the answering device. `on` is a checkpoint's number or id, or a time; without it the
-/// newest state is taken.
+/// The work of a job. It is done on the answering device. `on` is a checkpoint's number or id, or a time; without it
+/// the newest state is taken.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "snake_case", deny_unknown_fields)]
 #[schema(as = NewJob)]
@@ -28,8 +29,8 @@ pub enum JobAction {
         server: Option<String>,
         new_name: Option<String>,
     },
-    /// Gives each ruined file its newest good version: in place, or in the new folder `to`. Once the source itself has no
-    /// ruined file left, its alarm ends.
+    /// Gives each corrupted file its newest good version: in place, or in the new folder `to`. Once the source itself
+    /// has no corrupted file left, its alarm ends.
     Undo { to: Option<String> },
     /// Makes a new or empty folder follow the source.
     AddMirror { to: String },
@@ -51,7 +52,7 @@ pub enum JobAction {
         /// The number or id of the backup to take, such as `last_good.on` of the result.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         checkpoint: Option<String>,
-        /// The last moments are applied even if they look ruined.
+        /// The last moments are applied even if they look corrupted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         newest: bool,
     },
@@ -69,7 +70,7 @@ pub enum JobState {
     /// A private copy answers.
     Ready,
     Done,
-    /// An undo has ended, and some files may still be ruined. `warnings` say why.
+    /// An undo has ended, and some files may still be corrupted. `warnings` say why.
     Incomplete,
     Failed,
     Stopped,
@@ -97,8 +98,10 @@ pub struct JobView {
     /// The bytes of an undo, once they are known.
     pub total_bytes: Option<u64>,
     /// The long steps that have begun.
-    pub steps: Vec<String>,
-    pub warnings: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub steps: Vec<Text>,
+    #[schema(value_type = Vec<String>)]
+    pub warnings: Vec<Text>,
     /// Not empty if the data that it takes is suspect.
     pub alarms: Vec<AlarmView>,
     pub result: JobResult,
@@ -131,10 +134,10 @@ impl JobView {
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub struct JobResult {
     /// The time of the data that was taken. Of several sources: the oldest.
-    #[schema(format = DateTime)]
+    #[schema(value_type = Option<String>, format = DateTime)]
     pub as_of: Option<String>,
-    /// `start`: the copy's socket. `load`: the new databases. `rejoin`: the first files that differ or were put aside. Else
-    /// the mirrors' folders.
+    /// `start`: the copy's socket. `load`: the new databases. `rejoin`: the first files that differ or were put aside.
+    /// Else the mirrors' folders.
     pub names: Vec<String>,
     /// `drill`: the tables or disks that were found. `rejoin`: the number of all those files.
     pub count: u64,
@@ -147,9 +150,12 @@ pub struct JobResult {
 pub struct JobFailure {
     /// `zoneward explain` explains it.
     pub result_code: u16,
-    pub what: String,
-    pub why: Option<String>,
-    pub help: Option<String>,
+    #[schema(value_type = String)]
+    pub what: Text,
+    #[schema(value_type = Option<String>)]
+    pub why: Option<Text>,
+    #[schema(value_type = Option<String>)]
+    pub help: Option<Text>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
@@ -169,11 +175,10 @@ pub struct UndoneView {
 
 impl UndoneView {
     /// The result of an undo, and its first warnings.
-    pub fn of(found: &Undo, report: &RestoreReport, alarm_ended: bool) -> (Self, Vec<String>) {
+    pub fn of(found: &Undo, report: &RestoreReport, alarm_ended: bool) -> (Self, Vec<Text>) {
         let ruin = &found.ruin;
-        let faults =
-            report.failed.iter().chain(&report.warnings).map(|(path, why)| format!("{}: {why}", show_path(path)));
-        let warnings = ruin.doubts.iter().map(|why| doubt_text(why)).chain(faults).take(super::LINES_MAX).collect();
+        let faults = report.failed.iter().chain(&report.warnings).map(|(path, why)| t!("{}: {why}", show_path(path)));
+        let warnings = ruin.doubts.iter().map(doubt_text).chain(faults).take(super::LINES_MAX).collect();
         let view = Self {
             restored: report.files + report.others,
             failed: report.failed_count,

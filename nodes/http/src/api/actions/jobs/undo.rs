@@ -1,14 +1,16 @@
-//! The job that gives ruined files their good versions.
+//! The job that gives corrupted files their good versions.
 
 use std::path::PathBuf;
 
 use actix_web::web::Data;
 use zoneward_actors::roles::restorer::check_new;
 use zoneward_backup::repack::readers::ReaderLock;
-use zoneward_consensus::model::Source;
+use zoneward_base::message::Text;
+use zoneward_model::records::Source;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::units::show_path;
-use zoneward_ops::{OpContext, OpOutcome, alarms};
+use zoneward_ops::health::alarms;
+use zoneward_ops::text::units::show_path;
+use zoneward_ops::{OpContext, OpOutcome};
 use zoneward_sectors::restore::RestoreReport;
 
 use super::{JobResult, JobWork, SourceJob, UndoneView};
@@ -31,7 +33,7 @@ fn new_folder(api: &Api, source: &Source, to: &str) -> Result<PathBuf, Failure> 
     let ask = into_new_folder(&api.node, on.as_deref(), &[name], Some(to)).map_err(|problem| *problem.failure)?;
     match check_new(&api.node, &ask) {
         Ok(_) => Ok(ask.to),
-        Err(why) => Err(Failure::new(table::BAD_VALUE, "the files cannot go into this folder").why(why.to_string())),
+        Err(why) => Err(Failure::new(table::BAD_VALUE, "the files cannot go into this folder").why(Text::of(&why))),
     }
 }
 

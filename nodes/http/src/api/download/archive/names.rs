@@ -1,15 +1,16 @@
-//! Linux allows names that Windows forbids, and names that differ only in case, which are one name on Windows and macOS.
-//! Unpacked there, they would fail or replace each other. So each entry gets a name that is safe and unique everywhere.
+//! Linux allows names that Windows forbids, and names that differ only in case, which are one name on Windows and
+//! macOS. Unpacked there, they would fail or replace each other. So each entry gets a name that is safe and unique
+//! everywhere.
 //!
-//! Only the entries of one folder can collide. Entries come in path order, so a folder is forgotten when it ends. A name
-//! depends only on the entries before it, and so it is the same in every part.
+//! Only the entries of one folder can collide. Entries come in path order, so a folder is forgotten when it ends. A
+//! name depends only on the entries before it, and so it is the same in every part.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hasher};
 
 use unicode_normalization::UnicodeNormalization;
 use zoneward_sectors::beneath::split;
-use zoneward_sectors::entry::{Entry, EntryKind, is_below};
+use zoneward_sectors::tree::entry::{Entry, EntryKind, is_below};
 
 /// Bytes of one name, on most disks.
 const NAME_LEN_MAX: usize = 255;
@@ -135,7 +136,7 @@ impl ArchiveNames {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::entry::{Meta, Stamp};
+    use zoneward_sectors::tree::entry::{Meta, Stamp};
 
     use super::*;
 

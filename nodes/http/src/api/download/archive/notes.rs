@@ -1,19 +1,20 @@
-//! An archive that lacks something must say so, also to a person who opens it a year later. So it ends with a text file that
-//! lists what is missing, and what has another name. Without such entries, it has no such file.
+//! An archive that lacks something must say so, also to a person who opens it a year later. So it ends with a text file
+//! that lists what is missing, and what has another name. Without such entries, it has no such file.
 
 use std::io::{self, Write};
 use std::path::Path;
 
-use zoneward_consensus::model::Task;
-use zoneward_ops::units::{count, show_path};
-use zoneward_ops::words::{Lang, translated};
+use zoneward_base::message::Text;
+use zoneward_model::records::Task;
+use zoneward_ops::i18n::{Lang, translated};
+use zoneward_ops::text::units::{count, show_path};
 use zoneward_restore::history::History;
 use zoneward_restore::sources_of;
 use zoneward_restore::tree::below;
-use zoneward_sectors::entry::Stamp;
 use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::tree::entry::Stamp;
 use zoneward_zone::Zone;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use super::spool::ArchiveSpool;
 use super::writer::{ZipHeader, ZipWriter};
@@ -58,7 +59,7 @@ impl ArchiveNotes {
     }
 
     /// `why` is in English.
-    pub fn add_with_reason(&mut self, note: ArchiveNote, path: &str, why: &str) -> io::Result<()> {
+    pub fn add_with_reason(&mut self, note: ArchiveNote, path: &str, why: &Text) -> io::Result<()> {
         let line = format!("{path}: {}", translated(self.lang, why));
         self.add(note, &line)
     }
@@ -74,7 +75,7 @@ impl ArchiveNotes {
             }
             let source = show_path(&held.name);
             if closed.iter().any(|closed| closed.source == held.source) {
-                self.add_with_reason(ArchiveNote::Unreadable, &source, "only the owner's key opens this source")?;
+                self.add_with_reason(ArchiveNote::Unreadable, &source, &t!("only the owner's key opens this source"))?;
                 continue;
             }
             let Some(task) = state.checkpoints.get(&on).and_then(|c| c.task(held.source)) else { continue };
@@ -85,7 +86,7 @@ impl ArchiveNotes {
                 && task.stats.excluded > 0
                 && let Some(record) = state.source_ever(held.source)
             {
-                self.add_with_reason(ArchiveNote::NotStored, &source, "all that its settings exclude")?;
+                self.add_with_reason(ArchiveNote::NotStored, &source, &t!("all that its settings exclude"))?;
                 for pattern in &record.excludes {
                     self.add(ArchiveNote::NotStored, &format!("    {}", show_path(pattern.as_bytes())))?;
                 }
@@ -99,21 +100,25 @@ impl ArchiveNotes {
         // The first warnings of a backup name the paths that it could not read.
         let named = (task.warnings.len() as u64).min(task.stats.unread);
         for warning in task.warnings.iter().take(named as usize) {
-            if let Some((path, why)) = warning.split_once(": ")
-                && concerns(warning, inner)
+            if let Some((path, why)) = warning.english().split_once(": ")
+                && concerns(warning.english(), inner)
             {
                 let path = format!("{}/{path}", source.trim_end_matches('/'));
                 // A moment names its late files without a reason.
-                let why = if why.is_empty() { "its last change was not stored" } else { why };
-                self.add_with_reason(ArchiveNote::NotStored, &path, why)?;
+                let why = match warning.argument("why") {
+                    _ if why.is_empty() => t!("its last change was not stored"),
+                    Some(why) => why.clone(),
+                    None => Text::plain(why),
+                };
+                self.add_with_reason(ArchiveNote::NotStored, &path, &why)?;
             }
         }
         if task.stats.unread > named {
-            let why = format!("{} more paths could not be read", count(task.stats.unread - named));
+            let why = t!("{} more paths could not be read", count(task.stats.unread - named));
             self.add_with_reason(ArchiveNote::NotStored, source, &why)?;
         }
         if !task.stats.is_whole() {
-            self.add_with_reason(ArchiveNote::NotStored, source, "this backup ended before it had all files")?;
+            self.add_with_reason(ArchiveNote::NotStored, source, &t!("this backup ended before it had all files"))?;
         }
         Ok(())
     }

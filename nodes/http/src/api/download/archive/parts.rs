@@ -1,17 +1,17 @@
 //! A download cannot go on where it broke, so a large folder comes in parts. Each is an archive of its own.
 //!
-//! The entries are cut into parts in path order, by their sizes alone. So the node keeps nothing between two requests, and
-//! a part has the same files each time, as long as `on` names a state that cannot change.
+//! The entries are cut into parts in path order, by their sizes alone. So the node keeps nothing between two requests,
+//! and a part has the same files each time, as long as `on` names a state that cannot change.
 
 use std::time::Duration;
 
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_ops::moments::{RestoreTime, TakenView};
-use zoneward_ops::units::{count, show_path, utc_time};
+use zoneward_ops::text::units::{count, show_path, utc_time};
 use zoneward_restore::history::History;
 use zoneward_restore::moment::ZoneAtTime;
-use zoneward_sectors::entry::{EntryKind, Meta};
+use zoneward_sectors::tree::entry::{EntryKind, Meta};
 use zoneward_zone::errors::ZoneError;
 
 use super::{DownloadAccess, missing, no_folder};
@@ -157,7 +157,7 @@ fn cut(
         }
         let number = cutter.part_of(&entry.meta);
         if number > PARTS_MAX as u64 {
-            let why = format!("it would have more than {} parts: choose larger ones", count(PARTS_MAX as u64));
+            let why = t!("it would have more than {} parts: choose larger ones", count(PARTS_MAX as u64));
             return Ok(Err(Problem::value("part_size", why)));
         }
         if number > parts.len() as u64 {
@@ -190,7 +190,7 @@ fn fixed_time(view: &ZoneAtTime) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::entry::Stamp;
+    use zoneward_sectors::tree::entry::Stamp;
 
     use super::*;
 

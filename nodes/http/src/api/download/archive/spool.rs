@@ -1,11 +1,12 @@
-//! An archive ends with lists that grow with its files. A spool keeps such a list in memory while it is short, and then in a
-//! temporary file.
+//! An archive ends with lists that grow with its files. A spool keeps such a list in memory while it is short, and then
+//! in a temporary file.
 
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 
-use zoneward_sectors::{fsx, room, scratch};
+use zoneward_sectors::fsx;
+use zoneward_sectors::system::{free_space, scratch};
 
 /// Bytes that are read back at once.
 const PIECE_LEN: u64 = 256 << 10;
@@ -38,7 +39,7 @@ impl ArchiveSpool {
                 Some(file) => file,
                 none => none.insert(scratch::file(&self.folder)?),
             };
-            room::write_at(file, &self.rest, self.file_len)?;
+            free_space::write_at(file, &self.rest, self.file_len)?;
             self.file_len += self.rest.len() as u64;
             self.rest.clear();
         }

@@ -1,8 +1,9 @@
 //! A look at one version of a file: a photo, or the beginning of a text.
 
 use actix_web::web::Data;
+use zoneward_base::message::Text;
 use zoneward_ops::errors::table;
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_pictures::{PictureFormat, PictureSize};
 
 use super::{chosen, put_back_on, stored_name};
@@ -22,7 +23,7 @@ pub enum PreviewedContent {
         is_cut: bool,
     },
     /// A picture that cannot be made, with the reason.
-    Unshown(String),
+    Unshown(Text),
     Other,
 }
 
@@ -74,7 +75,7 @@ fn content(bytes: &[u8], is_cut: bool) -> PreviewedContent {
     let text = match std::str::from_utf8(bytes) {
         _ if PictureFormat::of_content(bytes).is_some() => return PreviewedContent::Picture,
         Ok(text) => text.into(),
-        // The cut may lie in a character.
+        // The cut may be in a character.
         Err(e) if is_cut && e.error_len().is_none() => String::from_utf8_lossy(&bytes[..e.valid_up_to()]),
         Err(_) => return PreviewedContent::Other,
     };

@@ -7,10 +7,11 @@ use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::roles::restorer::{RestoreOrder, foresee};
-use zoneward_ops::units::show_path;
-use zoneward_restore::dry_run_summary::{DryRunItem, DryRunTotals};
+use zoneward_base::message::Text;
+use zoneward_ops::text::units::show_path;
 use zoneward_restore::history::{History, QueryProgress};
-use zoneward_sectors::restore::PathFate;
+use zoneward_restore::planning::dry_run_summary::{DryRunItem, DryRunTotals};
+use zoneward_sectors::restore::PlannedAction;
 use zoneward_zone::errors::ZoneError;
 
 use super::{all_held, taken};
@@ -38,7 +39,7 @@ pub struct DryRunView {
     /// At most 1,000 paths. Those that would be put aside or cannot be restored come first, then those that would be
     /// replaced or stay.
     pub items: Vec<FateView>,
-    /// Folders in which a restore that was cut has put files aside.
+    /// Folders in which a restore that was interrupted has put files aside.
     pub left_by_cut: Vec<String>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
@@ -54,11 +55,12 @@ pub struct FateView {
     /// The place to which the present entry would be put aside.
     pub kept: Option<String>,
     /// The reason for `cannot`.
-    pub why: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub why: Option<Text>,
 }
 
 pub async fn dry_run(api: &Data<Api>, ask: RestoreOrder) -> Result<DryRunView, Problem> {
-    let later = |_| Problem::too_many("the dry run has not ended: send the same request again", 1);
+    let later = |_| Problem::too_many(&t!("the dry run has not ended: send the same request again"), 1);
     run_job_once(api, (FileJobLane::Size, PATIENCE), ask, compare).await?.map_err(later)?
 }
 
@@ -80,9 +82,9 @@ fn compare(
         let DryRunItem { action, kept, why } = sums.add(&fate, wish);
         *actions.entry(action).or_default() += 1;
         let list = &mut by_weight[match fate {
-            PathFate::Replaces { kept: Some(_) } | PathFate::Goes { .. } | PathFate::Cannot(_) => 0,
-            PathFate::Replaces { kept: None } | PathFate::Stays => 1,
-            PathFate::New | PathFate::Same => 2,
+            PlannedAction::Replaces { kept: Some(_) } | PlannedAction::Goes { .. } | PlannedAction::Cannot(_) => 0,
+            PlannedAction::Replaces { kept: None } | PlannedAction::Stays => 1,
+            PlannedAction::New | PlannedAction::Same => 2,
         }];
         if list.len() < PAGE_MAX {
             let why = why.map(|why| api.outside(why));

@@ -1,13 +1,13 @@
 //! A folder in a stored image.
 
-use zoneward_ops::units::show_path;
+use zoneward_ops::text::units::show_path;
 use zoneward_restore::history::{History, HistoryItem};
-use zoneward_sectors::entry::EntryKind;
-use zoneward_sources::shared::image::inside::kept::with_image;
-use zoneward_sources::shared::image::inside::{ImageBrowser, ImageEntry, InnerPath};
+use zoneward_sectors::tree::entry::EntryKind;
+use zoneward_sources::kinds::shared::image::inside::image_cache::with_image;
+use zoneward_sources::kinds::shared::image::inside::{ImageBrowser, ImageEntry, InnerPath};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::absolute;
+use zoneward_zone::util::paths::absolute;
 
 use super::{FileView, FilesView, FolderQuery};
 

@@ -12,23 +12,23 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::RunningNode;
 use zoneward_actors::roles::restorer::{RestoreOrder, RestoreRefusal, check_new, folder_around};
-use zoneward_consensus::devices::meet;
+use zoneward_model::sources::path_clashes::meet;
+use zoneward_ops::health::issues::device_name;
 use zoneward_ops::moments::{RestoreTime, TakenView};
-use zoneward_ops::troubles::device_name;
-use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::text::units::{show_path, utc_time};
 use zoneward_restore::history::{CheckpointRef, History, HistoryItem};
 use zoneward_restore::moment::ZoneAtTime;
-use zoneward_sectors::entry::EntryKind;
-use zoneward_zone::clock::now_ms;
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::paths::is_within;
 
 use super::{
     CheckpointLabel, FileJobPending, OwnerOnlySources, all_held, checkpoint, chosen, put_back_on, stored_names, taken,
 };
 use crate::api::changes::ask_zone;
 use crate::api::file_jobs::{FileJobLane, run_job_at};
-use crate::api::names::on_this_device;
+use crate::api::protocol::names::on_this_device;
 use crate::api::queries::alarms::{self, AlarmView};
 use crate::api::share::SourceShare;
 use crate::api::{Api, Problem};
@@ -59,7 +59,7 @@ pub struct PreviewView {
     pub dirs: u64,
     /// The sizes of the files, with their holes.
     pub bytes: u64,
-    /// Room on the disk of `to`.
+    /// Space on the disk of `to`.
     pub free_bytes: Option<u64>,
     /// Sources among the paths whose content only the owner's key opens.
     pub owner_only: Vec<String>,

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use actix_web::web::Data;
-use zoneward_ops::units::show_path;
+use zoneward_base::message::Text;
+use zoneward_ops::text::units::show_path;
 use zoneward_restore::history::{CheckpointRef, History, LastSighting, SearchTerms};
 use zoneward_restore::moment::ZoneAtTime;
 use zoneward_restore::sources_of;
-use zoneward_sectors::entry::{EntryKind, path_cmp};
 use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::tree::entry::{EntryKind, path_cmp};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use super::{BrowseOptions, FileView, FilesView, OwnerOnlySources, devices, fill, frame, stored_name, taken};
 use crate::api::file_jobs::{FileJobLane, run_job, run_job_at};
@@ -28,10 +29,10 @@ const QUERY_LEN_MAX: usize = 255;
 pub async fn search(api: &Data<Api>, text: &str, manner: &BrowseOptions) -> Result<FilesView, Problem> {
     let sought = match text.trim() {
         text if text.is_empty() || text.len() > QUERY_LEN_MAX || text.contains('\0') => {
-            return Err(Problem::value("q", format!("1 … {QUERY_LEN_MAX} bytes, without a zero byte")));
+            return Err(Problem::value("q", t!("1 … {QUERY_LEN_MAX} bytes, without a zero byte")));
         }
         text if text.contains(['*', '/']) => {
-            SearchTerms::any_case(text).map_err(|e| Problem::value("q", e.to_string()))?
+            SearchTerms::any_case(text).map_err(|e| Problem::value("q", Text::of(&e)))?
         }
         text => SearchTerms::words(text),
     };
@@ -95,7 +96,7 @@ fn find(zone: &Zone, history: &History, q: Query) -> Result<FilesView, ZoneError
         items.push(FileView { owner_only: shut.holds(stored, &hit.name), devices, ..view });
     }
     let owner_only = history.closed(on.checkpoint).iter().map(|held| show_path(&held.name)).collect();
-    let mut alarms = alarms::of_moments(zone, &history.ruined_moments(zone)?);
+    let mut alarms = alarms::of_moments(zone, &history.corrupted_moments(zone)?);
     alarms.retain(|alarm| items.iter().any(|hit| is_within(hit.path.as_bytes(), alarm.name.as_bytes())));
     Ok(FilesView { items, more, owner_only, alarms, doubts: history.doubts(), ..FilesView::default() })
 }

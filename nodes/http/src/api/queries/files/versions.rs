@@ -6,12 +6,15 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_ops::units::{show_path, utc_time};
-use zoneward_restore::history::{History, HistoryPosition, KeptUntil, LifeDetail, LifeStep, PathVersion, SavedVersion};
+use zoneward_base::message::Text;
+use zoneward_ops::text::units::{show_path, utc_time};
+use zoneward_restore::history::{
+    Expiry, FileHistoryDetail, FileHistoryStep, History, HistoryPosition, PathVersion, SavedVersion,
+};
 use zoneward_sectors::ids::{SectorId, TargetId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::paths::is_within;
+use zoneward_zone::util::paths::is_within;
 
 use super::{CheckpointLabel, FileJobPending, FileView, chosen, put_back_on, stored_name};
 use crate::api::file_jobs::{FileJobLane, run_job};
@@ -29,7 +32,8 @@ pub struct VersionView {
     pub left_out: bool,
     pub first: CheckpointLabel,
     pub last: CheckpointLabel,
-    /// How long it is kept: `no_end`, `while_newest`, `at_least`, `until_replaced` or `forgotten`. `null` without `file`.
+    /// How long it is kept: `no_end`, `while_newest`, `at_least`, `until_replaced` or `forgotten`. `null` without
+    /// `file`.
     pub kept: Option<&'static str>,
     /// With `at_least` and `forgotten`: the earliest time at which it may be deleted.
     #[schema(format = DateTime)]
@@ -78,7 +82,8 @@ pub struct VersionsView {
     pub items: Vec<VersionView>,
     pub next: Option<String>,
     /// Why versions may be missing.
-    pub doubts: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub doubts: Vec<Text>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
     /// For how many seconds moments are kept, if the list includes them.
@@ -156,7 +161,7 @@ pub async fn versions(
     match run_job((api, share), (FileJobLane::History, patience), followed, question, list).await? {
         Err(reading) => Ok(VersionsView { reading: Some(reading), ..frame }),
         Ok(view) if view.versions + view.closed + view.doubts.len() == 0 => {
-            Err(Problem::not_found("no backup holds this path"))
+            Err(Problem::not_found(&t!("no backup holds this path")))
         }
         Ok(mut view) => {
             mark_suspect(api, share, &[name], &mut view);
@@ -184,15 +189,18 @@ fn mark_suspect(api: &Api, share: &SourceShare, names: &[Vec<u8>], view: &mut Ve
 }
 
 fn list(zone: &Zone, history: &History, q: Question) -> Result<VersionsView, ZoneError> {
-    let detail =
-        if q.before.is_some() { LifeDetail { before: q.before, singles: q.limit } } else { LifeDetail::default() };
+    let detail = if q.before.is_some() {
+        FileHistoryDetail { before: q.before, singles: q.limit }
+    } else {
+        FileHistoryDetail::default()
+    };
     let life = history.life(&q.name, history.versions(&q.name)?, detail)?;
-    let ruined = history.ruined_moments(zone)?;
-    let item = |step: &LifeStep| {
+    let corrupted = history.corrupted_moments(zone)?;
+    let item = |step: &FileHistoryStep| {
         let item = match step {
-            LifeStep::Stored(version) => view(zone, history, &q, version),
-            LifeStep::Saved(saved) => {
-                let suspect = ruined.iter().any(|ruin| saved.save.at_ms >= ruin.since_ms);
+            FileHistoryStep::Stored(version) => view(zone, history, &q, version),
+            FileHistoryStep::Saved(saved) => {
+                let suspect = corrupted.iter().any(|ruin| saved.save.at_ms >= ruin.since_ms);
                 VersionView { suspect, ..saved_view(saved) }
             }
         };
@@ -200,7 +208,7 @@ fn list(zone: &Zone, history: &History, q: Question) -> Result<VersionsView, Zon
     };
     let items: Vec<_> = life.steps.iter().rev().take(q.limit).map(item).collect();
     Ok(VersionsView {
-        alarms: if items.iter().any(|item| item.suspect) { alarms::of_moments(zone, &ruined) } else { Vec::new() },
+        alarms: if items.iter().any(|item| item.suspect) { alarms::of_moments(zone, &corrupted) } else { Vec::new() },
         versions: life.versions,
         closed: life.closed.len(),
         next: if life.steps.len() > q.limit { items.last().map(|last| last.cursor.clone()) } else { None },
@@ -242,8 +250,8 @@ fn view(zone: &Zone, history: &History, q: &Question, version: &PathVersion) -> 
         left_out: version.item.is_none() && !history.covers(version.first.checkpoint, &q.name, false),
         first: version.first.into(),
         last: version.last.into(),
-        kept: kept.map(KeptUntil::name),
-        kept_until: kept.and_then(KeptUntil::until_ms).map(utc_time),
+        kept: kept.map(Expiry::name),
+        kept_until: kept.and_then(Expiry::until_ms).map(utc_time),
         unsteady: version.item.as_ref().is_some_and(|item| item.unsteady),
         hindrance,
         targets: targets.iter().filter_map(|id| Some(zone.state().targets.get(id)?.name.clone())).collect(),
@@ -264,7 +272,7 @@ fn hindrance(zone: &Zone, history: &History, q: &Question, version: &PathVersion
     if are_all && item.content != 0 && needed.into_iter().all(|sector| of(sector) == Some(worst)) {
         return Some(worst.clone());
     }
-    // Only the catalog itself tells where the content lies. If it cannot be read, it lies in such a sector too.
+    // Only the catalog itself tells where the content lies. If it cannot be read, it is in such a sector too.
     let Ok(entry) = history.entry(version.last.checkpoint, &q.name) else { return Some(worst.clone()) };
     entry?.extents.sectors().filter_map(|sector| zone.table().id(sector)).filter_map(of).min().cloned()
 }

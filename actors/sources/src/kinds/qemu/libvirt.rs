@@ -1,0 +1,165 @@
+//! A machine of this device's libvirt, through `virsh`.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde::{Deserialize, Serialize};
+use zoneward_zone::errors::WorkloadError;
+
+use super::xml::Element;
+use crate::kinds::shared::image::Result;
+use crate::kinds::shared::image::about_machine::{
+    FIRMWARE, HostFile, Machine, MachineDrive, NO_KERNEL, NO_TPM, SWTPM_FILE, TPM,
+};
+use crate::kinds::shared::tool::{Tool, WaitLimits, program};
+
+/// The daemons of this device. Other URIs lead to other hosts, or name a command.
+pub const URIS: [&str; 2] = ["qemu:///system", "qemu:///session"];
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LibvirtDomain {
+    pub is_session: bool,
+    pub name: String,
+}
+
+impl LibvirtDomain {
+    pub fn at(uri: Option<&str>, name: &str) -> Self {
+        Self { is_session: uri == Some(URIS[1]), name: name.into() }
+    }
+
+    pub fn uri(&self) -> &'static str {
+        URIS[usize::from(self.is_session)]
+    }
+
+    pub fn command(&self, args: &[&str]) -> Result<Command> {
+        let mut virsh = program("virsh")?;
+        virsh.args(["--quiet", "--connect", self.uri()]).args(args);
+        Ok(virsh)
+    }
+
+    /// Runs a command that is about the host.
+    pub fn ask_host(&self, args: &[&str], patience: &WaitLimits) -> Result<String> {
+        Ok(Tool::run(&mut self.command(args)?, patience)?.text()?.trim().to_owned())
+    }
+
+    pub fn ask(&self, verb: &str, args: &[&str], patience: &WaitLimits) -> Result<String> {
+        self.ask_host(&[&[verb, "--domain", &self.word(patience)?], args].concat(), patience)
+    }
+
+    /// The machine as `virsh` is told. That takes a number for the id of whichever machine has it at the moment.
+    pub(crate) fn word(&self, patience: &WaitLimits) -> Result<String> {
+        if self.name.parse::<i32>().is_err() {
+            return Ok(self.name.clone());
+        }
+        let none = || WorkloadError::Failed(t!("libvirt has no machine called {}", self.name));
+        self.listed_uuid(&["--all"], patience)?.ok_or_else(none)
+    }
+
+    fn listed_uuid(&self, options: &[&str], patience: &WaitLimits) -> Result<Option<String>> {
+        let all = self.ask_host(&[&["list", "--uuid", "--name"], options].concat(), patience)?;
+        let mut all = all.lines().filter_map(|line| line.split_once(' '));
+        Ok(all.find(|(uuid, name)| [uuid, name.trim()].contains(&&*self.name)).map(|(uuid, _)| uuid.into()))
+    }
+
+    pub fn exists(&self, patience: &WaitLimits) -> Result<bool> {
+        Ok(self.listed_uuid(&["--all"], patience)?.is_some())
+    }
+
+    /// Whether its QEMU runs. The guest may be paused.
+    pub fn runs(&self, patience: &WaitLimits) -> Result<bool> {
+        Ok(self.running_uuid(patience)?.is_some())
+    }
+
+    /// `None` if it is off.
+    pub fn running_uuid(&self, patience: &WaitLimits) -> Result<Option<String>> {
+        self.listed_uuid(&[], patience)
+    }
+
+    /// The file in which libvirt keeps the TPM of the machine with this UUID.
+    pub fn tpm_state(&self, uuid: &str) -> PathBuf {
+        let config = std::env::var_os("XDG_CONFIG_HOME")
+            .map(PathBuf::from)
+            .or(std::env::home_dir().map(|home| home.join(".config")));
+        let top = match config {
+            Some(dir) if self.is_session => dir.join("libvirt/qemu"),
+            _ => PathBuf::from("/var/lib/libvirt"),
+        };
+        top.join("swtpm").join(uuid).join("tpm2").join(SWTPM_FILE)
+    }
+
+    pub(crate) fn machine(&self, patience: &WaitLimits) -> Result<Machine> {
+        let now = Element::parse(&self.ask("dumpxml", &[], patience)?)?;
+        let number = |path| now.get(path).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+        let is_agent = |port: &&Element| port.is("@name", "org.qemu.guest_agent.0") && port.is("@state", "connected");
+        let disks = now.all("devices/disk").into_iter().filter(|disk| disk.is("@device", "disk"));
+        let mut machine = Machine {
+            arch: now.get("os/type@arch").unwrap_or_default().replace("i686", "i386"),
+            board: now.get("os/type@machine").unwrap_or_default(),
+            memory: number("memory") << 10,
+            cpus: number("vcpu"),
+            disks: disks.map(|disk| self.drive(disk, patience)).collect::<Result<_>>()?,
+            definition: Some(self.ask("dumpxml", &["--inactive", "--security-info"], patience)? + "\n"),
+            has_agent: now.all("devices/channel/target").iter().any(is_agent),
+            ..Machine::default()
+        };
+        // libvirt boots from the first bus that it meets, and there from the first name.
+        let buses: Vec<String> = machine.disks.iter().map(|disk| disk.bus.clone()).collect();
+        machine
+            .disks
+            .sort_by_key(|disk| (buses.iter().position(|bus| *bus == disk.bus), disk.name.len(), disk.name.clone()));
+        let uuid = now.get("uuid").unwrap_or_default();
+        let tpm = now.all("devices/tpm/backend/encryption").is_empty().then(|| self.tpm_state(&uuid));
+        let code = if now.is("os/loader@type", "pflash") { now.get("os/loader").map(PathBuf::from) } else { None };
+        let variables = now.get("os/nvram").or(now.get("os/nvram/source@file")).map(PathBuf::from);
+        // Some releases name the variables only while the machine runs, if they chose the firmware themselves.
+        let usual = || {
+            Some(
+                self.tpm_state(&uuid)
+                    .ancestors()
+                    .nth(4)?
+                    .join(if self.is_session { "nvram" } else { "qemu/nvram" })
+                    .join(format!("{}_VARS.fd", now.get("name")?)),
+            )
+        };
+        let variables = if variables.is_none() && now.is("os@firmware", "efi") { usual() } else { variables };
+        let format = now.get("os/loader@format").unwrap_or_else(|| "raw".into());
+        for (name, path, format) in
+            [(FIRMWARE[0], code, &*format), (FIRMWARE[1], variables, &format), (TPM, tpm, "raw")]
+        {
+            // A machine that never ran has no state yet. A file out of this user's reach fails when it is read.
+            let path = path.filter(|path| {
+                !matches!(path.try_exists(), Ok(false)) && (name != TPM || !now.all("devices/tpm").is_empty())
+            });
+            machine.files.extend(path.map(|path| HostFile { name: name.into(), path, format: format.into() }));
+        }
+        let has_lun = now.all("devices/disk").iter().any(|disk| disk.is("@device", "lun"));
+        let lacks = [
+            (!now.all("devices/tpm").is_empty() && machine.file(TPM).is_none(), NO_TPM),
+            (now.get("os/kernel").is_some(), NO_KERNEL),
+            (
+                has_lun || !now.all("devices/filesystem").is_empty(),
+                "the folders and LUNs that the host passes through are not stored",
+            ),
+        ];
+        machine.warnings.extend(lacks.into_iter().filter(|(applies, _)| *applies).map(|(_, warning)| warning.into()));
+        Ok(machine)
+    }
+
+    fn drive(&self, disk: &Element, patience: &WaitLimits) -> Result<MachineDrive> {
+        let volume = disk.get("source@pool").zip(disk.get("source@volume"));
+        let in_pool =
+            volume.map(|(pool, name)| self.ask_host(&["vol-path", "--pool", &pool, "--vol", &name], patience));
+        let path = in_pool.transpose()?.or(disk.get("source@file")).or(disk.get("source@dev"));
+        let is_plain =
+            ["encryption", "source/encryption", "source/slices"].iter().all(|part| disk.all(part).is_empty());
+        Ok(MachineDrive {
+            name: disk.get("target@dev").unwrap_or_default(),
+            bus: disk.get("target@bus").unwrap_or_default(),
+            boot_order: disk.get("boot@order").and_then(|order| order.parse().ok()),
+            path: path.map(PathBuf::from).filter(|path| is_plain && path.is_absolute()),
+            format: disk.get("driver@type").unwrap_or_else(|| "raw".into()),
+            sector_size: disk.get("blockio@logical_block_size").and_then(|len| len.parse().ok()),
+            device: disk.get("alias@name").unwrap_or_default(),
+        })
+    }
+}

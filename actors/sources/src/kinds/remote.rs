@@ -1,0 +1,221 @@
+//! The files of another computer or of a cloud drive as a source (decision 0350).
+//!
+//! A walk lists the folders, the comparison of local folders finds the changes, and a fetcher reads those ahead of the
+//! packer. The computer may fall asleep at any time, so files come in an order, and an interrupted backup leaves its
+//! work to the next (decision 0450).
+
+pub mod access_test;
+mod connections;
+mod containers;
+mod download;
+mod encryption;
+mod fetch;
+mod files;
+mod first_login;
+mod hidden;
+mod ledger;
+mod listing;
+mod order;
+mod patterns;
+mod spool;
+mod walk;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, Source};
+use zoneward_model::sources::workloads::{Protocol, Workload};
+use zoneward_sectors::scan::walk::ExcludeFilter;
+use zoneward_targets::remote::{AddressError, RemoteAddress, RemoteFault};
+use zoneward_targets::{Credentials, Url};
+use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::util::paths::absolute;
+use zoneward_zone::{Zone, open_credentials, seal_credentials};
+
+use self::connections::RemoteConnections;
+use self::files::RemoteFiles;
+pub use self::hidden::HIDES;
+pub use self::ledger::{Unfinished, stuck_files};
+pub use self::patterns::{WINDOWS_CACHES, too_wide_excludes, usual_excludes};
+use crate::consent::admission::AdmissionChecks;
+use crate::excludes::own::stores;
+use crate::facts::{SourceFacts, SourceNature};
+use crate::kind::{Cleaning, CleaningDepth, LeavingSources, SourceKind};
+use crate::kinds::bucket::{excludes, seal_id};
+use crate::kinds::shared::tool::WaitLimits;
+use crate::preparation::begin_workload;
+use crate::ready::ReadySource;
+use crate::survey::Survey;
+use crate::{Pass, PassPurpose, ReadingDevice, files_of};
+
+/// The note of a backup whose computer fell asleep.
+pub const CUT: &str = "it stopped answering. What has come is stored, and the next backup fetches the rest";
+
+pub fn parse(protocol: Protocol, from: &str) -> Result<RemoteAddress, AddressError> {
+    match protocol {
+        Protocol::Smb => RemoteAddress::smb(from),
+        Protocol::Sftp => RemoteAddress::sftp(from),
+        Protocol::Rclone => RemoteAddress::rclone(from),
+    }
+}
+
+/// `None` for a source of another kind, or with a wrong address.
+pub fn address_of(source: &Source) -> Option<RemoteAddress> {
+    let Workload::Remote(protocol) = source.workload()? else { return None };
+    parse(protocol, source.reading.from.as_deref()?).ok()
+}
+
+/// Credentials are bound to their address, so that nobody can have them sent elsewhere.
+fn seal_text(source: &Source) -> String {
+    format!("{}://{}", source.kind_name(), source.reading.from.as_deref().unwrap_or_default())
+}
+
+pub fn seal(zone: &Zone, source: &Source, credentials: &Credentials) -> String {
+    seal_credentials(zone.keys(), seal_id(&seal_text(source)), credentials)
+}
+
+/// The login of a source. `None` if it has none for its address.
+pub fn login(zone: &Zone, source: &Source) -> Option<Credentials> {
+    open_credentials(zone.keys(), seal_id(&seal_text(source)), source.reading.credentials.as_ref()?).ok()
+}
+
+fn unfit(source: &Source, why: impl Into<Text>) -> ZoneError {
+    WorkloadError::Unfit(why.into()).of(&source.path)
+}
+
+/// Logs in, and lists the top folder. Gives the warnings about that server, and remembers whether it encrypts.
+pub fn try_source(
+    home: &Path,
+    source: &Source,
+    credentials: Credentials,
+    stop: &Arc<AtomicBool>,
+) -> Result<Vec<Text>, ZoneError> {
+    let Some(address) = address_of(source) else { return Ok(Vec::new()) };
+    let credentials = encryption::requiring(home, &address, credentials)?;
+    let line = RemoteConnections::new(address.clone(), credentials, stop).map_err(|e| e.of(&source.path))?;
+    let warnings = try_line(&line, first_login::protocol_of(&address)).map_err(|e| e.of(&source.path))?;
+    encryption::remember(home, &address, &line)?;
+    Ok(warnings)
+}
+
+fn try_line(line: &RemoteConnections, protocol: Protocol) -> Result<Vec<Text>, WorkloadError> {
+    let warnings = first_login::log_in(line, protocol)?;
+    line.wait(&line.list(Vec::new())).map_err(|fault| refusal(line, fault))?;
+    Ok(warnings)
+}
+
+/// Why nothing of a source can be read.
+fn refusal(line: &RemoteConnections, fault: RemoteFault) -> WorkloadError {
+    match fault {
+        _ if line.is_stopped() => WorkloadError::Stopped,
+        RemoteFault::Silent(_) => WorkloadError::Asleep(fault.to_string()),
+        RemoteFault::Refused(why) => WorkloadError::Failed(why),
+        fault => WorkloadError::Failed(t!("its folder cannot be listed: {fault}")),
+    }
+}
+
+/// Whether a source would store a target's files, or lies among them.
+pub fn overlaps(source: &Source, target: &Url) -> bool {
+    let Some(RemoteAddress::Rclone(own)) = address_of(source) else { return false };
+    let Url::Rclone(target) = target else { return false };
+    let holds = |path: &str| path.is_empty() || !is_excluded(source, path.as_bytes(), true);
+    target.path_to(&own).is_some() || own.path_to(target).is_some_and(|path| holds(&path))
+}
+
+/// Whether the source's patterns leave out a path, or a folder above it.
+pub fn is_excluded(source: &Source, path: &[u8], is_dir: bool) -> bool {
+    let Ok(fits) = filter(source) else { return false };
+    fits(path, is_dir) || (0..path.len()).any(|end| path[end] == b'/' && fits(&path[..end], true))
+}
+
+fn filter(source: &Source) -> Result<ExcludeFilter, WorkloadError> {
+    let patterns = excludes(source)?;
+    let top = source.path.clone();
+    Ok(Arc::new(move |path, is_dir| !patterns.is_empty() && patterns.matches(path, &absolute(&top, path), is_dir)))
+}
+
+/// Also leaves out the zone's own backups, by whatever way the source leads to a target.
+fn without_backups(zone: &Zone, excludes: ExcludeFilter) -> ExcludeFilter {
+    let stores = stores(zone);
+    Arc::new(move |path, is_dir| {
+        (is_dir && path.rsplit(|byte| *byte == b'/').next().is_some_and(|name| stores.contains(name)))
+            || excludes(path, is_dir)
+    })
+}
+
+fn remove_unused(here: ReadingDevice<'_>) -> Vec<ZoneError> {
+    Vec::from_iter(ledger::remove_unused(here).err().map(ZoneError::from))
+}
+
+pub(crate) struct RemoteKind;
+
+impl AdmissionChecks for RemoteKind {
+    fn check(&self, here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
+        let met = here.state.targets.values().find(|t| t.url.parse().is_ok_and(|url| overlaps(source, &url)));
+        met.map_or(Ok(()), |target| {
+            Err(unfit(source, t!("it overlaps the target {}. Exclude that folder, or name another one", target.name)))
+        })
+    }
+}
+
+impl SourceKind for RemoteKind {
+    /// A computer may sleep, and a login can lock an account. So only a drive is tried.
+    fn probe(&self, _: &Path, source: &Source, patience: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
+        if let Some(drive @ RemoteAddress::Rclone(_)) = address_of(source) {
+            try_line(&RemoteConnections::new(drive, Credentials::default(), &patience.stop)?, Protocol::Rclone)?;
+        }
+        Ok(Vec::new())
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<ReadySource, ZoneError> {
+        let address = address_of(source).ok_or_else(|| unfit(source, "its address cannot be used"))?;
+        let open = |sealed: &String| open_credentials(pass.zone.keys(), seal_id(&seal_text(source)), sealed);
+        let credentials = source.reading.credentials.as_ref().map(open).transpose();
+        let credentials = credentials.map_err(|_| unfit(source, "its credentials were given for another address"))?;
+        let home = pass.zone.home.dir();
+        let credentials = encryption::requiring(home, &address, credentials.unwrap_or_default())?;
+        let prepared = begin_workload(pass, source)?;
+        let line = RemoteConnections::new(address.clone(), credentials, pass.stop).map_err(|e| e.of(&source.path))?;
+        if pass.purpose == PassPurpose::Backup {
+            encryption::remember(home, &address, &line)?;
+        }
+        let excludes = without_backups(pass.zone, filter(source).map_err(|e| e.of(&source.path))?);
+        Ok(Box::new(RemoteFiles::new(pass, source, prepared, line, excludes)))
+    }
+
+    fn nature(&self, _: &Source) -> SourceNature {
+        SourceNature::Files
+    }
+
+    fn stored_facts(&self, zone: &Zone, _: &Checkpoint, source: &Source) -> Result<Option<SourceFacts>, ZoneError> {
+        let mut facts = SourceFacts::default();
+        facts.add("", "", Some(files_of(zone.state(), source.id)), None);
+        Ok(Some(facts))
+    }
+
+    fn check_place(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+        let counts = &scan.scanned.counts;
+        // A full backup has no base, and finds nothing gone.
+        let had_files = counts.gone > 0 || (counts.unread == 0 && files_of(zone.state(), source.id) > 0);
+        match counts.files == 0 && had_files {
+            true => Err(WorkloadError::Empty("it had files to store, and has none now").of(&source.path)),
+            false => Ok(()),
+        }
+    }
+
+    fn clean_up(&self, cleaning: Cleaning<'_>) -> Vec<ZoneError> {
+        match cleaning.here {
+            Some(here) if cleaning.depth >= CleaningDepth::Servers => remove_unused(here),
+            _ => Vec::new(),
+        }
+    }
+
+    fn release(&self, leaving: LeavingSources<'_>) -> Vec<ZoneError> {
+        match leaving {
+            LeavingSources::Source(here, _) => remove_unused(here),
+            LeavingSources::Device(..) => Vec::new(),
+        }
+    }
+}

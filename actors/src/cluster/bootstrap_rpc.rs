@@ -1,0 +1,214 @@
+//! Links exist only between members that know each other's key and latest start. A node that missed a join, or that
+//! runs on an old copy of its disk, cannot link at all. The *door* is the one way to ask questions without a link.
+//!
+//! This file passes such *knocks* to the consensus, and knocks itself when its dials are refused. It also keeps
+//! `known.json` and the mark of a fork up to date. A node that learns that its store is old must stop, and refetch the
+//! state at its next start.
+
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, timeout};
+use tracing::{debug, error, info};
+use zoneward_base::message::Text;
+use zoneward_consensus::raft::{BootstrapPeer, BootstrapResponse, Knock, Peer};
+use zoneward_sectors::ids::NodeId;
+use zoneward_transport::{BootstrapHandler, BoxFuture, CallError, CallRefusal, CallRetry, Endpoint};
+use zoneward_zone::home::{HomeError, files, io_at};
+use zoneward_zone::util::log;
+
+use super::{Cluster, ClusterParts, LOOK_MS, nap, peers};
+use crate::cluster::known_zone::KnownZone;
+use crate::cluster::resync;
+use crate::handler::{alive, question};
+
+/// The pause between two knocks at a node that refuses this one's key.
+const KNOCK_EVERY: Duration = Duration::from_secs(2);
+/// The pause between two checks whether `known.json` is still right.
+const KEEP_EVERY: Duration = Duration::from_millis(500);
+
+/// A second machine counts as running for this long after its last knock.
+const DOUBLED_FOR: Duration = resync::DOUBLED_EVERY.saturating_mul(3);
+
+/// This node's door.
+pub(super) struct BootstrapService(pub Weak<ClusterParts>);
+
+impl BootstrapHandler for BootstrapService {
+    fn hears_strangers(&self) -> bool {
+        self.0.upgrade().is_some_and(|p| p.consensus.hears_strangers())
+    }
+
+    fn answer(
+        &self,
+        visitor: zoneward_transport::Visitor,
+        body: Vec<u8>,
+    ) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
+        Box::pin(async move {
+            let p = alive(&self.0)?;
+            let knock = question::<Knock>(&body, "the question at the door")?;
+            let peer = Peer { address: visitor.from.to_string(), public_key: STANDARD.encode(visitor.key) };
+            let knocking = BootstrapPeer { peer, member: visitor.member };
+            let answer = if let Some(member) = p.consensus.member_at_door(&knocking)
+                && let Some(answer) = p.answer_upgrade(member, &knock).await
+            {
+                answer
+            } else {
+                p.consensus.answer_door(knocking, knock, p.stamp()).await
+            };
+            match (&answer, visitor.member) {
+                (BootstrapResponse::Welcome, None) => {
+                    info!(at = %visitor.from, "a node that joined meanwhile is let in")
+                }
+                (BootstrapResponse::Offer(_), Some(id)) => {
+                    info!(node = p.consensus.view().label(id), "a node refetches the state")
+                }
+                (BootstrapResponse::Doubled, Some(id)) if p.doubled.lock().insert(id, Instant::now()).is_none() => {
+                    error!(node = p.consensus.view().label(id), at = %visitor.from, "a second machine runs as this node");
+                }
+                _ => {}
+            }
+            serde_json::to_vec(&answer).map_err(|e| CallRefusal::new(CallRetry::Never, Text::of(&e)))
+        })
+    }
+}
+
+/// Asks at the door of a node. An answer that this release cannot read means that it should ask again.
+pub(crate) async fn knock(endpoint: &Endpoint, node: NodeId, knock: &Knock) -> Result<BootstrapResponse, CallError> {
+    let answer = endpoint.knock(node, &serde_json::to_vec(knock).unwrap_or_default()).await?;
+    Ok(serde_json::from_slice(&answer).unwrap_or(BootstrapResponse::Later))
+}
+
+/// Acts on members that refuse this node, until it stops. One that does not know its key is shown the roster. One that
+/// has seen a later start proves that this store is an old copy.
+pub(super) async fn watch_refusals(parts: Weak<ClusterParts>) {
+    let mut knocks: BTreeMap<NodeId, (Instant, JoinHandle<()>)> = BTreeMap::new();
+    while let Some(p) = parts.upgrade() {
+        knocks.retain(|_, (begun, task)| !task.is_finished() || begun.elapsed() < KNOCK_EVERY);
+        for id in p.consensus.known().into_keys().filter(|id| *id != p.me) {
+            let Some(failure) = p.endpoint.hints(id).failure else { continue };
+            if failure.start_refused() {
+                p.consensus.doubt_store();
+            } else if failure.key_refused()
+                && !knocks.contains_key(&id)
+                && let Some(introduction) = p.consensus.introduction()
+            {
+                let endpoint = p.endpoint.clone();
+                let task = tokio::spawn(async move {
+                    let answer = knock(&endpoint, id, &introduction).await;
+                    debug!(node = %id, ?answer, "knocked");
+                });
+                knocks.insert(id, (Instant::now(), task));
+            }
+        }
+        nap(p, Duration::from_millis(LOOK_MS)).await;
+    }
+}
+
+/// Keeps `known.json` and the mark of a fork right, until the node stops.
+pub(super) async fn keep_known(parts: Weak<ClusterParts>) {
+    while let Some(p) = parts.upgrade() {
+        let doze = p.consensus.doze();
+        if let Ok(written) = tokio::task::spawn_blocking(move || p.write_known()).await {
+            log::dropped("note the zone's devices", written);
+        }
+        doze.nap(KEEP_EVERY).await;
+    }
+}
+
+impl ClusterParts {
+    /// Asks the others whether this start's number is new, unless one has said so. A copy of a running node may have
+    /// the same number as its original, and links cannot tell the two apart. False if this node gives up its store.
+    pub(super) async fn check_start(&self) -> bool {
+        let mut unchecked = self.unchecked_start.lock().await;
+        if let Some(incarnation) = *unchecked {
+            let mut asked = JoinSet::new();
+            for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {
+                let endpoint = self.endpoint.clone();
+                asked.spawn(
+                    async move { timeout(KNOCK_EVERY, knock(&endpoint, id, &Knock::Start { incarnation })).await },
+                );
+            }
+            while let Some(answer) = asked.join_next().await {
+                match answer {
+                    Ok(Ok(Ok(BootstrapResponse::Counted))) => self.consensus.doubt_store(),
+                    Ok(Ok(Ok(BootstrapResponse::Welcome))) => {}
+                    _ => continue,
+                }
+                *unchecked = None;
+                break;
+            }
+        }
+        !self.consensus.has_forgotten()
+    }
+
+    fn write_known(&self) -> Result<(), HomeError> {
+        let mut written = self.known.lock();
+        let view = self.consensus.view();
+        let mut members = peers::with_keys(self.consensus.known(), &view);
+        // A state that is abandoned may have old addresses.
+        if self.consensus.has_forgotten() {
+            for (id, peer) in &mut members {
+                let hints = self.endpoint.hints(*id);
+                if hints.names.is_empty()
+                    && let Some(address) = hints.addresses.first()
+                {
+                    peer.address = address.to_string();
+                }
+            }
+        }
+        if let Some(known) = KnownZone::of(&view, self.me, members)
+            && written.as_ref() != Some(&known)
+        {
+            KnownZone::file(&self.home).store(&known)?;
+            *written = Some(known);
+        }
+        let mark = files::FORKED.path(&self.home);
+        match (self.consensus.is_forked(), mark.exists()) {
+            (true, false) => files::FORKED.write(&self.home, b""),
+            (false, true) => zoneward_sectors::fsx::remove_file(&mark).map_err(io_at("remove", &mark)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Cluster {
+    /// The members of which a second machine has knocked here lately.
+    pub(crate) fn doubled(&self) -> Vec<NodeId> {
+        let mut doubled = self.parts.doubled.lock();
+        doubled.retain(|_, at| at.elapsed() < DOUBLED_FOR);
+        doubled.keys().copied().collect()
+    }
+
+    /// True if this node may announce its start. Nobody is asked afterwards, because the zone will know the number.
+    pub(crate) fn may_announce_start(&self) -> bool {
+        self.block(async {
+            let is_new = self.parts.check_start().await;
+            *self.parts.unchecked_start.lock().await = None;
+            is_new
+        })
+    }
+
+    /// Records that the zone knows a later start of this node than this one. True if the node will refetch its state.
+    pub(crate) fn doubt_store(&self) -> bool {
+        self.parts.consensus.doubt_store();
+        self.parts.consensus.has_forgotten()
+    }
+
+    /// True if this node's store is older than it was. The state directory then has a note of that, and the node must
+    /// stop: its next start refetches the state.
+    pub fn gives_up_store(&self) -> Result<bool, HomeError> {
+        if !self.parts.consensus.has_forgotten() {
+            return Ok(false);
+        }
+        self.parts.write_known()?;
+        if self.parts.consensus.yields() {
+            zoneward_backup::heads::offline_import::put_aside(&self.parts.home, &self.view())?;
+        }
+        resync::begin(&self.parts.home)?;
+        Ok(true)
+    }
+}

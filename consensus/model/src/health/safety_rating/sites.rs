@@ -1,0 +1,67 @@
+//! A zone may span several houses, and a fire takes all that is in one of them. This module says which houses a source
+//! or a target is in. In doubt it counts as being in each possible house, so that no level is too good.
+
+use std::collections::BTreeSet;
+
+use zoneward_base::ids::NodeId;
+
+use super::places::{AllFindings, KnownLocation, PlaceDistance};
+use crate::planning::failure_domains::is_site_domain;
+use crate::records::{Source, State, TargetRecord};
+
+/// The domain of some devices; `None` is the zone's site.
+pub(super) type House<'a> = Option<&'a str>;
+
+/// The site, and each house that has a device.
+pub(super) fn all(state: &State) -> BTreeSet<House<'_>> {
+    state.nodes.values().map(|n| n.domain.as_deref()).chain([None]).collect()
+}
+
+/// The houses of some nodes; all houses if there is no such node.
+fn of_nodes<'a>(state: &'a State, nodes: &BTreeSet<NodeId>) -> BTreeSet<House<'a>> {
+    let found: BTreeSet<_> = nodes.iter().filter_map(|id| state.nodes.get(id)).map(|n| n.domain.as_deref()).collect();
+    if found.is_empty() { all(state) } else { found }
+}
+
+pub(super) fn of_source<'a>(state: &'a State, found: &AllFindings, source: &Source) -> BTreeSet<House<'a>> {
+    let mut devices = KnownLocation::of_source(state, found, source).nodes;
+    if devices.is_empty() {
+        devices.extend(&source.nodes);
+    }
+    of_nodes(state, &devices)
+}
+
+pub(super) fn of_target<'a>(
+    state: &'a State,
+    found: &AllFindings,
+    target: &'a TargetRecord,
+    place: &KnownLocation,
+) -> BTreeSet<House<'a>> {
+    let is_declared_on_site = target.domain.as_deref().is_some_and(is_site_domain);
+    let mut houses: BTreeSet<House<'a>> = match place.distance {
+        PlaceDistance::Elsewhere => match target.domain.as_deref() {
+            Some(domain) => BTreeSet::from([Some(domain)]),
+            None => BTreeSet::new(),
+        },
+        PlaceDistance::Device => of_nodes(state, &place.nodes),
+        _ if is_declared_on_site => BTreeSet::new(),
+        PlaceDistance::Site | PlaceDistance::Unknown => of_nodes(state, &nodes_near(found, target)),
+    };
+    if is_declared_on_site {
+        houses.insert(None);
+    }
+    houses
+}
+
+/// The nodes that found a target on their own site.
+fn nodes_near(found: &AllFindings, target: &TargetRecord) -> BTreeSet<NodeId> {
+    let mut near = BTreeSet::new();
+    for (node, findings) in found {
+        if let Some(spot) = findings.of_target(target)
+            && spot.distance == PlaceDistance::Site
+        {
+            near.insert(*node);
+        }
+    }
+    near
+}

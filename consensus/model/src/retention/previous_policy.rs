@@ -1,0 +1,113 @@
+//! Anybody at a device can set rules that keep fewer backups, and so can an intruder (decision 0391).
+//!
+//! So the settings from before such a change stay in force for 30 days of trusted time, beside the new ones. The same
+//! holds for the time that moments are kept, and for a tag that kept a checkpoint. Only the owner's signature ends such
+//! a wait sooner. No later change shortens the wait of an earlier one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, Digest};
+
+use crate::commands::edit_conflicts::{digest, of_retention};
+use crate::records::State;
+use crate::retention::retention_policy::RetentionPolicy;
+use crate::sources::continuous::FOLD;
+
+pub const WAIT_MS: u64 = 30 * 24 * 3_600_000;
+/// The tag by which the zone's own rules keep a checkpoint that a person took back from them.
+pub const UNDELETED: &str = "undeleted";
+/// The tag of a backup that the zone began by itself, to store lost content again.
+pub const REPAIR: &str = "zoneward-repair";
+/// The most former rules that are kept. Each costs a pass over all checkpoints. With more, every backup is kept.
+pub(crate) const RULES_MAX: usize = 4;
+
+/// A former setting, and the trusted time at which it stops counting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviousSetting<T> {
+    pub value: T,
+    pub until_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PreviousPolicy {
+    /// Oldest first. `None` keeps every backup.
+    pub rules: Vec<PreviousSetting<Option<RetentionPolicy>>>,
+    pub moments_s: Option<PreviousSetting<u32>>,
+    /// Checkpoints that have lost a tag which kept them, and the trusted time until which they stay.
+    pub untagged: BTreeMap<CheckpointId, u64>,
+}
+
+/// The changes that one signature confirms. The owner may not know of the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ConfirmedChanges {
+    pub rules: bool,
+    pub moments: bool,
+    pub untagged: BTreeSet<CheckpointId>,
+}
+
+impl ConfirmedChanges {
+    /// The hash that the owner signs. It covers the settings, so it confirms no change that came in between.
+    pub fn digest(&self, policy: &crate::records::policy::Policy) -> Digest {
+        digest(&("confirmed", self, of_retention(policy)))
+    }
+}
+
+impl PreviousPolicy {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether this signature would end a wait.
+    pub fn waits_for(&self, confirmed: &ConfirmedChanges) -> bool {
+        (confirmed.rules && !self.rules.is_empty())
+            || (confirmed.moments && self.moments_s.is_some())
+            || confirmed.untagged.iter().any(|id| self.untagged.contains_key(id))
+    }
+}
+
+/// Whether the `new` rules may let a backup go that the `old` ones keep.
+pub fn is_shorter(new: Option<&RetentionPolicy>, old: Option<&RetentionPolicy>) -> bool {
+    let Some(new) = new else { return false };
+    let Some(RetentionPolicy { last, hourly, daily, weekly, monthly, yearly, within_s, tags }) = old else {
+        return true;
+    };
+    new.last < *last
+        || new.hourly < *hourly
+        || new.daily < *daily
+        || new.weekly < *weekly
+        || new.monthly < *monthly
+        || new.yearly < *yearly
+        || new.within_s < *within_s
+        || !new.tags.is_superset(tags)
+}
+
+impl State {
+    /// The seconds for which moments stay: the setting, or a longer one that still counts.
+    pub fn moments_stay_s(&self) -> u32 {
+        match &self.policy.former.moments_s {
+            Some(former) => former.value.max(self.keep_moments_s()),
+            None => self.keep_moments_s(),
+        }
+    }
+
+    /// Whether some rules may let a checkpoint go sooner with these tags.
+    pub fn loses_kept_tag(&self, id: CheckpointId, tags: &BTreeSet<String>) -> bool {
+        let Some(checkpoint) = self.checkpoints.get(&id) else { return false };
+        // The zone tags its folds and repairs as they begin. They go first, and mere folds go even without rules.
+        let gets_own_tag = tags.difference(&checkpoint.tags).any(|tag| tag == FOLD || tag == REPAIR);
+        let has_only_fold_tag = tags.iter().eq([FOLD]);
+        let becomes_mere_fold = self.policy.retention.is_none() && has_only_fold_tag && *tags != checkpoint.tags;
+        if checkpoint.is_complete() && (gets_own_tag || becomes_mere_fold) {
+            return true;
+        }
+        let keeps = |rules: &RetentionPolicy, tags: &BTreeSet<String>| {
+            tags.contains(UNDELETED) || !tags.is_disjoint(&rules.tags)
+        };
+        let former = self.policy.former.rules.iter().flat_map(|former| &former.value);
+        let mut in_force = self.policy.retention.iter().chain(former);
+        in_force.any(|rules| keeps(rules, &checkpoint.tags) && !keeps(rules, tags))
+    }
+}

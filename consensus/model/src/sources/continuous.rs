@@ -1,0 +1,199 @@
+//! A continuous source is saved within seconds of each change. That is far too often for the raft log, so these
+//! *moments* go to a journal, and the state records only their outline.
+//!
+//! A [`MomentBase`] is a backup that moments build on. A *run* is the series of moments that one device recorded on one
+//! base. A [`SourceFold`] holds the moments that a checkpoint has taken over from journals. A moment cannot be restored
+//! without its base, so retention must keep the checkpoints that [`State::for_moments`] names.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, LayerId, NodeId, SourceId};
+
+use crate::records::{Checkpoint, Source, State, Task};
+use crate::sources::workloads::{DatabaseFamily, Workload};
+
+/// The tag of a backup that a device began by itself, to empty its journal.
+pub const FOLD: &str = "zoneward-fold";
+/// The default retention of moments, in seconds: a week.
+pub const KEEP_S: u32 = 7 * 24 * 3600;
+/// The range of that setting. The state has a checkpoint for each hour of it.
+pub const KEEP_RANGE_S: std::ops::RangeInclusive<u32> = 3600..=90 * 24 * 3600;
+/// The most spans in one fold.
+pub const SPANS_MAX: usize = 1000;
+
+/// An unbroken stretch of time, with both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TimeSpan {
+    pub from_ms: u64,
+    pub until_ms: u64,
+}
+
+impl TimeSpan {
+    pub fn holds(self, ms: u64) -> bool {
+        (self.from_ms..=self.until_ms).contains(&ms)
+    }
+}
+
+/// The mark of a task that moments can build on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MomentBase {
+    /// The checkpoint that read the source. Later ones that carry the task keep this name.
+    pub id: CheckpointId,
+    /// The device that read it. Only its moments count.
+    pub node: NodeId,
+    /// When the reading began, by that device's clock.
+    pub read_ms: u64,
+    /// The times that a database's stored log covers. Its start names the history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<TimeSpan>,
+    /// Set if it is a moment that another device has taken from a journal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken: Option<RunEnd>,
+}
+
+/// A place in a run. Its writer may go on from there, with any clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunEnd {
+    pub base: CheckpointId,
+    pub rank: u64,
+    /// The number of the next moment.
+    pub next: u32,
+}
+
+impl MomentBase {
+    /// Whether a run of this base's device, on an older base, has gone beyond this one.
+    pub fn is_behind(&self, run: &FoldedRun) -> bool {
+        match self.taken {
+            Some(end) if end.base == run.base => (run.rank, run.next) > (end.rank, end.next),
+            _ => run.changed_ms > self.end_ms(),
+        }
+    }
+
+    /// The time up to which the base has all changes.
+    pub fn end_ms(&self) -> u64 {
+        match self.log {
+            Some(log) => log.until_ms,
+            None => self.read_ms,
+        }
+    }
+}
+
+/// The moments of one source that a checkpoint has taken over from journals.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceFold {
+    pub source: SourceId,
+    /// The catalog of the moments (`docs/dev/journal.md`).
+    pub layers: Vec<LayerId>,
+    pub runs: Vec<FoldedRun>,
+}
+
+/// Consecutive moments of one run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoldedRun {
+    pub run: LayerId,
+    pub base: CheckpointId,
+    /// The order among the runs of its base.
+    pub rank: u64,
+    /// The numbers of the first moment, and of the one after the last.
+    pub first: u32,
+    pub next: u32,
+    /// The id of the last moment.
+    pub last: LayerId,
+    /// The time of the last moment that changed anything; 0 if none did.
+    pub changed_ms: u64,
+    pub spans: Vec<TimeSpan>,
+}
+
+/// The steps of a packer that reads a continuous source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum ContinuousStep {
+    /// Begins the catalog of a fold.
+    OpenFold { layer: LayerId },
+    /// That catalog is sealed, and holds these moments.
+    Folded { layer: LayerId, runs: Vec<FoldedRun> },
+    /// Makes the task a [`MomentBase`].
+    Read { read_ms: u64, log: Option<TimeSpan> },
+}
+
+impl Source {
+    /// Whether its changes can be journaled. The zone can read a journal, so that cannot hold a write-only source.
+    pub fn can_be_continuous(&self) -> bool {
+        !self.write_only
+            && matches!(
+                self.workload(),
+                None | Some(Workload::Database(DatabaseFamily::Postgres | DatabaseFamily::Mariadb))
+            )
+    }
+}
+
+impl Checkpoint {
+    /// All its catalogs: those of its tasks, then those of its folds.
+    pub fn chains(&self) -> impl Iterator<Item = (SourceId, &Vec<LayerId>)> {
+        let folds = self.folds.iter().map(|fold| (fold.source, &fold.layers));
+        self.tasks.iter().map(|task| (task.source, &task.layers)).chain(folds).filter(|(_, chain)| !chain.is_empty())
+    }
+}
+
+impl State {
+    pub fn keep_moments_s(&self) -> u32 {
+        self.policy.keep_moments_s.unwrap_or(KEEP_S)
+    }
+
+    /// Whether any source is continuous, or was so in a kept checkpoint.
+    pub fn has_moments(&self) -> bool {
+        self.sources.values().any(|source| source.continuous) || self.has_base()
+    }
+
+    /// The bases of a source, oldest first, each in the first checkpoint that still holds it.
+    pub fn bases(&self, source: SourceId) -> Vec<(&Checkpoint, &Task, MomentBase)> {
+        let mut bases = Vec::new();
+        if !self.has_base() {
+            return bases;
+        }
+        let mut seen = BTreeSet::new();
+        for checkpoint in self.history() {
+            let Some(task) = checkpoint.task(source) else { continue };
+            let Some(base) = task.base.as_deref() else { continue };
+            if seen.insert(base.id) {
+                bases.push((checkpoint, task, *base));
+            }
+        }
+        bases
+    }
+
+    /// The checkpoints without which a moment would be lost that is within its retention, or waits in a journal.
+    pub fn for_moments(&self) -> BTreeSet<CheckpointId> {
+        let now_ms = self.credit_ms();
+        let keep_ms = u64::from(self.moments_stay_s()) * 1000;
+        let mut kept = self.under_journals();
+        // For each source: its latest base so far, if it has one, and the first checkpoint with that base.
+        let mut latest: BTreeMap<SourceId, (Option<CheckpointId>, CheckpointId)> = BTreeMap::new();
+        for checkpoint in self.history().filter(|c| c.forgotten.is_none()) {
+            let is_recent = now_ms.saturating_sub(checkpoint.credit_ms) <= keep_ms;
+            if is_recent && !checkpoint.folds.is_empty() {
+                kept.insert(checkpoint.id);
+            }
+            for task in &checkpoint.tasks {
+                let base = task.base.as_ref().map(|base| base.id);
+                let is_same_base = latest.get(&task.source).is_some_and(|(known, _)| *known == base);
+                if is_same_base {
+                    continue;
+                }
+                let previous = latest.insert(task.source, (base, checkpoint.id));
+                if !is_recent {
+                    continue;
+                }
+                // The moments up to this checkpoint build on the previous base, however old that is.
+                if let Some((Some(_), previous_holder)) = previous {
+                    kept.insert(previous_holder);
+                }
+                if base.is_some() {
+                    kept.insert(checkpoint.id);
+                }
+            }
+        }
+        kept
+    }
+}

@@ -1,0 +1,58 @@
+//! Decides how often a node reads the note with the members' addresses on its targets: only while it misses a member.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use zoneward_base::ids::NodeId;
+use zoneward_model::planted::{Bug, planted};
+use zoneward_model::records::MemberState;
+
+use super::{Consensus, RaftRole};
+
+/// The first visit comes this long after a member's link has ended. The other hints cost nothing, so they go first.
+const MISSED: Duration = Duration::from_secs(5);
+/// Visits are frequent for this long after a change. Later they are rarer, because each may cost money.
+const EAGER: Duration = Duration::from_secs(60);
+const PAUSE_EAGER: Duration = Duration::from_secs(3);
+/// A device that wakes up needs 15 s to give up its links and leave its address. It must be found within 30 s.
+const PAUSE: Duration = Duration::from_secs(10);
+/// A follower gets new addresses from its leader.
+const PAUSE_OF_FOLLOWER: Duration = Duration::from_secs(60);
+/// After so long without a change, a leader visits as rarely as a follower.
+const CALM: Duration = Duration::from_secs(15 * 60);
+/// After so long, the device is off for the night or on a trip. A bucket would bill each visit.
+const GONE: Duration = Duration::from_secs(3600);
+const PAUSE_GONE: Duration = Duration::from_secs(15 * 60);
+
+/// The pace of one node's visits.
+#[derive(Debug, Default)]
+pub struct AddressPollPace {
+    /// Since when each member has had no link.
+    missed: BTreeMap<NodeId, Instant>,
+    moved: Option<Instant>,
+}
+
+impl AddressPollPace {
+    /// Records that this node's addresses have changed.
+    pub fn moved(&mut self) {
+        self.moved = Some(Instant::now());
+    }
+
+    /// The pause between two visits to a target. `None` if nobody is missed.
+    pub fn pause(&mut self, node: &Consensus, is_linked: impl Fn(NodeId) -> bool) -> Option<Duration> {
+        let view = node.view();
+        let led = node.takes_part();
+        let given_up = |id: &NodeId| led && view.nodes.get(id).is_some_and(|n| n.standing == MemberState::Faulty);
+        let missed = node.known().into_keys().filter(|id| *id != node.node() && !is_linked(*id) && !given_up(id));
+        self.missed = missed.map(|id| (id, self.missed.get(&id).copied().unwrap_or_else(Instant::now))).collect();
+        let changed = self.missed.values().chain(&self.moved).map(Instant::elapsed).min()?;
+        let follows = led && (node.role() != RaftRole::Leader || planted(Bug::NoteReadRarely));
+        self.missed.values().any(|since| since.elapsed() >= MISSED).then_some(match changed {
+            _ if changed < EAGER => PAUSE_EAGER,
+            _ if changed < CALM && !follows => PAUSE,
+            _ if changed < GONE => PAUSE_OF_FOLLOWER,
+            _ => PAUSE_GONE,
+        })
+    }
+}

@@ -1,0 +1,137 @@
+//! The door: where a node asks that can have no link. It is a newcomer that this node has not heard of (decision 0135),
+//! or a member that has lost its state (decision 0136). The transport proves the visitor's key.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::NodeId;
+use zoneward_model::membership::roster::Roster;
+use zoneward_model::records::State;
+
+use super::node::Consensus;
+use super::upgrade::{UpgradeObstacle, UpgradeStatus};
+use super::wire::Base64Bytes;
+use crate::raft_types::{LogId, Peer, SnapshotMeta};
+
+/// Somebody who knocks.
+#[derive(Clone, Debug)]
+pub struct BootstrapPeer {
+    /// The key that was proved, and the address of the knock.
+    pub peer: Peer,
+    /// The node that has this key in the membership.
+    pub member: Option<NodeId>,
+}
+
+/// A question at the door.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Knock {
+    /// Asks to be let in, by a roster that has the visitor. `generation` is that of the visitor's zone.
+    Meet { roster: Roster, generation: u32 },
+    /// Asks for a state that has all that the visitor may have forgotten. Its state directory has counted `starts`
+    /// starts.
+    Refetch { starts: u64 },
+    /// Asks whether the zone has had the visitor's start with this number already.
+    Start { incarnation: u64 },
+    /// Says that the visitor is a second machine of its node, and still runs.
+    Double,
+    /// Asks for a piece of the snapshot that was offered.
+    Read { snapshot: String, offset: u64 },
+    /// Asks where the node stands in an upgrade.
+    UpgradeStatus,
+    /// Asks the node with the newest log to carry out `zone upgrade`.
+    Upgrade { without_absent: bool },
+    /// Asks for the promise to wait for the visitor's store, whose log ends with `last`.
+    Promise { last: Option<LogId> },
+    /// Asks for a snapshot of all that the node has applied. The visitor has forgotten nothing.
+    Snapshot,
+}
+
+/// An answer at the door.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum BootstrapResponse {
+    Welcome,
+    /// The visitor does not belong to the zone, as far as this node knows.
+    Stranger,
+    /// A snapshot from after the visitor's question.
+    Offer(SnapshotMeta),
+    /// A machine with the visitor's key takes part in the zone.
+    Doubled,
+    /// Another process has used the number of the visitor's start.
+    Counted,
+    /// This node does not lead a majority.
+    NoLead {
+        members: BTreeMap<NodeId, Peer>,
+        /// False if the nodes that answer it are too few to choose a leader.
+        has_majority: bool,
+        /// The end of its log. A witness names none, because it cannot go on alone.
+        last: Option<LogId>,
+    },
+    /// Only the last piece of a snapshot is short.
+    Piece(Base64Bytes),
+    UpgradeStatus(UpgradeStatus),
+    /// The outcome of [`Knock::Upgrade`].
+    Upgrade(Result<(), UpgradeObstacle>),
+    /// The question should be asked again, from the beginning.
+    Later,
+}
+
+fn generation(state: &State) -> u32 {
+    state.zone.as_ref().map_or(0, |zone| zone.generation)
+}
+
+impl Consensus {
+    /// True if a stranger may knock. Without a roster it could prove nothing, and a leader knows all members.
+    pub fn hears_strangers(&self) -> bool {
+        self.0.storage.admission().has_roster() && !self.leads_majority()
+    }
+
+    pub(super) fn leads_majority(&self) -> bool {
+        self.must_lead().is_ok() && self.0.contacts.has_majority(self.0.me, &self.members_now())
+    }
+
+    /// The question with which this node meets one that refuses its key.
+    pub fn introduction(&self) -> Option<Knock> {
+        Some(Knock::Meet { roster: self.0.storage.admission().roster()?, generation: generation(&self.view()) })
+    }
+
+    /// The member that knocks. A newcomer counts as none until this node's own log has it.
+    pub fn member_at_door(&self, visitor: &BootstrapPeer) -> Option<NodeId> {
+        visitor.member.filter(|id| self.admits(*id) && self.view().nodes.contains_key(id))
+    }
+
+    /// Answers a visitor. `time_ms` is the time for a command.
+    pub async fn answer_door(&self, visitor: BootstrapPeer, knock: Knock, time_ms: u64) -> BootstrapResponse {
+        let member = self.member_at_door(&visitor);
+        match (knock, member) {
+            (Knock::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
+            (_, None) => BootstrapResponse::Stranger,
+            (Knock::Double, Some(_)) => BootstrapResponse::Doubled,
+            (Knock::Start { incarnation }, Some(node)) => match self.view().nodes.get(&node) {
+                Some(known) if known.incarnation >= incarnation => BootstrapResponse::Counted,
+                _ => BootstrapResponse::Welcome,
+            },
+            // The election of an upgrade needs the state directory, so the caller answers those questions.
+            (Knock::UpgradeStatus | Knock::Upgrade { .. } | Knock::Promise { .. }, Some(_)) => BootstrapResponse::Later,
+            (Knock::Snapshot, Some(_)) if self.0.waits_at.is_some() => BootstrapResponse::Later,
+            (Knock::Snapshot, Some(_)) => self.offer_applied().await,
+            (Knock::Refetch { starts }, Some(node)) => self.offer_state(node, starts, time_ms).await,
+            (Knock::Read { snapshot, offset }, Some(_)) => {
+                let piece = self.0.storage.snapshot_piece(snapshot, offset).await;
+                piece.map_or(BootstrapResponse::Later, |piece| BootstrapResponse::Piece(Base64Bytes(piece)))
+            }
+        }
+    }
+
+    fn meet(&self, visitor: Peer, roster: &Roster, theirs: u32) -> BootstrapResponse {
+        let state = self.view();
+        // Nodes that were abandoned may have gone on as a zone of their own.
+        if !self.hears_strangers() || theirs < generation(&state) {
+            return BootstrapResponse::Stranger;
+        }
+        self.0
+            .storage
+            .admission()
+            .meet(&state, self.0.me, visitor, roster)
+            .map_or(BootstrapResponse::Stranger, |_| BootstrapResponse::Welcome)
+    }
+}

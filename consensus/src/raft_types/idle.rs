@@ -1,0 +1,85 @@
+//! Lets the polling loops of an idle node sleep (decision 0436).
+//!
+//! A node has many loops that look for work several times a second. While it dozes, they all wait for one slow timer,
+//! or until something rouses the node. Only the election watchdog begins a doze. A missed event delays work by one
+//! period of that timer, so nothing may depend on being roused for its safety.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
+use zoneward_model::limits::{IDLE_MS, ROUSED_MS};
+
+/// Whether one node dozes.
+#[derive(Debug)]
+pub struct IdleTimer {
+    phase: Mutex<Phase>,
+    roused: Notify,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    RousedAt(Instant),
+    DozingSince(Instant),
+}
+
+impl Default for IdleTimer {
+    fn default() -> Self {
+        Self { phase: Mutex::new(Phase::RousedAt(Instant::now())), roused: Notify::new() }
+    }
+}
+
+impl IdleTimer {
+    pub fn is_on(&self) -> bool {
+        matches!(*self.phase.lock(), Phase::DozingSince(_))
+    }
+
+    /// Ends the doze, and keeps the next one off for a moment. Other nodes are not told.
+    pub fn rouse(&self) {
+        *self.phase.lock() = Phase::RousedAt(Instant::now());
+        self.roused.notify_waiters();
+    }
+
+    /// Begins or continues the doze. False if the node was roused a moment ago.
+    pub(crate) fn begin(&self) -> bool {
+        let mut phase = self.phase.lock();
+        if let Phase::RousedAt(at) = *phase {
+            if at.elapsed() < Duration::from_millis(ROUSED_MS) {
+                return false;
+            }
+            *phase = Phase::DozingSince(Instant::now());
+        }
+        true
+    }
+
+    /// Waits until the node is awake. It needs no runtime.
+    pub async fn ended(&self) {
+        let roused = self.roused.notified();
+        if self.is_on() {
+            roused.await;
+        }
+    }
+
+    /// The time until all loops look next; zero while the node is awake.
+    pub fn next_look(&self) -> Duration {
+        self.rest_of_period(IDLE_MS)
+    }
+
+    fn rest_of_period(&self, period_ms: u64) -> Duration {
+        let Phase::DozingSince(since) = *self.phase.lock() else { return Duration::ZERO };
+        Duration::from_millis(period_ms - since.elapsed().as_millis() as u64 % period_ms)
+    }
+
+    /// The pause of a polling loop: `pause`, or longer while the node dozes.
+    pub async fn nap(&self, pause: Duration) {
+        self.nap_until(Instant::now() + pause, IDLE_MS).await;
+    }
+
+    pub(crate) async fn nap_until(&self, earliest: Instant, period_ms: u64) {
+        if self.is_on() {
+            let _ = timeout(self.rest_of_period(period_ms), self.ended()).await;
+        }
+        sleep_until(earliest).await;
+    }
+}

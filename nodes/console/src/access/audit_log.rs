@@ -1,0 +1,140 @@
+//! `audit_log`: who did what in this device's console.
+
+use actix_web::get;
+use actix_web::web::Data;
+use maud::{Markup, html};
+use zoneward_http::api::Api;
+use zoneward_http::api::queries::people::{ENTRIES, audit_log, name_of};
+use zoneward_http::console_auth::audit_log::{AuditEntry, ConsoleAct};
+use zoneward_ops::text::units::utc_time;
+
+use crate::widgets::form::{Fields, exact};
+use crate::widgets::parts::{StatusColor, back, heading, name, state};
+use crate::{MenuEntry, Page, PageResult, Visit};
+
+#[get("/deeds")]
+pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
+    let skip = fields.text("skip").parse().unwrap_or(0);
+    v.show(&api, page(&v, &audit_log(&api, skip).await?, skip)).await
+}
+
+/// The files or the entry that an address of the console is about.
+pub fn object(api: &Api, address: &str) -> Option<String> {
+    let (path, query) = address.split_once('?').unwrap_or((address, ""));
+    let query = Fields::parse(query.as_bytes());
+    let mut parts = path.split(['/', '#']);
+    let prefix = exact(&query, "in").unwrap_or_default();
+    let paths: Vec<_> = query.all("path").map(|path| format!("{prefix}{}", String::from_utf8_lossy(path))).collect();
+    match parts.next()? {
+        // All thumbnails of a folder share one line.
+        "files" if path == "files/thumbnail" => {
+            exact(&query, "of").map(|file| crate::files::parted(&file).0.to_owned())
+        }
+        "files" => exact(&query, "of"),
+        "restores" => Some(paths.join(", ")),
+        "jobs" => Some(zoneward_http::api::actions::jobs::job(api, parts.next()?).ok()?.name),
+        kind => name_of(api, kind, parts.next()?),
+    }
+}
+
+/// The path of a page, with the name of its entry in the place of the id.
+pub fn page_name(api: &Api, path: &str) -> String {
+    let Some((kind, rest)) = path.split_once('/') else { return path.to_owned() };
+    let id = rest.split('/').next().unwrap_or_default();
+    match name_of(api, kind, id) {
+        Some(name) => format!("{kind}: {name}"),
+        None if id.bytes().all(|byte| byte.is_ascii_hexdigit()) => kind.to_owned(),
+        None => path.to_owned(),
+    }
+}
+
+fn act(v: &Visit, act: ConsoleAct) -> String {
+    match act {
+        ConsoleAct::SignIn => say!(v, "Sign-in"),
+        ConsoleAct::SignOut => say!(v, "Sign-out"),
+        ConsoleAct::Open => say!(v, "Opening a page"),
+        ConsoleAct::Download => say!(v, "Download"),
+        ConsoleAct::Preview => say!(v, "Preview"),
+        ConsoleAct::Restore => say!(v, "Restore"),
+        ConsoleAct::PutBack => say!(v, "Putting back"),
+        ConsoleAct::StopRestore => say!(v, "Stopping a restore"),
+        ConsoleAct::BackUp => say!(v, "Starting a backup"),
+        ConsoleAct::StopBackup => say!(v, "Stopping a backup"),
+        ConsoleAct::PutOff => say!(v, "Putting a reminder off"),
+        ConsoleAct::AddSource => say!(v, "Adding a source"),
+        ConsoleAct::ChangeSource => say!(v, "Changing a source"),
+        ConsoleAct::RemoveSource => say!(v, "Removing a source"),
+        ConsoleAct::AddTarget => say!(v, "Adding a target"),
+        ConsoleAct::TestTarget => say!(v, "Testing a target"),
+        ConsoleAct::ChangeTarget => say!(v, "Changing a target"),
+        ConsoleAct::RemoveTarget => say!(v, "Removing a target"),
+        ConsoleAct::ChangeDevice => say!(v, "Changing a device"),
+        ConsoleAct::ChangeSchedule => say!(v, "Changing when backups run"),
+        ConsoleAct::AddPerson => say!(v, "Adding a person"),
+        ConsoleAct::ChangePerson => say!(v, "Changing a person"),
+        ConsoleAct::RemovePerson => say!(v, "Removing a person"),
+        ConsoleAct::ChangePassword => say!(v, "Changing a password"),
+        ConsoleAct::ChangeRules => say!(v, "Changing which backups are kept"),
+        ConsoleAct::ChangeBackup => say!(v, "Keeping, labelling or deleting a backup"),
+        ConsoleAct::ChangeNotices => say!(v, "Changing who is warned"),
+        ConsoleAct::TestNotices => say!(v, "Sending a test"),
+        ConsoleAct::Check => say!(v, "Starting or stopping a check"),
+        ConsoleAct::ChangeChecks => say!(v, "Changing how often backups are checked"),
+        ConsoleAct::BeginJob => say!(v, "An undo, a drill, a copy or load of a database, or a change of a mirror"),
+        ConsoleAct::ThatWasMe => say!(v, "Answering an alarm with “That was me”"),
+        ConsoleAct::Pause => say!(v, "Pausing all transfers"),
+        ConsoleAct::Resume => say!(v, "Ending a pause"),
+        ConsoleAct::StopJob => say!(v, "Stopping work on a source"),
+        ConsoleAct::LetPhoneIn => say!(v, "Letting a phone in"),
+        ConsoleAct::ShutPhonesOut => say!(v, "Closing the console to the network"),
+    }
+}
+
+fn row(v: &Visit, entry: &AuditEntry) -> Markup {
+    html! {
+        tr {
+            th scope="row" {
+                strong { @match &entry.person { Some(person) => (name(person)), None => (say!(v, "Owner without a name")) } }
+                (say!(v, ": ")) (act(v, entry.act))
+                @if !entry.object.is_empty() { span.hush { (name(&entry.object)) } }
+                @if entry.refused { div { (state(StatusColor::Warn, say!(v, "Refused"))) } }
+            }
+            td { (v.moment(&utc_time(entry.at_ms))) }
+        }
+    }
+}
+
+fn page(v: &Visit, all: &[AuditEntry], skip: usize) -> Page {
+    let title = say!(v, "Who did what");
+    let second =
+        say!(v, "Sign-ins, changes and fetched files in this device's console. Commands and tokens are not listed.");
+    let body = html! {
+        (back(v, "people", say!(v, "People")))
+        (heading(&title, second))
+        @if all.is_empty() { p.card { (say!(v, "Nothing is listed here.")) } }
+        @else { table { tbody { @for entry in all.iter().take(ENTRIES) { (row(v, entry)) } } } }
+        @if all.len() > ENTRIES { p { a href=(v.to(format!("deeds?skip={}", skip + ENTRIES))) { (say!(v, "Older")) } } }
+    };
+    Page { still: true, ..Page::new(MenuEntry::Setup, title, body) }
+}
+
+#[cfg(test)]
+pub fn examples() -> Vec<crate::Example> {
+    fn some() -> Vec<AuditEntry> {
+        let entry = |(minutes, person, act, object): (u64, Option<&str>, ConsoleAct, &str)| AuditEntry {
+            at_ms: crate::tests::NOW_MS - minutes * 60_000,
+            person: person.map(str::to_owned),
+            act,
+            object: object.into(),
+            refused: act == ConsoleAct::Open,
+        };
+        let all = [
+            (1, Some("Ann"), ConsoleAct::PutBack, "laptop:/home/ann/Photos/2026/lake.jpg"),
+            (3, Some("Ann"), ConsoleAct::Open, "setup"),
+            (4, Some("Ann"), ConsoleAct::SignIn, "Safari, iPhone"),
+            (2000, None, ConsoleAct::AddPerson, "Ann"),
+        ];
+        all.map(entry).into()
+    }
+    vec![crate::Example { name: "deeds-good", draw: |v| page(v, &some(), 0) }]
+}

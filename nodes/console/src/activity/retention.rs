@@ -1,0 +1,78 @@
+//! Keeps one backup for good, labels it, or deletes it.
+
+use actix_web::post;
+use actix_web::web::{Data, Path};
+use maud::{Markup, Render, html};
+use zoneward_http::api::actions::retention::{KeepingChange, decide};
+use zoneward_http::api::queries::activity::KeepingView;
+use zoneward_http::api::{Api, Problem};
+use zoneward_ops::errors::table;
+
+use crate::widgets::form::{Field, Fields};
+use crate::widgets::parts::{self, StatusColor, name, state};
+use crate::{MenuEntry, Page, PageResult, Visit};
+
+#[post("/activity/{id}")]
+pub async fn change(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
+    let fate = match fields.text("do").as_str() {
+        "pin" => KeepingChange::Pin,
+        "unpin" => KeepingChange::Unpin,
+        "tag" => KeepingChange::Tag(fields.text("label")),
+        "untag" => KeepingChange::Untag(crate::widgets::retry::untrimmed(&fields, "label")),
+        "forget" => KeepingChange::Forget,
+        "undelete" => KeepingChange::Undelete,
+        _ => return Err(Problem::value("/do", "choose one of those that the page offers")),
+    };
+    let to = format!("activity/{id}#keeping");
+    match decide(&api, &id, fate).await {
+        Err(problem) if problem.failure.is(table::BAD_TAG) => {
+            v.show(&api, bad_label(&v, &to).status(problem.status)).await
+        }
+        done => done.map(|()| v.redirect(to)),
+    }
+}
+
+fn bad_label(v: &Visit, backup: &str) -> Page {
+    let title = say!(v, "This cannot be a label");
+    let rule = say!(v, "Give a few words without a comma.");
+    let body = html! { (parts::back(v, backup, say!(v, "The backup"))) (parts::heading(&title, rule)) };
+    Page::new(MenuEntry::Activity, title, body)
+}
+
+pub fn section(v: &Visit, id: &str, k: &KeepingView) -> Markup {
+    let page = format!("activity/{id}");
+    let grace = v.span(k.grace_s.into());
+    let button =
+        |what, label: &dyn Render, tag| parts::post(v, &page, label.render(), true, &[("do", what), ("label", tag)]);
+    html! {
+        section #keeping {
+            h2 { (say!(v, "Keep or delete it")) }
+            div #fate .card.last data-live {
+                @if k.is_forgotten {
+                    p { (state(StatusColor::Warn, say!(v, "It goes for good {grace} after it was deleted."))) }
+                    (button("undelete", &say!(v, "Take it back"), ""))
+                } @else if k.is_pinned {
+                    p { (state(StatusColor::Good, say!(v, "It is kept, whatever the rules say."))) }
+                    (button("unpin", &say!(v, "Leave it to the rules"), ""))
+                } @else {
+                    p { (say!(v, "The rules for old backups decide how long it stays.")) }
+                    div.row {
+                        (button("pin", &say!(v, "Keep it for good"), ""))
+                        @if !k.is_newest { (button("forget", &say!(v, "Delete it"), "")) }
+                    }
+                }
+            }
+            div.card {
+                div #labels .stack data-live { @for tag in &k.tags { div.row {
+                    strong { (name(tag)) }
+                    (button("untag", &html! { (say!(v, "Remove")) span.unseen { " " (name(tag)) } }, tag))
+                } } }
+                form.stack method="post" action=(v.to(&page)) {
+                    input type="hidden" name="do" value="tag";
+                    (Field::new("label", say!(v, "A label for it")).hint(say!(v, "A few words without a comma, such as “before the move”.")).input("text", ""))
+                    div { button.quiet { (say!(v, "Add the label")) } }
+                }
+            }
+        }
+    }
+}

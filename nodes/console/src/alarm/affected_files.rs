@@ -1,0 +1,126 @@
+//! The corrupted files before and after, and the buttons that give them back.
+
+use maud::{Markup, html};
+use zoneward_backup::ransomware::FileHarm;
+use zoneward_http::api::queries::alarms::ransomware::{AlarmedSource, RuinView, RuinedFileView};
+use zoneward_model::retention::alarms::AlarmCause;
+use zoneward_ops::text::units::bytes;
+use zoneward_pictures::PictureFormat;
+
+use super::address;
+use crate::Visit;
+use crate::widgets::addresses::{self, of_version};
+use crate::widgets::form::Field;
+use crate::widgets::parts::{self, ByteProgress, Icon, icon, moment_warnings, name, named};
+
+pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
+    if found.reading.is_some() {
+        let label = html! { (say!(v, "Each changed file is looked at. This page updates by itself.")) };
+        let progress = ByteProgress { done: 0, total: None, bytes_per_second: 0, seconds_left: None };
+        return parts::running(v, "reading", label, &progress, html! {});
+    }
+    let undo = |label: String| parts::post(v, &addresses::new_job(&s.id), label, false, &[("action", "undo")]);
+    let is_of_corruption = s.alarm.as_ref().is_some_and(|it| it.cause == AlarmCause::Ruined && it.last_good.is_some());
+    let can_end = is_of_corruption && found.doubts.is_empty() && !found.more && !found.keeps_alarm;
+    html! {
+        (moment_warnings(v, &[], &found.doubts))
+        @if found.ruined_count > 0 {
+            div.card {
+                p { strong { (say!(v, "First stop whatever did this, or it will ruin them again.")) } }
+                @if found.in_place && v.is_owner() {
+                    p { (say!(v, "Each of these files gets its newest good version, under its old name. All other files stay as they are. The ruined ones are put aside, and not deleted.")) }
+                    (undo(say!(v, "Undo it")))
+                    details { summary.hush { (say!(v, "Or take a copy of the good versions")) } div.stack { (copies(v, s, found, true)) } }
+                } @else {
+                    p { (say!(v, "You get the newest good version of each of these files, and no other file. Copy them to their places, take the ruined ones out, and come back here after the next backup.")) }
+                    @if s.is_elsewhere && v.is_owner() { @if let Some(device) = &s.put_back_on {
+                        p { (named(say!(v, "In the console of @, this page does it with one button."), &[device])) }
+                    } }
+                    (copies(v, s, found, false))
+                }
+                @if found.more { p { (say!(v, "These are only the first files. Once they are back, this page finds the next ones.")) } }
+            }
+        } @else if can_end && v.is_owner() {
+            div.card {
+                p { (say!(v, "If the good files are back in their places, nothing else is left to do.")) }
+                (undo(say!(v, "End the alarm")))
+            }
+        }
+    }
+}
+
+/// A ZIP file, or a new folder on this device.
+fn copies(v: &Visit, s: &AlarmedSource, found: &RuinView, quiet: bool) -> Markup {
+    let hint = say!(v, "It is made on the device of this console, and must not exist yet.");
+    html! {
+        div.row {
+            a.button.quiet[quiet] href=(v.to(address(&s.id) + "/archive")) { (say!(v, "Download them as a ZIP")) }
+            span.hush { (bytes(found.bytes)) }
+        }
+        @if v.is_owner() {
+            form.stack method="post" action=(v.to(addresses::new_job(&s.id))) {
+                input type="hidden" name="action" value="undo";
+                (Field::new("to", say!(v, "New folder")).hint(hint).input("text", &found.new_folder))
+                div { button.quiet { (say!(v, "Put them into this folder")) } }
+            }
+        }
+    }
+}
+
+/// A path below its source.
+fn inside<'a>(s: &AlarmedSource, path: &'a str) -> &'a str {
+    path.strip_prefix(&s.name).and_then(|rest| rest.strip_prefix('/')).unwrap_or(path)
+}
+
+pub fn lists(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
+    html! {
+        @if !found.items.is_empty() {
+            h2 { (say!(v, "The ruined files")) }
+            table.ruined {
+                thead { tr { th scope="col" { (say!(v, "Before")) } th scope="col" { (say!(v, "Now")) } } }
+                tbody { @for file in &found.items { (row(v, s, file)) } }
+            }
+        }
+        @if !found.unjudged.is_empty() {
+            h2 { (say!(v, "{files} could not be judged", files = v.many(found.unjudged_count, "file", "files"))) }
+            div.card {
+                p { (say!(v, "These files may be damaged. An undo leaves them as they are, so try to open them.")) }
+                @if found.keeps_alarm && s.is_open {
+                    p { (say!(v, "The alarm stays open and keeps their earlier versions until you end it.")) }
+                }
+                ul.paths { @for path in &found.unjudged { li { (name(inside(s, path))) } } }
+            }
+        }
+        @if found.gone_count > 0 {
+            p.card { (say!(v, "Deleted since the last good backup: {files}. An undo does not bring such files back.", files = v.many(found.gone_count, "file", "files"))) }
+        }
+        @if let Some(next) = &found.next { p { a href=(v.to(format!("{}?after={next}#ruined", address(&s.id)))) { (say!(v, "Further files ›")) } } }
+    }
+}
+
+fn row(v: &Visit, s: &AlarmedSource, file: &RuinedFileView) -> Markup {
+    let is_picture = PictureFormat::of_name(&file.path).is_some();
+    let harm = match (file.harm, &file.remains) {
+        (FileHarm::OtherName, None) => say!(v, "Gone, or under an unknown name"),
+        (_, None) => say!(v, "Ruined, then deleted"),
+        (FileHarm::Emptied, _) => say!(v, "Empty"),
+        (FileHarm::Overwritten, _) => say!(v, "Unreadable"),
+        (FileHarm::LongerName | FileHarm::OtherName, _) => say!(v, "Unreadable, and renamed"),
+    };
+    html! {
+        tr {
+            th scope="row" { div.row {
+                @if is_picture { img loading="lazy" alt="" src=(v.to(of_version("thumbnail", &file.path, &file.good.on))); }
+                div {
+                    a href=(v.to(of_version("preview", &file.path, &file.good.on))) { (name(inside(s, &file.path))) }
+                    div.hush { (v.moment(&file.good.at)) " · " span.nowrap { (bytes(file.size)) } }
+                }
+            } }
+            td { div.row {
+                // A corrupted photo has no picture.
+                @if is_picture { (icon(Icon::Octagon)) }
+                div { @if let Some(remains) = &file.remains { (name(inside(s, remains))) } div.hush { (harm) } }
+            } }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The list of what is not back yet, with a button for each row.
+
+use maud::{Markup, html};
+use zoneward_base::message::Text;
+pub use zoneward_http::api::actions::jobs::UndoneView;
+use zoneward_http::api::queries::alarms::AlarmView;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind};
+use zoneward_ops::zone::recover::pending::{ConsentRequest, PendingItemKind};
+
+use super::{Computer, FormRetry, Page, Visit, button, encoded, failure, live, page, secret, start, warnings};
+use crate::widgets::parts::{self, Icon, StatusColor, english_sentence, heading, hero, name, named, sentence};
+use crate::{alarm, plain_language, to_do};
+
+#[derive(Clone, Default)]
+pub struct PendingItems {
+    /// All that this computer brings back by itself. `None` until the owner's keys are open.
+    pub wishes: Option<Vec<ConsentRequest>>,
+    /// The rows that need a choice, or another computer.
+    pub others: Vec<HealthIssue>,
+    pub ruined: Vec<CorruptedFolder>,
+    /// Of the last try.
+    pub failures: Vec<Failure>,
+    pub undone: Option<UndoneView>,
+}
+
+/// A folder that came back to this computer with corrupted files.
+#[derive(Clone)]
+pub struct CorruptedFolder {
+    pub source: String,
+    pub name: String,
+    /// `None` if only its last moments were corrupted.
+    pub alarm: Option<AlarmView>,
+}
+
+fn ruined(v: &Visit, c: &Computer, folder: &CorruptedFolder) -> Markup {
+    let source = [("source", folder.source.as_str())];
+    html! {
+        section.card.stack {
+            h2 { span { (named(say!(v, "Undo the ruin in @?"), &[&folder.name])) } }
+            @if let Some(found) = &folder.alarm { (alarm::sentences(v, found)) }
+            p { (say!(v, "The ruined files came back as they were stored. Each gets its newest good version, and all other files stay as they are.")) }
+            div.row {
+                (parts::post(v, "rest/undo", say!(v, "Undo it"), false, &source))
+                @if c.runs { a.button.quiet href=(v.to(format!("console?next={}", alarm::address(&folder.source)))) { (alarm::label(v, true)) } }
+                (parts::post(v, "rest/that-was-me", say!(v, "That was me"), true, &source))
+            }
+        }
+    }
+}
+
+fn undone(v: &Visit, list: &PendingItems) -> Markup {
+    html! { @if let Some(undone) = &list.undone { div.card {
+        p { strong { (say!(v, "{files} back.", files = v.many(undone.restored, "good file is", "good files are"))) } }
+        (alarm::undone::notes(v, undone))
+    } } }
+}
+
+/// A step that cannot be undone shows its cost before its button.
+fn last_word(offer: String, cost: String, action: Markup) -> Markup {
+    html! { details { summary { (offer) } p { (cost) } (action) } }
+}
+
+fn give_up(v: &Visit, row: &str) -> Markup {
+    last_word(
+        say!(v, "Do without it"),
+        say!(v, "This list will not offer it again. Its backups stay."),
+        parts::post(v, "rest/give-up", say!(v, "Take it off the list"), true, &[("name", row)]),
+    )
+}
+
+fn wishes(v: &Visit, all: &[ConsentRequest]) -> Markup {
+    html! {
+        section.card.stack {
+            h2 { (say!(v, "If you agree, this computer will")) }
+            ul.stack { @for wish in all { li {
+                div.row { span { (english_sentence(v, &wish.text)) } (give_up(v, &wish.name)) }
+                @for (option, text) in &wish.details { p { code { (name(format!("{option} {text}"))) } } }
+            } } }
+            @if all.iter().flat_map(|wish| &wish.details).any(|(option, _)| option.starts_with("--")) {
+                p.hush { (say!(v, "The lost computer had these commands and addresses. Agree only if you know them.")) }
+            }
+            (parts::post(v, "rest/agree", say!(v, "Bring all this back"), false, &[]))
+        }
+    }
+}
+
+fn row(v: &Visit, me: &str, t: &HealthIssue) -> Markup {
+    let HealthIssueKind::NotBack { part, name } = &t.kind else { return html! {} };
+    let way = match (part, t.device.as_deref().filter(|device| *device != me)) {
+        (_, Some(device)) => parts::by_assistant(v, device, &say!(v, "See what is missing")),
+        (PendingItemKind::Device, _) => {
+            button(v, &format!("invite?replaces={}", encoded(name)), say!(v, "Replace it with a new computer"))
+        }
+        (PendingItemKind::Target, _) => last_word(
+            say!(v, "It was destroyed"),
+            say!(v, "Backups that lay only there are given up for good."),
+            parts::post(v, "rest/remove", say!(v, "Remove this target"), true, &[("name", name)]),
+        ),
+        _ => to_do::commands(v, t).unwrap_or_default(),
+    };
+    html! {
+        section.card.stack {
+            p { strong { (sentence(v, plain_language::said(t).0, name)) } }
+            div.row { (way) @if *part != PendingItemKind::Target { (give_up(v, name)) } }
+        }
+    }
+}
+
+pub fn list(v: &Visit, c: &Computer, list: &PendingItems, warned: &[Text], retry: &FormRetry) -> Page {
+    if list.wishes.as_ref().is_some_and(Vec::is_empty) && list.others.is_empty() && list.ruined.is_empty() {
+        let title = say!(v, "Everything is back");
+        let second = say!(v, "Backups go on as before.");
+        let done = button(v, "", say!(v, "Done"));
+        return page(
+            &title,
+            html! { (hero(StatusColor::Good, Icon::Tick, &title, second, done)) (undone(v, list)) (warnings(v, warned)) },
+        );
+    }
+    let title = say!(v, "This is not back yet");
+    let body = html! {
+        (start(v))
+        (heading(&title, say!(v, "The list stays until each row is back, or you do without it. Its backups stay in either case.")))
+        (retry.notice(v, &["secret"]))
+        @for why in &list.failures { (failure(v, why)) }
+        (warnings(v, warned))
+        (undone(v, list))
+        @for folder in &list.ruined { (ruined(v, c, folder)) }
+        @match &list.wishes {
+            None => form.card method="post" action=(v.to("rest")) autocomplete="off" {
+                p { (say!(v, "Some settings of the lost computer open only for the owner.")) }
+                (secret(v, c, retry))
+                div { button { (say!(v, "Show them")) } }
+            },
+            Some(all) if all.is_empty() => {},
+            Some(all) => (wishes(v, all)),
+        }
+        @for t in &list.others { (row(v, &c.name, t)) }
+    };
+    retry.finish(page(title, body))
+}
+
+/// `now` names the thing that is being loaded. `None`: the work has ended.
+pub fn working(v: &Visit, now: Option<&str>) -> Page {
+    let title = say!(v, "The rest is coming back");
+    let top = match now {
+        Some(now) => {
+            let second = html! {
+                @if !now.is_empty() { (named(say!(v, "Now: @. "), &[now])) }
+                (say!(v, "Leave the computer on, and stay signed in."))
+            };
+            hero(StatusColor::Plain, Icon::Clock, &title, second, html! {})
+        }
+        None => {
+            let first = say!(v, "This step has ended");
+            let second = say!(v, "The list shows whether anything is left.");
+            hero(StatusColor::Plain, Icon::Tick, first, second, button(v, "rest", say!(v, "Go on")))
+        }
+    };
+    live(title, top)
+}
+
+#[cfg(test)]
+pub fn example_rows() -> Vec<HealthIssue> {
+    use zoneward_ops::health::issues::Subject;
+    let row = |part, name: &str, subject: fn(String) -> Subject| {
+        HealthIssue::new(HealthIssueKind::NotBack { part, name: name.into() }, subject(name.into())).on(None)
+    };
+    vec![
+        row(PendingItemKind::Disk, "disk://windows", Subject::Source),
+        row(PendingItemKind::Device, "laptop", Subject::Device),
+        row(PendingItemKind::Target, "usb", Subject::Target),
+    ]
+}

@@ -1,0 +1,38 @@
+//! The addresses by which pages link to each other. They stand here so that a page need not import the one it links to.
+
+use zoneward_http::api::Problem;
+
+use crate::visit::encoded;
+
+/// The covered times of a continuous source.
+pub fn moments(source: &str) -> String {
+    format!("sources/{source}/moments")
+}
+
+/// The address of a page below `files/` that takes a path at one moment.
+pub fn of_version(page: &str, path: &str, on: impl ToString) -> String {
+    format!("files/{page}?of={}&on={}", encoded(path), encoded(on.to_string()))
+}
+
+/// The page that offers to restore one path.
+pub fn new_restore(on: impl ToString, path: &str) -> String {
+    format!("restores/new?on={}&path={}", encoded(on.to_string()), encoded(path))
+}
+
+/// The address to which a source's forms post.
+pub fn new_job(source: &str) -> String {
+    format!("sources/{source}/jobs")
+}
+
+/// The page that loads a database from a backup.
+pub fn load(source: &str, on: &str) -> String {
+    format!("sources/{source}/load?on={}", encoded(on))
+}
+
+pub fn mirrors(source: &str) -> String {
+    format!("sources/{source}/mirrors")
+}
+
+pub fn no_page() -> Problem {
+    Problem::not_found(&t!("no page has this address"))
+}

@@ -1,0 +1,47 @@
+//! The list from which a plugged-in disk is picked.
+
+use maud::{Markup, html};
+use zoneward_base::message::Text;
+use zoneward_ops::targets::disks::{AttachedDisk, MountState};
+use zoneward_ops::text::units::bytes;
+
+use crate::Visit;
+use crate::widgets::parts::{StatusColor, english, name, state};
+
+/// A live section. `pick` draws the control of a disk that is mounted.
+pub fn list(v: &Visit, disks: &Result<Vec<AttachedDisk>, Text>, pick: impl Fn(&AttachedDisk) -> Markup) -> Markup {
+    html! {
+        section #disks data-live {
+            h2 { (say!(v, "Disks on this computer")) }
+            @match disks {
+                Err(why) => p.card { (say!(v, "The disks cannot be listed: ")) (english(v, why)) },
+                Ok(all) if all.is_empty() => p.card { (say!(v, "Plug a disk in, and it appears here.")) },
+                Ok(all) => @for disk in all { div.card.last {
+                    div { p { strong { (name(&disk.name)) } } (about(v, disk)) }
+                    @if disk.point().is_some() { (pick(disk)) }
+                } },
+            }
+        }
+    }
+}
+
+fn about(v: &Visit, disk: &AttachedDisk) -> Markup {
+    let size = bytes(disk.size_bytes);
+    html! {
+        @match disk.state {
+            MountState::Mounted { free_bytes: Some(free), .. } => p.hush { (say!(v, "{free} of {size} free", free = bytes(free))) },
+            MountState::Mounted { .. } => p.hush { (size) },
+            MountState::NotMounted => p { (state(StatusColor::Warn, say!(v,
+                "It is plugged in, but not mounted. Click it once in your file manager. It has {size}."))) },
+            MountState::Blank => p { (state(StatusColor::Warn, say!(v,
+                "It is not formatted. Your system's tool for disks does that. It has {size}."))) },
+        }
+    }
+}
+
+#[cfg(test)]
+pub fn examples() -> Vec<AttachedDisk> {
+    let disk = |name: &str, state| AttachedDisk { name: name.into(), size_bytes: 2 << 40, state };
+    let mounted = MountState::Mounted { point: "/media/ann/Elements".into(), free_bytes: Some(1800 << 30) };
+    vec![disk("Elements", mounted), disk("Portable", MountState::NotMounted), disk("/dev/sdc", MountState::Blank)]
+}

@@ -1,0 +1,246 @@
+//! Routes that forget checkpoints, take that back, and set tags and the zone's own rules. A request that needs the
+//! owner is refused: the owner's key never goes over HTTP.
+
+use std::collections::BTreeSet;
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpRequest, get, post, put, web};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+use zoneward_backup::retention::{due, kept_by_former, unkept};
+use zoneward_base::message::Text;
+use zoneward_model::commands::edit_conflicts;
+use zoneward_model::records::State;
+use zoneward_model::retention::retention_policy::{RetentionPolicy, grace_is_over};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::i18n::retention_holds::hold_text;
+use zoneward_ops::retention::{ForgetRequest, SetRetention, TagChange};
+use zoneward_ops::text::units::utc_time;
+use zoneward_ops::{Caller, OpContext, retention as operations};
+use zoneward_sectors::ids::{CheckpointId, Digest};
+
+use crate::api::changes::operate;
+use crate::api::protocol::pagination::ReadParams;
+use crate::api::protocol::reply;
+use crate::api::routes::records::find_checkpoint;
+use crate::api::views::CheckpointView;
+use crate::api::{Api, HttpResult, Problem};
+
+/// Tags of a checkpoint, all of them.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TagsView {
+    /// At most 32, each 1 … 100 bytes without commas.
+    #[schema(value_type = Vec<String>, max_items = 32)]
+    pub tags: BTreeSet<String>,
+}
+
+/// Which checkpoints are kept: the newest of each of so many hours, days and so on. What one rule keeps is kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schema(as = Rules)]
+pub struct RulesView {
+    pub last: u32,
+    pub hourly: u32,
+    pub daily: u32,
+    pub weekly: u32,
+    pub monthly: u32,
+    pub yearly: u32,
+    /// All that are younger than so many seconds, counted from the newest.
+    pub within_seconds: u64,
+    /// All that carry one of these.
+    #[schema(value_type = Vec<String>, max_items = 32)]
+    pub tags: BTreeSet<String>,
+}
+
+/// Whether the zone frees the space of forgotten checkpoints by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Pruning {
+    Auto,
+    Off,
+}
+
+/// What is kept, and what that comes to now.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Retention)]
+pub struct RetentionView {
+    /// `null`: every checkpoint is kept.
+    pub rules: Option<RulesView>,
+    /// For so long what was forgotten can be taken back, by a time that no clock can be set to.
+    #[schema(minimum = 0, maximum = 315619200)]
+    pub grace_seconds: u32,
+    pub prune: Pruning,
+    /// For so long every moment of a continuous source is kept.
+    pub keep_moments_seconds: u32,
+    /// Checkpoints that the rules no longer keep; they are forgotten with the next backup.
+    pub due: Vec<String>,
+    /// Why they wait for the owner; `null` if they do not.
+    #[schema(value_type = Option<String>)]
+    pub needs_owner: Option<Text>,
+    /// Checkpoints that only former rules keep. Those count for 30 days after a change that the owner has not signed.
+    pub kept_by_former_rules: Vec<String>,
+    /// Checkpoints that are forgotten.
+    pub forgotten: Vec<ForgottenView>,
+}
+
+/// A checkpoint that was forgotten.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Forgotten)]
+pub struct ForgottenView {
+    pub id: String,
+    pub seq: u64,
+    #[schema(format = DateTime)]
+    pub forgotten: String,
+    /// The grace period is over: it leaves with the next backup.
+    pub leaves: bool,
+}
+
+/// What is to be kept, all of it.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewRetention {
+    /// `null`: every checkpoint is kept.
+    #[serde(deserialize_with = "said")]
+    #[schema(required = true)]
+    pub rules: Option<RulesView>,
+    /// 0 … ten years; shorter than it is only by the owner's approval, on the command line.
+    #[schema(minimum = 0, maximum = 315619200)]
+    pub grace_seconds: u32,
+    /// Left out, it stays as it is. `auto` needs this release on every device.
+    pub prune: Option<Pruning>,
+    /// Left out, it stays as it is. A change needs this release on every device.
+    #[schema(minimum = 3600, maximum = 7776000)]
+    pub keep_moments_seconds: Option<u32>,
+}
+
+/// `null` has to be said: what is left out by mistake would forget nothing any more.
+fn said<'de, D: Deserializer<'de>>(d: D) -> Result<Option<RulesView>, D::Error> {
+    Option::deserialize(d)
+}
+
+/// Runs an operation on the checkpoint that a path names, if it is as `If-Match` saw it. Answers with the checkpoint.
+async fn change_checkpoint<T: Send + 'static>(
+    api: &web::Data<Api>,
+    req: &HttpRequest,
+    name: &str,
+    operation: impl FnOnce(&OpContext, CheckpointId, Option<Digest>) -> Result<T, Failure> + Send + 'static,
+) -> HttpResult {
+    let (id, seen) = find_checkpoint(&api.now(), name).map(|c| (c.id, edit_conflicts::of_checkpoint(c)))?;
+    reply::if_match(req, &seen)?;
+    operate(api, Caller::Token(None), move |cx| operation(cx, id, Some(seen))).await?;
+    let state = api.now();
+    let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the backup was deleted meanwhile"))?;
+    let view = CheckpointView::of(api, &state, c, true).await?;
+    reply::seen(req, state.revision, Some(&edit_conflicts::of_checkpoint(c)), &view)
+}
+
+/// Marks a checkpoint: when the grace period is over it goes, and until then this can be undone. The newest one stays,
+/// and what waits for the owner is refused.
+#[utoipa::path(tag = "checkpoints", security(("token" = ["delete"])),
+    params(("id" = String, Path, description = "Id, number or `latest`"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
+    responses((status = 200, body = CheckpointView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
+#[post("/api/v1/checkpoints/{id}/forget")]
+pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    let run = |cx: &OpContext, id, seen| {
+        operations::forget(cx, ForgetRequest { checkpoints: vec![id], seen, ..ForgetRequest::default() })
+    };
+    change_checkpoint(&api, &req, &path, run).await
+}
+
+/// Takes the mark back: the checkpoint is kept again. If the zone's rules would forget it again, it gets the tag
+/// `undeleted`, which they keep.
+#[utoipa::path(tag = "checkpoints", security(("token" = ["delete"])),
+    params(("id" = String, Path, description = "Id or number"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
+    responses((status = 200, body = CheckpointView)))]
+#[post("/api/v1/checkpoints/{id}/undelete")]
+pub async fn undelete(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    change_checkpoint(&api, &req, &path, |cx, id, seen| operations::undelete(cx, &[id], seen)).await
+}
+
+/// Sets all tags of a checkpoint. A new one that the zone's rules keep takes a forgotten checkpoint back.
+#[utoipa::path(tag = "checkpoints", security(("token" = ["config:write"])), request_body = TagsView,
+    params(("id" = String, Path, description = "Id, number or `latest`"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
+    responses((status = 200, body = CheckpointView)))]
+#[put("/api/v1/checkpoints/{id}/tags")]
+pub async fn set_tags(
+    api: web::Data<Api>,
+    req: HttpRequest,
+    path: web::Path<String>,
+    body: web::Json<TagsView>,
+) -> HttpResult {
+    let tags = TagChange::Exactly(body.into_inner().tags);
+    change_checkpoint(&api, &req, &path, move |cx, id, seen| operations::tag(cx, &[id], &tags, seen)).await
+}
+
+/// Which checkpoints the zone keeps by itself.
+#[utoipa::path(tag = "checkpoints", security(("token" = ["status:read"])), params(ReadParams), responses((status = 200, body = RetentionView)))]
+#[get("/api/v1/retention")]
+pub async fn retention(api: web::Data<Api>, req: HttpRequest, q: web::Query<ReadParams>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
+    show_retention(&req, &state)
+}
+
+fn show_retention(req: &HttpRequest, state: &State) -> HttpResult {
+    let rules = state.policy.retention.as_ref();
+    let gone = state.complete().into_iter().filter_map(|c| Some((c, c.forgotten?)));
+    let view = RetentionView {
+        rules: rules.map(view_of),
+        grace_seconds: state.policy.grace_s,
+        prune: if state.policy.auto_prune { Pruning::Auto } else { Pruning::Off },
+        keep_moments_seconds: state.keep_moments_s(),
+        due: due(state).iter().map(ToString::to_string).collect(),
+        needs_owner: unkept(state).waits.map(|(_, hold)| hold_text(state, &hold)),
+        kept_by_former_rules: kept_by_former(state).iter().map(ToString::to_string).collect(),
+        forgotten: gone
+            .map(|(c, f)| ForgottenView {
+                id: c.id.to_string(),
+                seq: c.seq,
+                forgotten: utc_time(f.at_ms),
+                leaves: grace_is_over(state, c),
+            })
+            .collect(),
+    };
+    reply::with_status(
+        req,
+        StatusCode::OK,
+        state.revision,
+        Some(&edit_conflicts::of_retention(&state.policy)),
+        &view,
+        None,
+    )
+}
+
+fn view_of(r: &RetentionPolicy) -> RulesView {
+    let RetentionPolicy { last, hourly, daily, weekly, monthly, yearly, within_s, tags } = r.clone();
+    RulesView { last, hourly, daily, weekly, monthly, yearly, within_seconds: within_s, tags }
+}
+
+fn rules_of(v: RulesView) -> RetentionPolicy {
+    let RulesView { last, hourly, daily, weekly, monthly, yearly, within_seconds, tags } = v;
+    RetentionPolicy { last, hourly, daily, weekly, monthly, yearly, within_s: within_seconds, tags }
+}
+
+/// Sets which checkpoints the zone keeps by itself. A shorter grace period is the owner's to say.
+#[utoipa::path(tag = "checkpoints", security(("token" = ["config:write"])), request_body = NewRetention,
+    params(("If-Match" = String, Header, description = "ETag of the retention as it was read")),
+    responses((status = 200, body = RetentionView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
+#[put("/api/v1/retention")]
+pub async fn set_retention(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRetention>) -> HttpResult {
+    let state = api.now();
+    let seen = edit_conflicts::of_retention(&state.policy);
+    reply::if_match(&req, &seen)?;
+    // The body names every setting. Only those that differ are proposed.
+    let NewRetention { rules, grace_seconds, prune, keep_moments_seconds: keep_moments_s } = body.into_inner();
+    let rules = Some(rules.map(rules_of)).filter(|rules| *rules != state.policy.retention);
+    let grace_s = Some(grace_seconds).filter(|grace_s| *grace_s != state.policy.grace_s);
+    let auto_prune = prune.map(|prune| prune == Pruning::Auto);
+    let set = move |cx: &OpContext| {
+        operations::set(
+            cx,
+            SetRetention { rules, grace_s, auto_prune, keep_moments_s, seen: Some(seen), ..Default::default() },
+        )
+    };
+    operate(&api, Caller::Token(None), set).await?;
+    show_retention(&req, &api.now())
+}

@@ -1,0 +1,157 @@
+//! The thread that starts a source's program while its folder is live, and stops it as soon as a mirror might take
+//! over.
+//!
+//! A stop never asks the zone, so it works without a majority. A start does: it begins a new turn, so that no move that
+//! was decided earlier can still count. A start is abandoned when the permit ends.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tracing::info;
+use zoneward_backup::heads::freshness::demand_newest;
+use zoneward_restore::mirror::MirrorTrees;
+use zoneward_sources::kinds::folder::require_present;
+use zoneward_zone::errors::{CommandError, ZoneError};
+use zoneward_zone::home::mirrors::{MirrorLock, MirrorSettings, ProgramState};
+use zoneward_zone::util::clock::steady_ms;
+
+use super::{FolderKeeper, MirrorBackoff, TICK};
+use crate::OpContext;
+use crate::errors::Failure;
+use crate::mirrors::program::running;
+use crate::mirrors::{in_brief, known, require_folder};
+
+/// Whether the state directory's record leaves it possible that the program runs. `None`: no command has run yet.
+fn may_be_running(program: Option<&ProgramState>) -> bool {
+    matches!(program, Some(ProgramState::Unsure | ProgramState::Running { .. }))
+}
+
+impl FolderKeeper {
+    /// The state directory's record of the program. If that cannot be read, the program may be running.
+    fn recorded_program(&self) -> Option<ProgramState> {
+        self.records.program().unwrap_or(Some(ProgramState::Unsure))
+    }
+
+    /// Whether the program may run now: the folder is live, and with `--auto` the permit lasts. `known` gets the
+    /// settings that this is judged by.
+    fn may_run(&self, known: &mut MirrorSettings) -> bool {
+        let now_ms = steady_ms();
+        // A disk that fails must not keep the program from being stopped.
+        if let Ok(settings) = self.records.settings() {
+            *known = settings;
+        }
+        if known.auto_s.is_none() {
+            self.permit.lock().grant(now_ms);
+        }
+        let is_live = match self.node.cluster.view().sources.get(&self.id) {
+            Some(source) => source.is_live_on(self.me()),
+            // No mirror can take over a source that was removed.
+            None => true,
+        };
+        if !is_live {
+            return false;
+        }
+        match known.auto_s {
+            Some(auto_s) => self.permit.lock().lasts(auto_s, steady_ms()),
+            None => true,
+        }
+    }
+
+    /// Starts the program when the folder is live, and stops it when it may no longer be.
+    pub(super) fn keep_program(&self) {
+        let mut settings = MirrorSettings::default();
+        let mut stops = MirrorBackoff::new();
+        let mut starts = MirrorBackoff::new();
+        // This state directory may have slept through a takeover that left it a majority of its own.
+        let mut is_in_doubt = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.is_live_on(self.me()));
+        let runs = running();
+        self.each_tick(|_, source| {
+            let may_run = self.may_run(&mut settings);
+            let program = self.recorded_program();
+            if !may_run && may_be_running(program.as_ref()) {
+                stops.run(self, "stop a program", || self.stop(&settings));
+            } else if !source.is_live_on(self.me()) {
+                starts = MirrorBackoff::new();
+                is_in_doubt = false;
+                *self.untold.lock() = None;
+            } else if program.as_ref() != Some(&runs) {
+                starts.run(self, "start a program", || self.start(&mut settings, &mut is_in_doubt));
+            } else if !source.mirrors.is_started {
+                self.untold.lock().get_or_insert(None);
+            }
+        });
+        // Without the daemon, nothing would stop the program before a mirror takes over.
+        let is_followed = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.mirrors.folders.len() > 1);
+        let must_stop = !self.may_run(&mut settings) || (is_followed && settings.auto_s.is_some());
+        if must_stop && may_be_running(self.recorded_program().as_ref()) {
+            MirrorBackoff::new().run(self, "stop a program", || self.stop(&settings));
+        }
+    }
+
+    fn stop(&self, settings: &MirrorSettings) -> Result<(), Failure> {
+        // A command that holds the lock stops the program itself, or is done in a moment.
+        let lock = self.records.try_lock(MirrorLock::Program);
+        if matches!(lock, Ok(None)) {
+            return Ok(());
+        }
+        self.commands(settings).stop()?;
+        info!(source = %self.id, "program stopped");
+        Ok(())
+    }
+
+    fn start(&self, settings: &mut MirrorSettings, is_in_doubt: &mut bool) -> Result<(), Failure> {
+        let Some(_lock) = self.records.try_lock(MirrorLock::Program)? else { return Ok(()) };
+        let cx = self.context();
+        let program = self.records.program()?;
+        *settings = self.records.settings()?;
+        if program == Some(running()) {
+            return Ok(());
+        }
+        // Waiting for the zone may outlast the permit. If the program cannot be stopped, it is started all the same.
+        if settings.auto_s.is_some() && program == Some(ProgramState::Unsure) {
+            MirrorBackoff::new().run(self, "stop a program", || self.commands(settings).stop());
+        }
+        if !self.hold(&cx)? {
+            return Ok(());
+        }
+        let started = match self.prepare(&cx, is_in_doubt) {
+            Ok(()) => self.run_start(settings),
+            Err(failure) => Err(failure),
+        };
+        *self.untold.lock() = Some(started.as_ref().err().map(in_brief));
+        started?;
+        info!(source = %self.id, "program started");
+        Ok(())
+    }
+
+    /// Fails unless this state directory is up to date and the folder has its files. Then ends the folder's life as a
+    /// mirror.
+    fn prepare(&self, cx: &OpContext, is_in_doubt: &mut bool) -> Result<(), Failure> {
+        if *is_in_doubt {
+            cx.with_zone(demand_newest)?;
+            *is_in_doubt = false;
+        }
+        // Many programs would create a missing folder, and start with no data.
+        require_folder(&self.folder)?;
+        cx.read_zone(|zone| Ok(require_present(zone, known(zone.state(), self.id)?, &self.folder)?))?;
+        Ok(self.watch().lock(|| MirrorTrees::try_lock(&self.home, self.id))?.go_live()?)
+    }
+
+    /// Runs `--start`, and gives it up when the program may no longer run.
+    fn run_start(&self, settings: &mut MirrorSettings) -> Result<(), Failure> {
+        let own = settings.clone();
+        let give_up = AtomicBool::new(false);
+        if !self.may_run(settings) {
+            return Err(ZoneError::from(CommandError::NoLeader).into());
+        }
+        std::thread::scope(|scope| {
+            let start = scope.spawn(|| self.commands(&own).start(&give_up));
+            while !start.is_finished() {
+                if self.progress.stop.load(Ordering::Relaxed) || !self.may_run(settings) {
+                    give_up.store(true, Ordering::SeqCst);
+                }
+                std::thread::sleep(TICK / 10);
+            }
+            start.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+}

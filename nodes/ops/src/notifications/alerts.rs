@@ -1,0 +1,26 @@
+//! Notices: tells people of the [problems](crate::health::issues), once for the zone.
+//! `docs/dev/decisions/interfaces.md` has the rules.
+//!
+//! A round has two pure steps. [`tracking`] enters the problems into the state, and [`delivery`] finds what each
+//! channel is owed. [`changes`] of settings are cases too. No message is queued: a message that did not arrive is made
+//! anew from the state. [`Notifier`] runs the rounds of a daemon, and [`ServerNotifier`] those of a target server.
+
+pub(crate) mod changes;
+pub mod channel_editor;
+mod clock;
+mod delivery;
+mod message;
+mod notifier;
+mod round;
+mod sentences;
+mod server;
+#[cfg(test)]
+mod tests;
+mod tracking;
+
+pub use self::changes::has_untold_changes;
+pub use self::delivery::test_is_well;
+pub use self::message::{NoticeSender, failure_message, test_message};
+pub use self::notifier::Notifier;
+pub use self::round::{changes_without_daemon, without_daemon};
+pub use self::server::ServerNotifier;

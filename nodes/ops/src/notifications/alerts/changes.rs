@@ -1,0 +1,279 @@
+//! An intruder forgets backups, shortens the rules and stops the schedules. None of that is a problem, because owners
+//! do it too. So such a change is only told, once to each channel (decision 0391).
+//!
+//! The operation enters it as a case, and so it gets the retries and turns of any notice. Changes of one kind that
+//! still wait become one case. They have messages and a daily limit of their own, so that no flood hides one, or a
+//! problem.
+
+use zoneward_base::message::Text;
+use zoneward_model::health::safety_rating::DAY_MS;
+use zoneward_model::records::State;
+use zoneward_model::retention::previous_policy::WAIT_MS;
+use zoneward_sectors::ids::NodeId;
+use zoneward_zone::util::clock::now_ms;
+use zoneward_zone::util::log::chain;
+
+use super::clock::NoticeClock;
+use super::delivery::{CatalogUpdates, Notification};
+use super::message::{NoticeSender, NotificationHeader, of_letter};
+use super::sentences;
+use crate::OpContext;
+use crate::errors::typed;
+use crate::health::issues::{Severity, Subject};
+use crate::notifications::channels::delivery_state::{
+    CaseRepeat, CaseStage, CaseSummary, CaseText, DeliveredCase, DeliveryFile, DeliveryState, NoticeCase,
+    stored_command, told_key,
+};
+use crate::notifications::channels::send::Message;
+use crate::notifications::channels::{Channel, ChannelKind};
+use crate::text::units::show_path;
+
+const KEY: &str = "change#";
+/// The backups that one command names, and the other names in one sentence.
+const NUMBERS_MAX: usize = 100;
+const NAMES_MAX: usize = 5;
+const NAME_LEN_MAX: usize = 80;
+/// Bytes of the cases in one message. The rest waits for the next one.
+const LETTER_LEN_MAX: usize = 1500;
+/// Messages of one channel in a day. Half of them are kept for changes that delete.
+pub(super) const A_DAY_MAX: usize = 12;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// These two name the numbers of backups.
+    Forgotten,
+    Untagged,
+    /// These two name the command that sets what counted before.
+    RulesShortened,
+    MomentsShortened,
+    ShortenedByOwner,
+    RuinClaimed,
+    TargetRemoved,
+    TargetStopped,
+    TargetMoved,
+    SourceRemoved,
+    SourceNarrowed,
+    ScheduleStopped,
+    ScheduleChanged,
+    ChannelRemoved,
+    ChannelReplaced,
+}
+
+impl ChangeKind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Forgotten => "backups-forgotten",
+            Self::Untagged => "backups-untagged",
+            Self::RulesShortened => "rules-shortened",
+            Self::MomentsShortened => "moments-shortened",
+            Self::ShortenedByOwner => "shortened-by-owner",
+            Self::RuinClaimed => "ruin-claimed",
+            Self::TargetRemoved => "target-removed",
+            Self::TargetStopped => "target-stopped",
+            Self::TargetMoved => "target-moved",
+            Self::SourceRemoved => "source-removed",
+            Self::SourceNarrowed => "source-narrowed",
+            Self::ScheduleStopped => "schedule-stopped",
+            Self::ScheduleChanged => "schedule-changed",
+            Self::ChannelRemoved => "channel-removed",
+            Self::ChannelReplaced => "channel-replaced",
+        }
+    }
+
+    fn severity(self) -> Severity {
+        match self {
+            Self::Forgotten | Self::Untagged | Self::RulesShortened | Self::MomentsShortened | Self::RuinClaimed => {
+                Severity::Warning
+            }
+            _ => Severity::Info,
+        }
+    }
+
+    fn commands(self, names: &[String]) -> Vec<Text> {
+        let numbers = names[..names.len().min(NUMBERS_MAX)].join(" ");
+        let command = match self {
+            Self::Forgotten => t!("zoneward undelete {numbers}"),
+            Self::Untagged => t!("zoneward tag {numbers} --add undeleted"),
+            Self::RulesShortened | Self::MomentsShortened => {
+                return Vec::from_iter(names.first().map(|command| stored_command(command)));
+            }
+            Self::RuinClaimed => return names.iter().map(|name| t!("zoneward undo {}", typed(name))).collect(),
+            Self::ShortenedByOwner => t!("zoneward retention show"),
+            Self::TargetRemoved | Self::TargetStopped | Self::TargetMoved => t!("zoneward target ls"),
+            Self::SourceRemoved | Self::SourceNarrowed => t!("zoneward source ls"),
+            Self::ScheduleStopped | Self::ScheduleChanged => t!("zoneward schedule ls"),
+            Self::ChannelRemoved | Self::ChannelReplaced => t!("zoneward notify ls"),
+        };
+        if self == Self::Forgotten && names.len() > NUMBERS_MAX {
+            return vec![command, t!("zoneward checkpoints --forgotten")];
+        }
+        vec![command]
+    }
+
+    fn line(self, state: &State, names: &[String]) -> CaseSummary {
+        let short = |name: &String| String::from_iter(name.chars().take(NAME_LEN_MAX));
+        let mut shown = Vec::from_iter(names.iter().take(NAMES_MAX).map(short));
+        if names.len() > NAMES_MAX {
+            shown.push("…".into());
+        }
+        let text = CaseText {
+            what: sentences::change(self, &shown.join(", ")),
+            advice: Some(sentences::change_advice(self, state.policy.grace_s)),
+            commands: self.commands(names),
+        };
+        CaseSummary::new(self.name(), self.severity().name(), serde_json::json!(Subject::Zone), None, text)
+    }
+}
+
+pub(super) fn is_change(key: &str) -> bool {
+    key.starts_with(KEY)
+}
+
+fn deletes(case: &NoticeCase) -> bool {
+    case.line.severity == Severity::Warning.name()
+}
+
+/// Has a change told that an operation has made. A zone without backups is still being set up.
+pub(crate) fn note(cx: &OpContext, kind: ChangeKind, names: Vec<String>) {
+    let state = cx.state();
+    if state.newest().is_none() || cx.is_rehearsal() {
+        return;
+    }
+    if let Err(e) = DeliveryFile::of_home(cx.home()).edit(|book| enter(book, &state, cx.me(), kind, names, now_ms())) {
+        tracing::warn!(error = %chain(&e), "this node cannot send notices");
+    }
+}
+
+/// Enters a change, in the place of this device's last one of its kind if that still waits. Returns its key.
+pub(crate) fn enter(
+    book: &mut DeliveryState,
+    state: &State,
+    me: NodeId,
+    kind: ChangeKind,
+    new: Vec<String>,
+    now_ms: u64,
+) -> String {
+    close(book, me, now_ms);
+    let mut names = Vec::new();
+    for (key, case) in open(book) {
+        if case.owner == Some(me) && case.line.kind == kind.name() {
+            names.extend(book.changed.get(&key).into_iter().flatten().cloned());
+            book.cases.put(&key, NoticeCase { stage: CaseStage::Over(now_ms), ..case }, now_ms);
+        }
+    }
+    if kind == ChangeKind::Forgotten {
+        // `undelete` refuses a backup that is back, or gone.
+        names.retain(|seq| seq.parse().is_ok_and(|seq| state.checkpoints.of(seq).any(|c| c.forgotten.is_some())));
+    }
+    for name in new {
+        if names.len() <= NUMBERS_MAX && !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    let key = format!("{KEY}{}", NodeId::random());
+    book.cases.put(&key, new_case(kind.line(state, &names), me, now_ms), now_ms);
+    book.changed.put(&key, names, now_ms);
+    key
+}
+
+fn new_case(line: CaseSummary, me: NodeId, now_ms: u64) -> NoticeCase {
+    NoticeCase {
+        opened_ms: now_ms,
+        since_ms: now_ms,
+        owner: Some(me),
+        stage: CaseStage::Open,
+        repeat: CaseRepeat::Event,
+        line,
+        worded_ms: now_ms,
+    }
+}
+
+/// Enters each "that was me" that has ended an alarm of corruption without the passphrase. The state shows them,
+/// because a backup that carries the tag answers its own alarm, and that is never a problem.
+pub(super) fn enter_claims(book: &mut DeliveryState, state: &State, me: NodeId, now_ms: u64) {
+    for alarm in state.alarm_records().filter(|alarm| alarm.is_of_corruption() && alarm.stands() && !alarm.is_open()) {
+        let key = format!("{KEY}{}-{}", alarm.source, alarm.seq);
+        if let Some(source) = state.source_ever(alarm.source)
+            && book.cases.get(&key).is_none()
+        {
+            let line = ChangeKind::RuinClaimed.line(state, &[show_path(&state.full_name(source))]);
+            book.cases.put(&key, new_case(line, me, now_ms), now_ms);
+        }
+    }
+}
+
+fn open(book: &DeliveryState) -> Vec<(String, NoticeCase)> {
+    let all = book.cases.iter().filter(|(key, case)| is_change(key) && case.stage == CaseStage::Open);
+    all.map(|(key, case)| (key.to_owned(), case.clone())).collect()
+}
+
+/// A ping can only fail. A script that forgets each night must not keep its monitor red.
+fn is_owed(book: &DeliveryState, id: &str, channel: &Channel, key: &str, case: &NoticeCase) -> bool {
+    let is_for_it = !matches!(channel.way, ChannelKind::Ping(_)) || case.line.kind == ChangeKind::RulesShortened.name();
+    is_for_it && book.told.get(&told_key(id, key)).is_none()
+}
+
+/// Ends the changes that all channels have heard of, and gives up this device's after 30 days.
+pub(super) fn close(book: &mut DeliveryState, me: NodeId, now_ms: u64) {
+    for (key, case) in open(book) {
+        let is_stale = case.owner == Some(me) && now_ms.saturating_sub(case.opened_ms) > WAIT_MS;
+        if is_stale || !book.live().any(|(id, channel)| is_owed(book, id, channel, &key, &case)) {
+            book.cases.put(&key, NoticeCase { stage: CaseStage::Over(now_ms), ..case }, now_ms);
+        }
+    }
+}
+
+/// Spares a channel a change.
+pub(crate) fn skip(book: &mut DeliveryState, id: &str, key: &str, now_ms: u64) {
+    book.told.put(
+        &told_key(id, key),
+        DeliveredCase { first_ms: now_ms, last_ms: now_ms, as_error: false, resolved: false },
+        now_ms,
+    );
+}
+
+/// All that a channel has not heard of. Changes that delete come first.
+fn letters(book: &DeliveryState, id: &str, channel: &Channel) -> Vec<Notification> {
+    let mut cases = open(book);
+    cases.retain(|(key, case)| is_owed(book, id, channel, key, case));
+    cases.sort_by_key(|(_, case)| (!deletes(case), case.opened_ms));
+    let mut all: Vec<Notification> = Vec::new();
+    let mut filled = 0;
+    for (key, case) in cases {
+        let CaseText { what, advice, commands } = case.line.text();
+        let len: usize = commands.into_iter().chain([what]).chain(advice).map(|text| text.english().len()).sum();
+        match all.last_mut() {
+            Some(letter) if filled + len <= LETTER_LEN_MAX => letter.cases.push((CatalogUpdates::New, key, case)),
+            _ => {
+                all.push(Notification { cases: vec![(CatalogUpdates::New, key, case)], ..Notification::default() });
+                filled = 0;
+            }
+        }
+        filled += len;
+    }
+    all
+}
+
+/// The next letter of changes, if the day has space for it.
+pub(super) fn owed(book: &DeliveryState, id: &str, channel: &Channel, clock: &NoticeClock) -> Option<Notification> {
+    let letter = letters(book, id, channel).into_iter().next()?;
+    let most = if letter.cases.iter().any(|(_, _, case)| deletes(case)) { A_DAY_MAX } else { A_DAY_MAX / 2 };
+    let is_recent = |ms: &&u64| !clock.is_ahead(**ms) && clock.now_ms < **ms + clock.span(DAY_MS);
+    (book.post(id).changes_ms.iter().filter(is_recent).count() < most).then_some(letter)
+}
+
+/// Whether a channel has yet to hear of a change.
+pub fn has_untold_changes(book: &DeliveryState) -> bool {
+    book.live().any(|(id, channel)| !letters(book, id, channel).is_empty())
+}
+
+/// The last messages of a channel that goes. No limit holds them back.
+pub(crate) fn last_messages(
+    book: &DeliveryState,
+    id: &str,
+    channel: &Channel,
+    sender: NoticeSender<'_>,
+) -> Vec<Message> {
+    let from = NotificationHeader { sender, lang: channel.lang(), now_ms: now_ms() };
+    letters(book, id, channel).iter().map(|letter| of_letter(letter, from)).collect()
+}

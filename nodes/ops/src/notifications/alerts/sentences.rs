@@ -1,0 +1,81 @@
+//! The words of notifications around the sentences of their problems.
+
+use zoneward_base::message::Text;
+use zoneward_model::health::safety_rating::DAY_MS;
+use zoneward_model::retention::previous_policy::WAIT_MS;
+
+use super::changes::ChangeKind;
+use crate::i18n::age;
+use crate::text::units::{bytes, plural};
+
+/// Stands for an error's own words, which may name files.
+pub const DETAILS: &str = "see zoneward status";
+
+pub fn summary(new: usize, still: usize, resolved: usize) -> Text {
+    let parts = [
+        (new, plural(new as u64, "new trouble", "new troubles")),
+        (still, t!("{still} still open")),
+        (resolved, t!("{resolved} resolved")),
+    ];
+    let parts = parts.into_iter().filter(|(n, _)| *n > 0).map(|(_, part)| part);
+    parts.reduce(|clause, next| t!("{clause}, {next}")).unwrap_or_else(|| t!("all is well"))
+}
+
+pub fn change(kind: ChangeKind, names: &str) -> Text {
+    use ChangeKind as K;
+    match kind {
+        K::Forgotten => t!("backups were forgotten without the passphrase: {names}"),
+        K::Untagged => t!("tags were changed, so that backups may be deleted sooner: {names}"),
+        K::RulesShortened => t!("rules that keep fewer backups were set without the passphrase"),
+        K::MomentsShortened => t!("the time for which moments are kept was shortened without the passphrase"),
+        K::ShortenedByOwner => t!("rules that keep less were set with the passphrase"),
+        K::RuinClaimed => t!("files look ruined, and their alarm was ended without the passphrase: {names}"),
+        K::TargetRemoved => t!("a target was removed: {names}"),
+        K::TargetStopped => t!("a target was paused, or is being emptied: {names}"),
+        K::TargetMoved => t!("a target has another address now: {names}"),
+        K::SourceRemoved => t!("a source is no longer backed up: {names}"),
+        K::SourceNarrowed => t!("a source leaves more files out now: {names}"),
+        K::ScheduleStopped => t!("a schedule was paused or removed: {names}"),
+        K::ScheduleChanged => t!("a schedule has other times, or fewer sources: {names}"),
+        K::ChannelRemoved => t!("a channel was removed, and gets no more notices: {names}"),
+        K::ChannelReplaced => t!("a channel has another address or login now: {names}"),
+    }
+}
+
+pub fn change_advice(kind: ChangeKind, grace_s: u32) -> Text {
+    use ChangeKind as K;
+    let undo_within = |ms| t!("if that was not you, undo it within {}", age(ms));
+    match kind {
+        K::Untagged | K::RulesShortened | K::MomentsShortened | K::RuinClaimed => undo_within(WAIT_MS),
+        K::Forgotten => undo_within(u64::from(grace_s) * 1000),
+        _ => t!("if that was not you, somebody else controls this device"),
+    }
+}
+
+pub fn still(age_ms: u64, what: &Text) -> Text {
+    t!("Still, day {}: {what}", age_ms / DAY_MS + 1)
+}
+
+pub fn resolved(ms: u64, what: &Text) -> Text {
+    t!("Resolved after {}: {what}", age(ms))
+}
+
+/// A device in the proof of life. The age is that of its stalest source, and is missing if one has no backup.
+pub fn device(name: &str, sources: u64, age_ms: Option<u64>) -> Text {
+    let sources = plural(sources, "source", "sources");
+    match age_ms {
+        Some(ms) => t!("{name}: {sources}, backed up within the last {}", age(ms)),
+        None => t!("{name}: {sources}, not all backed up yet"),
+    }
+}
+
+/// An account of a target server in the proof of life.
+pub fn account(name: &str, age_ms: u64) -> Text {
+    t!("account {name}: silent for {}", age(age_ms))
+}
+
+pub fn stored(checkpoints: u64, len: u64, targets: u64) -> Text {
+    let backups = plural(checkpoints, "backup", "backups");
+    let targets = plural(targets, "target", "targets");
+    t!("{backups}, {size} on {targets}", size = bytes(len))
+}

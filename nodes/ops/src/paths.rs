@@ -1,0 +1,6 @@
+//! Resolves the paths, patterns and names that people type.
+
+pub mod dfs;
+pub mod patterns;
+pub mod source_paths;
+pub mod stored_names;

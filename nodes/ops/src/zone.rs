@@ -1,0 +1,6 @@
+//! Operations on the zone as a whole.
+
+pub mod feature_level;
+pub mod init;
+pub mod pause;
+pub mod recover;

@@ -1,0 +1,146 @@
+//! The state that a recovery finds may be forged by a stolen device, or rolled back by a target.
+//!
+//! This file decides whether `recover` goes on with it. The evidence is the signatures of the zone's voters, and the
+//! head code that the person may have kept. A state that is older than that code, or contradicts it, is always refused.
+//! The file also warns of sources that the reachable targets do not hold whole.
+
+use std::collections::BTreeSet;
+
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, State};
+use zoneward_restore::recover::{FoundState, IncompleteCheckpoint, IncompleteSource, SearchNote, SourceFallback, gap};
+use zoneward_sectors::ids::TargetId;
+use zoneward_sectors::keys::head_code::HeadCode;
+
+use super::{RecoveryUi, ZoneSearch};
+use crate::Reporter;
+use crate::errors::{Failure, table};
+use crate::i18n::next_commands;
+use crate::text::units::{local_time, plural, show_path};
+
+/// Parses the head code that the person has kept.
+pub(super) fn head_code(typed: Option<&str>) -> Result<Option<HeadCode>, Failure> {
+    typed.map(HeadCode::parse).transpose().map_err(|e| {
+        Failure::new(table::BAD_HEAD_CODE, Text::of(&e))
+            .help("leave --head out if the code is lost: then the newest state that any target shows is taken")
+    })
+}
+
+/// Refuses a state that contradicts the known head, or that neither the voters nor the person vouch for. If the votes
+/// moved in a removal that the owner never signed, a person is asked about it; a script goes on.
+pub(super) fn judge(
+    person: &dyn RecoveryUi,
+    search: &ZoneSearch<'_>,
+    is_list: bool,
+    known: Option<HeadCode>,
+    found: &FoundState,
+) -> Result<(), Failure> {
+    if let Some(known) = &known {
+        compare(known, found)?;
+        if found.head_code().as_ref() == Some(known) {
+            return Ok(());
+        }
+    }
+    // The person has chosen to trust this target, or nothing will be written.
+    let only_warns = search.only_this_target || is_list;
+    let is_mandated = found.notes.iter().any(|note| matches!(note, SearchNote::Mandated { .. }));
+    if is_mandated && !only_warns && !person.removed_a_device() {
+        return Err(forgeable().help("nothing was recovered. Name another target, which may show the true state"));
+    }
+    let Some(signer) = &found.lone_signer else { return Ok(()) };
+    let time = local_time(found.time_ms);
+    let why = t!("{signer} sealed this state on {time}, and nothing shows that most of the zone's voters agreed");
+    if only_warns {
+        person.warn(&why);
+        return Ok(());
+    }
+    let option = match found.head_code() {
+        Some(code) => format!("--head {code}"),
+        None => "--only-this-target".to_owned(),
+    };
+    Err(forgeable()
+        .why(why)
+        .help(t!("nothing was recovered. Name another target, or, if date and device are right, add {option}")))
+}
+
+fn forgeable() -> Failure {
+    Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
+}
+
+/// Refuses a head that is older than the one the user knows, or of another history.
+fn compare(known: &HeadCode, found: &FoundState) -> Result<(), Failure> {
+    let help = "nothing was recovered. Name another target, or leave --head out to use this state anyway";
+    let Some(code) = found.head_code() else {
+        return Err(Failure::new(
+            table::TARGETS_BEHIND,
+            "no target shows a head that can be compared with the one you know",
+        )
+        .why(t!("you know of head {}", known.n))
+        .help(help));
+    };
+    if code.n < known.n {
+        let text = t!("the targets show head {}, and you know of a newer one: {}", code.n, known.n);
+        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were rolled back").help(help));
+    }
+    if code.n == known.n && code != *known {
+        return Err(Failure::new(
+            table::HISTORIES_DIFFER,
+            t!("the targets show another head {} than the one you know", code.n),
+        )
+        .why("the code was mistyped, or somebody wrote another history of this zone")
+        .help(help));
+    }
+    Ok(())
+}
+
+/// Warns of a checkpoint that these targets do not hold whole. Names its incomplete sources, and older backups of them.
+pub(super) fn tell_gap(reporter: &dyn Reporter, state: &State, checkpoint: &Checkpoint, at_hand: &BTreeSet<TargetId>) {
+    let Some(IncompleteCheckpoint { sectors, whole, sources }) = gap(state, checkpoint, at_hand) else { return };
+    let seq = checkpoint.seq;
+    let sectors = plural(sectors as u64, "sector", "sectors");
+    reporter.warn(&t!("backup {seq} lacks {sectors} on the targets that can be reached"));
+    for IncompleteSource { source, on, whole } in sources {
+        let name = state.full_name(source);
+        let shown = show_path(&name);
+        let on = on.iter().map(|t| &*t.name).collect::<Vec<_>>().join(", ");
+        if on.is_empty() {
+            reporter.warn(&t!("{shown} is incomplete, and no target has the rest"));
+        } else {
+            reporter.warn(&t!("{shown} is incomplete without the target {on}"));
+        }
+        if let Some(whole) = whole {
+            let seq = whole.seq;
+            let time = local_time(whole.content_ms());
+            let typed = next_commands::path(&name);
+            reporter.warn(&t!(
+                "backup {seq} of {time} has it whole: run zoneward recover with --checkpoint {seq} --only {typed}"
+            ));
+        }
+    }
+    if let Some(whole) = whole {
+        let seq = whole.seq;
+        let time = local_time(whole.content_ms());
+        reporter.warn(&t!("backup {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));
+    }
+}
+
+/// Names the sources that come from an older backup or not at all, and the way to the rest.
+pub(super) fn tell_fallbacks(reporter: &dyn Reporter, state: &State, fallbacks: &[SourceFallback]) {
+    for fallback in fallbacks {
+        let Some(source) = state.source_ever(fallback.source) else { continue };
+        let name = state.full_name(source);
+        let shown = show_path(&name);
+        let newest = fallback.newest;
+        let seq = fallback.taken.unwrap_or(0);
+        match state.checkpoints.of(seq).find_map(|c| c.task(source.id)) {
+            Some(task) => {
+                let time = local_time(task.as_of_ms);
+                reporter.warn(&t!("{shown} comes from backup {seq} of {time}: later ones had not reached the target"));
+            }
+            None => reporter.warn(&t!("{shown} is left out: no whole backup of it had reached the target")),
+        }
+        let key = if source.write_only { " --with-owner-key" } else { "" };
+        let command = t!("zoneward restore {newest} {} --to DIR{key}", next_commands::path(&name));
+        reporter.warn(&t!("for its newest files, as far as they have arrived or another target has them: {command}"));
+    }
+}

@@ -1,0 +1,252 @@
+//! `node wipe`: a device that leaves the zone deletes its keys and the zone's data in its state directory. That cannot
+//! be undone, so the device must be on standby or marked as faulty, and its name must be typed a second time.
+//!
+//! In a zone with a roster, a device wipes its state directory only on the owner's signature, or on a command typed on
+//! that device. Without the passphrase the node is only marked, and loses all links. It stays in the state, and its
+//! daemon waits. After the next signature it is called back, hears that signature, and wipes its state directory.
+
+use std::time::{Duration, Instant};
+
+use zoneward_actors::cluster::member_change::MemberChange;
+use zoneward_actors::node::wipe;
+use zoneward_model::membership::roster::RosterRole;
+use zoneward_model::records::{MemberState, Node, State, WipeState};
+use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::nodes::leaving::{Membership, ask_votes, ended, mandate, not_this, stuck, walk};
+use zoneward_ops::nodes::quorum::is_heard;
+use zoneward_ops::nodes::{self, roster};
+use zoneward_ops::text::units::plural;
+use zoneward_sectors::crypto::Signer;
+use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::home::{Home, is_being_wiped};
+
+use super::confirm::owner_if_there;
+use super::leave::{take_out, tell_secrets};
+use super::{LOOK_MS, client_failed, need_daemon, show};
+use crate::cli::GlobalArgs;
+use crate::commands::cluster::majority::adopt_before_removal;
+use crate::commands::{context, node_by_name, open};
+use crate::daemon::client::DaemonClient;
+use crate::output::Out;
+
+/// How long a node that is heard may take to wipe its state directory.
+const WIPE: Duration = Duration::from_secs(900);
+/// How long a node may take to answer when it is called back, or to hear of its mark.
+const ANSWER: Duration = Duration::from_secs(15);
+
+/// Has a node on standby wipe its state directory, and takes it out. One that is not heard is only taken out.
+pub(super) fn wipe(g: &GlobalArgs, out: Out, node: &str, confirm: Option<&str>) -> Result<i32, Failure> {
+    let client = need_daemon(g)?;
+    let mut zone = open(g)?;
+    let id = node_by_name(zone.state(), node)?;
+    if !zone.state().awaits_signature(id) {
+        not_this(&zone, id)?;
+    }
+    let known = confirmed(zone.state(), id, node, confirm)?;
+    if id == zone.node() {
+        return wipe_here(out, &zone.home);
+    }
+    let owner = owner_if_there(g, out, &zone)?;
+    crate::commands::storage::store::free_device(g, &mut zone, id, false)?;
+    let signer = owner.as_ref().map(|unlocked| unlocked.keys.signing_key());
+    let status = client.status().map_err(client_failed)?;
+    let is_cut_off = known.wipe.is_some() && !status.members.contains_key(&id);
+    let was_wiped = known.wipe == Some(WipeState::Done);
+    let mut asked = !is_cut_off && !was_wiped && is_heard(&status, id);
+    if asked {
+        let votes = ask_votes(zone.state(), &client)?;
+        // Without its vote nothing waits for it when it is gone.
+        let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
+        client.need_majority().map_err(client_failed)?;
+        // One that went off a moment ago is still heard. Its offline backups have to come before its mark.
+        adopt_before_removal(g)?;
+        zone.refresh();
+        let may_finish_work = known.standing == MemberState::Standby;
+        ended(&mut zone, &out, |state| may_finish_work && holds_work_or_sectors(state, id))?;
+        if signer.is_none() {
+            mandate(&votes, &out, &client, &mut zone, &way);
+        }
+        walk(&client, &way)?;
+        if let Some(warning) = roster::wipe(&mut zone, &known, signer.map(|key| key as _))? {
+            out.warn(warning);
+        }
+    }
+    if zone.state().awaits_signature(id) {
+        client.need_majority().map_err(client_failed)?;
+        let Some(owner) = signer else { return cut_off(g, out, &client, &mut zone, &known) };
+        zone.propose_signed(owner, None)?;
+    }
+    if is_cut_off && !was_wiped {
+        call_back(&client, zone.state())?;
+        asked = answers(&client, &mut zone, id)?;
+    }
+    let done = if asked { wait_for_wipe(out, &client, &mut zone, &known)? } else { was_wiped };
+    tell_end(out, node, done, asked);
+    let zone_after = take_out(g, out, node, true, roster::LastMomentsPolicy::Keep, |_| Ok(owner))?;
+    Ok(super::leave::show_rest(g, &zone_after))
+}
+
+/// Whether a node has a lease, or keeps a sector until other nodes have made its copies.
+fn holds_work_or_sectors(state: &State, id: NodeId) -> bool {
+    let has_lease = state.leases.values().any(|lease| lease.node == id);
+    has_lease || state.sectors.values().any(|sector| sector.staged.contains_key(&id))
+}
+
+/// The node's record, if it may be wiped and its name was typed again.
+fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Result<Node, Failure> {
+    let known = state.nodes.get(&id).cloned();
+    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, t!("no device is called {node:?}")))?;
+    if !matches!(known.standing, MemberState::Standby | MemberState::Faulty) {
+        return Err(Failure::new(table::NOT_ON_STANDBY, t!("{node} is not on standby"))
+            .help(t!("zoneward node replace {0} NEW --keep, or zoneward node standby {0}", typed(node))));
+    }
+    if confirm != Some(known.name.as_str()) {
+        let only = state.sources.values().filter(|s| s.nodes == [id]).count();
+        let sources = plural(only as u64, "source", "sources");
+        return Err(Failure::new(table::WIPE_NOT_CONFIRMED, "nothing was wiped")
+            .why(t!(
+                "{node} would delete its keys and all its data of the zone, and leave the zone. {sources} that only \
+                 this device reads would no longer be backed up. The files of sources and targets stay"
+            ))
+            .help(t!("zoneward node wipe {} --confirm {}", typed(node), typed(&known.name))));
+    }
+    Ok(known)
+}
+
+fn tell_end(out: Out, node: &str, done: bool, asked: bool) {
+    out.say(match (done, asked) {
+        (true, _) => t!("{node} deleted the zone's secret and its data of the zone"),
+        (false, true) => {
+            t!("{node} was asked to wipe its home and is not heard any more: check its output. If the wipe was \
+             interrupted, zoneward up in that home finishes it. The keys that it still has open no later backup")
+        }
+        (false, false) => t!("{node} is not heard: its data stays on it, but its keys open no later backup"),
+    });
+}
+
+/// Takes all links from a marked node. It has to hear of its mark first, or its daemon would end like a removed one's.
+fn cut_off(g: &GlobalArgs, out: Out, client: &DaemonClient, zone: &mut Zone, known: &Node) -> Result<i32, Failure> {
+    let id = known.id;
+    let node = &known.name;
+    let revision = zone.state().revision;
+    if known.wipe.is_none() {
+        within(ANSWER, || {
+            let status = client.status().map_err(client_failed)?;
+            let knows_its_mark = status.reports.get(&id).is_some_and(|report| report.applied >= revision);
+            Ok(knows_its_mark || !is_heard(&status, id))
+        })?;
+    }
+    if client.status().map_err(client_failed)?.members.contains_key(&id) {
+        nodes::set_standing(&context(g, zone), id, MemberState::Faulty)?;
+        client.change(&MemberChange::Remove { node: id })?;
+        if zone.state().role(id) == Some(RosterRole::Full) {
+            tell_secrets(out, zone.state());
+        }
+    }
+    out.warn(t!(
+        "{node} is cut off, but not wiped yet. Leave it running: it wipes its home once the owner has signed, with \
+         zoneward node confirm. Or type this command on {node} itself"
+    ));
+    show(out, zone, client.status().ok().as_ref());
+    Ok(0)
+}
+
+/// Wipes the state directory of this node, which waits for the owner's signature. Its daemon sees the note, and does
+/// the work.
+fn wipe_here(out: Out, home: &Home) -> Result<i32, Failure> {
+    wipe::begin(home)?;
+    if !within(WIPE, || Ok(!is_being_wiped(home.dir())))? {
+        return Err(pending().help("if its daemon has ended, zoneward up finishes the wipe"));
+    }
+    let left = zoneward_sectors::fsx::list(home.dir()).unwrap_or_default();
+    crate::commands::cluster::up::wiped(
+        out,
+        false,
+        &left.into_iter().map(|name| home.dir().join(name)).collect::<Vec<_>>(),
+    )
+}
+
+/// Gives their links back to the nodes whose wipe the owner has signed.
+pub(super) fn call_back(client: &DaemonClient, state: &State) -> Result<(), Failure> {
+    for node in state.nodes.values() {
+        if node.wipe == Some(WipeState::Asked) && state.must_wipe(node.id) {
+            client.change(&MemberChange::Add { node: node.id, public_key: node.public_key.clone() })?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the wipes that the owner has signed, and takes their nodes out. One that is off wipes its state directory
+/// later.
+pub(super) fn finish_all(out: Out, client: &DaemonClient, zone: &mut Zone, owner: &dyn Signer) -> Result<(), Failure> {
+    let signed: Vec<Node> = zone.state().nodes.values().filter(|n| zone.state().must_wipe(n.id)).cloned().collect();
+    for known in signed {
+        let id = known.id;
+        let node = &known.name;
+        let is_done = answers(client, zone, id)? && wait_for_wipe(out, client, zone, &known)?;
+        if !is_done {
+            out.warn(t!(
+                "{node} is not heard, and wipes its home when it is back. If it will not come back: zoneward node \
+                 remove {}",
+                typed(node)
+            ));
+            continue;
+        }
+        tell_end(out, node, true, true);
+        client.change(&MemberChange::Remove { node: id })?;
+        if let Some(warning) = roster::remove(zone, id, roster::LastMomentsPolicy::Keep, Some(owner))? {
+            out.warn(warning);
+        }
+    }
+    Ok(())
+}
+
+fn is_wiped(zone: &mut Zone, id: NodeId) -> bool {
+    zone.refresh();
+    match zone.state().nodes.get(&id) {
+        Some(node) => node.wipe == Some(WipeState::Done),
+        None => true,
+    }
+}
+
+/// Waits a little for a node that was called back.
+fn answers(client: &DaemonClient, zone: &mut Zone, id: NodeId) -> Result<bool, Failure> {
+    let called_ms = zoneward_zone::util::clock::now_ms();
+    within(ANSWER, || {
+        if is_wiped(zone, id) {
+            return Ok(true);
+        }
+        let status = client.status().map_err(client_failed)?;
+        Ok(status.reports.get(&id).is_some_and(|report| report.at_ms >= called_ms))
+    })
+}
+
+/// Returns `true` when the node reports the wipe, and `false` when it falls silent.
+fn wait_for_wipe(out: Out, client: &DaemonClient, zone: &mut Zone, known: &Node) -> Result<bool, Failure> {
+    let id = known.id;
+    let node = &known.name;
+    out.say(t!("{node} wipes its home …"));
+    if !within(WIPE, || Ok(is_wiped(zone, id) || !is_heard(&client.status().map_err(client_failed)?, id)))? {
+        return Err(pending()
+            .help("the wipe goes on by itself; run the same command again to wait for it and remove the device"));
+    }
+    Ok(is_wiped(zone, id))
+}
+
+fn pending() -> Failure {
+    Failure::new(table::WIPE_PENDING, "the device has not yet reported that it is wiped")
+}
+
+/// Waits until something is so. `false` if the time is over first, or the person interrupts.
+fn within(time: Duration, mut is_so: impl FnMut() -> Result<bool, Failure>) -> Result<bool, Failure> {
+    let until = Instant::now() + time;
+    let stop = zoneward_ops::process::interrupt::stop();
+    while !is_so()? {
+        if stop.load(std::sync::atomic::Ordering::Relaxed) || Instant::now() > until {
+            return Ok(false);
+        }
+        std::thread::sleep(Duration::from_millis(LOOK_MS));
+    }
+    Ok(true)
+}

@@ -1,0 +1,299 @@
+//! `notify`: the channels by which people are told of problems.
+
+mod server;
+pub(crate) mod settings;
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+
+use serde_json::{Value, json};
+use zoneward_base::message::Text;
+use zoneward_model::membership::secrets::keepers;
+use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind, Subject, device_name};
+use zoneward_ops::i18n::{Lang, local};
+use zoneward_ops::notifications::alerts::channel_editor::{AddedChannel, ChannelEditor, named};
+use zoneward_ops::notifications::alerts::{self, NoticeSender, channel_editor};
+use zoneward_ops::notifications::channels::delivery_state::{ChannelDeliveries, DeliveryFile, DeliveryState};
+use zoneward_ops::notifications::channels::{Channel, ChannelKind};
+use zoneward_ops::process::machine::host_name;
+use zoneward_ops::text::escape::one_line;
+use zoneward_ops::text::units::{local_time, utc_time};
+use zoneward_sectors::ids::NodeId;
+use zoneward_zone::Zone;
+use zoneward_zone::locations::Locations;
+
+use self::settings::ChannelSettings;
+use crate::cli::{BackupArgs, GlobalArgs, NotifyAdd, NotifyArgs, NotifyCommand};
+use crate::columns::{left, listed};
+use crate::commands::cluster::node;
+use crate::commands::daemon;
+use crate::commands::daemon::serving;
+use crate::commands::health::status;
+use crate::commands::{home, open};
+use crate::daemon::client::ClientError;
+use crate::output::Out;
+
+pub(crate) use self::server::watch;
+
+pub fn notify(g: &GlobalArgs, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
+    let (opened, host, accounts);
+    let run = match &a.data {
+        Some(data) => {
+            host = host_name();
+            accounts = BTreeMap::new();
+            let sender = NoticeSender::Server { host: &host, accounts: &accounts };
+            NotifyContext { g, out, zone: None, sender, shelf: server::shelf(data)? }
+        }
+        None => {
+            opened = open(g)?;
+            let sender = NoticeSender::Node { state: opened.state(), me: opened.node() };
+            NotifyContext { g, out, zone: Some(&opened), sender, shelf: DeliveryFile::of_home(opened.home.dir()) }
+        }
+    };
+    run.shelf.read()?;
+    // Another device may have changed the channels a moment ago.
+    run.exchange()?;
+    match a.command {
+        NotifyCommand::Add(what) => run.add(&what),
+        NotifyCommand::Ls => run.ls(),
+        NotifyCommand::Remove { name } => run.remove(&name),
+        NotifyCommand::Test { name } => run.test(name.as_deref()),
+    }
+}
+
+/// Without a daemon, each backup ends with the notices that are due. They do not change its result.
+pub fn after_backup(g: &GlobalArgs, out: Out, a: &BackupArgs, failure: Option<&Failure>) {
+    // Whoever typed the backup reads its error. And one that met another backup has not failed.
+    let is_no_news = failure.is_some_and(|f| std::io::stderr().is_terminal() || f.exit == exit::BUSY);
+    let tell = || -> Result<(), Failure> {
+        if DeliveryFile::of_home(&home(g)?).read()?.live().next().is_none() || serving(g).is_some() {
+            return Ok(());
+        }
+        // The backup has said why a zone does not open.
+        let Some(zone) = crate::commands::open_home(g, crate::commands::ZoneUse::Change)
+            .ok()
+            .filter(|zone| zone.state().nodes.len() == 1)
+        else {
+            return Ok(());
+        };
+        let mut troubles = status::look(&zone, None, &Locations::load(zone.home.dir())).troubles;
+        troubles
+            .extend(failure.map(|f| HealthIssue::new(HealthIssueKind::BackupFailed { code: f.code }, Subject::Zone)));
+        for (name, why) in alerts::without_daemon(&zone, &troubles, &zoneward_ops::process::interrupt::stop())? {
+            out.warn(t!("a notice did not arrive through {name}: {why}"));
+        }
+        Ok(())
+    };
+    if !a.dry_run
+        && !is_no_news
+        && !zoneward_ops::process::interrupt::is_set()
+        && let Err(f) = tell()
+    {
+        out.warn(t!("no notice was sent: {}", f.why.unwrap_or(f.what)));
+    }
+}
+
+/// Tells of what a command has changed. A daemon sends that itself, but the other devices get it now: it may be stopped
+/// next.
+pub fn after_change(g: &GlobalArgs) {
+    let tell = || -> Result<(), Failure> {
+        let dir = home(g)?;
+        if !alerts::has_untold_changes(&DeliveryFile::of_home(&dir).read()?) {
+            return Ok(());
+        }
+        if daemon::post(g, "/local/notices", &()).map_err(node::client_failed)?.is_some() {
+            return Ok(());
+        }
+        let zone = Zone::read_only_without_targets(&dir)?;
+        for (name, why) in alerts::changes_without_daemon(&zone, &zoneward_ops::process::interrupt::stop())? {
+            g.out().warn(t!("a notice did not arrive through {name}: {why}"));
+        }
+        Ok(())
+    };
+    if let Err(f) = tell() {
+        g.out().warn(t!("no notice was sent: {}", f.why.unwrap_or(f.what)));
+    }
+}
+
+/// Who has the channels after an exchange.
+enum Reach {
+    NoDaemon,
+    OlderDaemon,
+    /// This device, and these others.
+    Also(Vec<NodeId>),
+}
+
+struct NotifyContext<'a> {
+    g: &'a GlobalArgs,
+    out: Out,
+    /// `None` for a target server.
+    zone: Option<&'a Zone>,
+    sender: NoticeSender<'a>,
+    shelf: DeliveryFile,
+}
+
+fn was_sent(answer: &str) -> Text {
+    if answer.is_empty() { t!("a test was sent") } else { t!("a test was sent, and the answer is: {answer}") }
+}
+
+impl NotifyContext<'_> {
+    fn exchange(&self) -> Result<Reach, Failure> {
+        if self.zone.is_none() {
+            return Ok(Reach::NoDaemon);
+        }
+        match daemon::post(self.g, "/local/notices", &()) {
+            Ok(None) => Ok(Reach::NoDaemon),
+            Err(ClientError::NotFound) => Ok(Reach::OlderDaemon),
+            answer => {
+                let others =
+                    answer.and_then(|b| b.and_then(|b| serde_json::from_slice(&b).ok()).ok_or(ClientError::Answer));
+                Ok(Reach::Also(others.map_err(node::client_failed)?))
+            }
+        }
+    }
+
+    /// Hands a change to the other devices, and says who will not tell.
+    fn spread(&self) -> Result<(), Failure> {
+        let Some(zone) = self.zone else {
+            self.out.say("while the server runs, it tells of accounts that store nothing for 3 days (target serve --silent-days)");
+            return Ok(());
+        };
+        let state = zone.state();
+        let out = self.out;
+        match self.exchange()? {
+            Reach::NoDaemon if state.nodes.len() == 1 => out.say(
+                "no daemon runs, so notices go out only at the end of each backup. If backups stop, only a ping tells",
+            ),
+            Reach::NoDaemon => out.warn("no daemon runs here, so no other device learns of this until: zoneward up"),
+            Reach::OlderDaemon => out.warn("the daemon here runs a release that sends no notices: restart it"),
+            Reach::Also(others) => {
+                let behind = keepers(state).into_iter().filter(|id| *id != zone.node() && !others.contains(id));
+                for name in behind.map(|id| device_name(state, id)) {
+                    out.say(t!("{name} learns of this when it is heard and runs this release"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn edit<T>(&self, work: impl FnOnce(&ChannelEditor) -> T) -> T {
+        let stop = zoneward_ops::process::interrupt::stop();
+        work(&ChannelEditor { shelf: &self.shelf, sender: self.sender, stop: &stop, say: &|line| self.out.say(line) })
+    }
+
+    fn add(&self, what: &NotifyAdd) -> Result<i32, Failure> {
+        // Before a password is asked for.
+        channel_editor::must_keep_data(self.sender)?;
+        let out = self.out;
+        let ChannelSettings { way, args, new_key } = settings::of(self.out, what)?;
+        let AddedChannel { id, channel, replaces, answer } =
+            self.edit(|editor| editor.add(way, args.name.as_deref(), Lang::chosen(self.g.lang), !args.no_test))?;
+        let about = self.json(&channel, &self.shelf.read()?.post(&id));
+        out.json(&json!({"schema": "zoneward.notify-add/1", "channel": about, "answer": answer, "secret": new_key}));
+        let name = &channel.name;
+        let to = one_line(&channel.way.destination());
+        out.say(match replaces {
+            true => t!("channel {name} is replaced, and leads to {to}"),
+            false => t!("channel {name} is added, and leads to {to}"),
+        });
+        if let Some(answer) = answer {
+            out.say(was_sent(&answer));
+        }
+        if let Some(key) = new_key {
+            let line = t!("the key of its signatures, shown only once: {key}");
+            out.answer(local(&line));
+        }
+        self.spread()?;
+        if self.zone.is_some() && !self.shelf.read()?.live().any(|(_, c)| matches!(c.way, ChannelKind::Ping(_))) {
+            out.say(
+                "if all devices fail at once, none can tell you. A monitor elsewhere can: zoneward notify add ping URL",
+            );
+        }
+        Ok(exit::OK)
+    }
+
+    fn json(&self, channel: &Channel, post: &ChannelDeliveries) -> Value {
+        json!({
+            "name": channel.name, "kind": channel.way.kind(), "to": channel.way.destination(),
+            "language": channel.language, "device": self.sender.name_of(channel.device),
+            "added": utc_time(channel.added_ms), "last_arrived": post.arrived_ms.map(utc_time),
+            "failing_since": post.failing_ms.map(utc_time),
+        })
+    }
+
+    fn list_json(&self, book: &DeliveryState) {
+        let mut all: Vec<_> = book.live().map(|(id, channel)| self.json(channel, &book.post(id))).collect();
+        all.sort_by_key(|channel| channel["name"].to_string());
+        self.out.json(&json!({"schema": "zoneward.notify-ls/1", "channels": all}));
+    }
+
+    fn ls(&self) -> Result<i32, Failure> {
+        let book = self.shelf.read()?;
+        self.list_json(&book);
+        let mut all: Vec<_> = book.live().collect();
+        all.sort_by_key(|(_, channel)| &channel.name);
+        if all.is_empty() {
+            self.out.say("nobody is told of troubles: zoneward notify add --help");
+        }
+        for (id, channel) in all {
+            let post = book.post(id);
+            let name = &channel.name;
+            let kind = channel.way.kind();
+            let how = match (post.failing_ms, post.arrived_ms) {
+                (Some(ms), _) => t!("FAILS since {}", local_time(ms)),
+                (None, Some(ms)) => t!("last message {}", local_time(ms)),
+                (None, None) => t!("no message yet"),
+            };
+            let mut to = channel.way.destination();
+            if matches!(channel.way, ChannelKind::Command { .. }) {
+                to = format!("{}:{to}", self.sender.name_of(channel.device));
+            }
+            let name = left(name, 12);
+            let how = listed(&how);
+            self.out.answer(one_line(&format!("{name}  {kind:<8}  {}  {to}  {how}", channel.language)));
+        }
+        Ok(exit::OK)
+    }
+
+    fn remove(&self, name: &str) -> Result<i32, Failure> {
+        self.edit(|editor| editor.remove(name))?;
+        self.list_json(&self.shelf.read()?);
+        self.out.say(t!("channel {name} is removed"));
+        if self.zone.is_some_and(|zone| zone.state().nodes.len() > 1) {
+            self.spread()?;
+        }
+        Ok(exit::OK)
+    }
+
+    fn test(&self, name: Option<&str>) -> Result<i32, Failure> {
+        let book = self.shelf.read()?;
+        let all = || Ok(book.live().map(|(id, channel)| (id.to_owned(), channel.clone())).collect());
+        let mut channels = name.map_or_else(all, |name| named(&book, name))?;
+        channels.sort_by_key(|(_, channel)| channel.name.clone());
+        let mut results = Vec::new();
+        let mut failed = false;
+        for (id, channel) in &channels {
+            let name = &channel.name;
+            if !channel.can_be_used_by(self.sender.id()) {
+                let device = self.sender.name_of(channel.device);
+                self.out.warn(t!("only {device} runs that command. Type there: zoneward notify test {}", typed(name)));
+                continue;
+            }
+            let sent = self.edit(|editor| editor.test(id, channel))?;
+            let line = sent.as_deref().map_or_else(|why| t!("the test FAILED: {why}"), was_sent);
+            self.out.answer(format!("{}  {}", left(name, 12), listed(&line)));
+            failed |= sent.is_err();
+            results.push(
+                json!({"name": name, "arrived": sent.is_ok(), "answer": sent.unwrap_or_else(|why| why.to_string())}),
+            );
+        }
+        if results.is_empty() {
+            return Err(Failure::new(table::NO_SUCH_CHANNEL, "this device has no channel to test")
+                .help("add one: zoneward notify add --help"));
+        }
+        self.exchange()?;
+        self.out.json(&json!({"schema": "zoneward.notify-test/1", "channels": results}));
+        Ok(if failed { table::NOTICE_UNDELIVERED.exit } else { exit::OK })
+    }
+}

@@ -1,0 +1,159 @@
+//! `diff`: the differences between two checkpoints or moments, or between two folders in them.
+
+use std::cmp::Ordering;
+use std::path::{Path, PathBuf};
+
+use zoneward_model::sources::names;
+use zoneward_model::sources::path_clashes::bare;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::paths::stored_names::{DeviceScope, FIND, ListedPath, hold, name, one_name};
+use zoneward_ops::text::units::show_path;
+use zoneward_restore::history::{History, HistoryItem, SourceOrder};
+use zoneward_sectors::tree::entry::{EntryKind, path_cmp};
+use zoneward_zone::Zone;
+use zoneward_zone::util::paths::is_within;
+
+use super::{to_look, with_journals};
+use crate::cli::{DiffArgs, GlobalArgs};
+use crate::columns::{self, word};
+use crate::commands::reading::stored_names::{CheckpointPath, ChosenMoment, is_for_person, warn_of_moments};
+use crate::output::Out;
+
+/// The difference between two entries of one path, as a word.
+fn difference(a: &HistoryItem, b: &HistoryItem) -> Option<&'static str> {
+    let names = |e: &HistoryItem| matches!(e.meta.kind, EntryKind::File | EntryKind::HardLink);
+    if a.meta.kind != b.meta.kind && names(a) && names(b) {
+        // One name of a file is stored with the content, and the others link to it. A change of that choice is no
+        // change of the file.
+        return Some(if (a.meta.size, a.meta.mtime) == (b.meta.size, b.meta.mtime) { "metadata" } else { "content" });
+    }
+    if a.meta.kind != b.meta.kind {
+        return Some("type");
+    }
+    // A further name has no fingerprints, so its time has to tell.
+    if !a.has_content_of(b) || (a.meta.kind == EntryKind::HardLink && a.meta.mtime != b.meta.mtime) {
+        return Some("content");
+    }
+    let meta = |e: &HistoryItem| (e.meta.mode, e.meta.uid, e.meta.gid, e.own_time());
+    (meta(a) != meta(b) || a.xattrs != b.xattrs).then_some("metadata")
+}
+
+/// One side of a comparison.
+#[derive(Clone)]
+struct Side {
+    listed: ListedPath,
+    /// The name from which positions count.
+    base: Vec<u8>,
+}
+
+impl Side {
+    /// A side with a path of its own, which has to be there.
+    fn apart(zone: &Zone, spot: &CheckpointPath, path: &Path) -> Result<Self, Failure> {
+        let base = name(zone, &[spot.checkpoint], one_name(zone, &[spot.checkpoint], path)?)?;
+        if !hold(zone, &[spot.checkpoint], &base)? {
+            return Err(spot.lacks(&show_path(&base)).help(FIND));
+        }
+        Ok(Self { listed: ListedPath { path: bare(&base).to_vec(), names: Some(vec![base.clone()]) }, base })
+    }
+
+    fn position(&self, name: &[u8]) -> Vec<u8> {
+        match self.base != b"/" {
+            true if is_within(name, &self.base) => names::inside(&name[self.base.len()..]),
+            true => name.to_vec(),
+            false => names::inside(name),
+        }
+    }
+
+    /// The items with their positions, in that order.
+    fn items(
+        &self,
+        history: &History,
+        spot: &CheckpointPath,
+    ) -> impl Iterator<Item = Result<(Vec<u8>, HistoryItem), Failure>> {
+        self.listed.items(history, spot.checkpoint, SourceOrder::ByPath).map(|item| {
+            let mut item = item?;
+            item.holder = item.holder.map(|name| self.position(&name));
+            Ok((self.position(&item.name), item))
+        })
+    }
+}
+
+/// `then` are the zones that have the two spots.
+fn sides(zone: &Zone, then: [&Zone; 2], from: &CheckpointPath, to: &CheckpointPath) -> Result<[Side; 2], Failure> {
+    let both = [from.checkpoint, to.checkpoint];
+    let listed = match (&from.path, &to.path) {
+        (Some(a), Some(b)) if a != b => return Ok([Side::apart(then[0], from, a)?, Side::apart(then[1], to, b)?]),
+        (Some(path), _) | (_, Some(path)) => match ListedPath::new(zone, &both, path)? {
+            ListedPath { path, names: None } => ListedPath { path: name(zone, &both, path)?, names: None },
+            listed => listed,
+        },
+        (None, None) => ListedPath::everything(),
+    };
+    let side = Side { listed, base: b"/".to_vec() };
+    Ok([side.clone(), side])
+}
+
+pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
+    let mut zone = to_look(g)?;
+    let (from, from_ms) = CheckpointPath::or_time(&zone, &a.from)?;
+    let (to, to_ms) = CheckpointPath::or_time(&zone, &a.to)?;
+    let mut from = from.with(&a.path)?;
+    let mut to = to.with(&a.path)?;
+    let has_time = from_ms.is_some() || to_ms.is_some();
+    let has_latest = from.text == "latest" || to.text == "latest";
+    let wants_newest = has_latest && zone.state().has_moments() && (a.with.moments || is_for_person(out));
+    let mut then = [ChosenMoment::default(), ChosenMoment::default()];
+    if has_time || wants_newest {
+        zone = with_journals(g, zone)?;
+        // A path on one side counts for both.
+        let paths: Vec<PathBuf> = from.path.iter().chain(&to.path).cloned().collect();
+        then = [
+            from.go_to(out, &zone, from_ms, &paths, DeviceScope::All)?,
+            to.go_to(out, &zone, to_ms, &paths, DeviceScope::All)?,
+        ];
+        for then in &then {
+            then.json(out);
+        }
+    } else if has_latest {
+        warn_of_moments(out, &zone);
+    }
+    let zones = [then[0].zone(&zone), then[1].zone(&zone)];
+    let histories = zones.map(History::new);
+    let [old, new] = sides(&zone, zones, &from, &to)?;
+    let mut left = old.items(&histories[0], &from).peekable();
+    let mut right = new.items(&histories[1], &to).peekable();
+    if (from.path.is_some() || to.path.is_some()) && left.peek().is_none() && right.peek().is_none() {
+        let text = t!("neither {} nor {} holds {}", from.text, to.text, old.listed.text());
+        return Err(Failure::new(table::NO_SUCH_PATH, text).help(FIND));
+    }
+    let mut counts = [0u64; 3];
+    loop {
+        let order = match (left.peek(), right.peek()) {
+            (Some(Ok((x, _))), Some(Ok((y, _)))) => path_cmp(x, y),
+            _ => Ordering::Equal,
+        };
+        let x = if order.is_le() { left.next().transpose()? } else { None };
+        let y = if order.is_ge() { right.next().transpose()? } else { None };
+        let (sign, what, slot, item) = match (&x, &y) {
+            (Some((_, x)), None) => ("-", "gone", 0, x),
+            (None, Some((_, y))) => ("+", "new", 1, y),
+            (Some((_, x)), Some((_, y))) => match difference(x, y) {
+                Some(what) => ("M", what, 2, y),
+                None => continue,
+            },
+            (None, None) => break,
+        };
+        counts[slot] += 1;
+        let path = show_path(bare(&item.name));
+        let name = show_path(&item.name);
+        let size = item.meta.size;
+        out.json(&serde_json::json!({"type": "item", "change": what, "path": path, "name": name, "size": size}));
+        out.answer(format!("{sign} {} {name}", columns::left(&word(what), 8)));
+    }
+    let [gone, added, changed] = counts;
+    out.json(&serde_json::json!({
+        "type": "summary", "schema": "zoneward.diff/1", "gone": gone, "new": added, "changed": changed,
+    }));
+    out.say(t!("{added} new, {changed} changed, {gone} gone"));
+    Ok(then.iter().fold(0, |code, then| then.exit(code)))
+}

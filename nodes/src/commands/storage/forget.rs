@@ -1,0 +1,139 @@
+//! `forget` and `undelete`: which checkpoints stay.
+//!
+//! Forgetting is the first step towards deleting a backup, so `forget` only shows its plan unless `--apply` is given.
+//! A forgotten checkpoint can be undeleted during the zone's grace period. `--now` skips that period, and needs the
+//! owner's passphrase. `zoneward_ops::retention` decides what may be forgotten; this file asks and tells.
+
+mod retention;
+mod space;
+mod tags;
+
+use zoneward_backup::retention::{JudgedCheckpoint, UNDELETED};
+use zoneward_base::message::Text;
+use zoneward_model::records::{Checkpoint, State};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::retention as operations;
+use zoneward_ops::retention::{
+    ForgetPlan, ForgetRequest, ForgetSelection, OwnerKeyPrompt, find, find_where, numbers, records,
+};
+use zoneward_ops::text::units::{local_time, plural, span};
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::keys::owner::OwnerKeys;
+use zoneward_zone::Zone;
+
+use crate::cli::{ForgetArgs, GlobalArgs, UndeleteArgs};
+use crate::commands::access::keys::unlock;
+use crate::commands::{open, operate};
+use crate::output::Out;
+pub use retention::retention;
+pub(crate) use tags::add_tags;
+pub use tags::tag;
+
+/// Asks for the owner's passphrase when an operation needs it.
+pub(crate) fn owner_keys(g: &GlobalArgs) -> impl Fn(&Zone) -> Result<OwnerKeys, Failure> {
+    |zone| Ok(unlock(g, zone)?.keys)
+}
+
+/// Whether [`owner_keys`] would ask no question.
+fn is_at_hand(g: &GlobalArgs) -> bool {
+    crate::passphrase::is_given(g.passphrase_file.as_deref(), crate::commands::access::keys::VARIABLE)
+}
+
+/// A checkpoint as one line.
+fn line(c: &Checkpoint) -> String {
+    let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
+    let tags = if tags.is_empty() { String::new() } else { format!("  [{}]", tags.join(", ")) };
+    format!("{:>5}  {:.8}  {}{tags}", c.seq, c.id.to_string(), local_time(c.date_ms()))
+}
+
+pub fn forget(g: &GlobalArgs, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
+    let mut zone = open(g)?;
+    let selection = match (&a.checkpoints[..], a.older_half) {
+        ([], true) => ForgetSelection::OlderHalf,
+        ([], false) => ForgetSelection::Unkept(retention::of(&a.keep)),
+        (names, _) => ForgetSelection::Named(find_where(zone.state(), names, |c| operations::can_forget(c, a.now))?),
+    };
+    let ForgetPlan { checkpoints: ids, judged, needs_owner } =
+        operate(g, &mut zone, |cx| operations::plan(cx, selection, a.now))?;
+    let state = zone.state();
+    tell_judged(out, state, &judged);
+    let grace = span(u64::from(state.policy.grace_s));
+    let document = |applied: bool, state: &State, room: Option<zoneward_ops::retention::freed::SpaceEstimate>| {
+        let kept = judged.iter().filter(|j| !j.reasons.is_empty());
+        let seq = |id: &CheckpointId| state.checkpoints.get(id).map(|c| c.seq);
+        out.json(&serde_json::json!({
+            "schema": "zoneward.forget/1", "applied": applied, "grace_s": if a.now { 0 } else { state.policy.grace_s },
+            "forget": ids.iter().map(|id| serde_json::json!({"id": id, "seq": seq(id)})).collect::<Vec<_>>(),
+            "keep": kept.map(|j| serde_json::json!({"id": j.id, "seq": seq(&j.id), "reasons": j.reasons})).collect::<Vec<_>>(),
+            "needs_owner": needs_owner,
+            "freed_bytes": room.map(|r| r.freed), "dead_bytes": room.map(|r| r.dead),
+        }));
+    };
+    if ids.is_empty() {
+        document(a.apply, state, None);
+        out.say("there is nothing to forget");
+        if a.older_half && judged.len() > 1 {
+            out.say("to give up one that is kept, name its number: zoneward forget NUMBER --apply --now");
+        }
+        return Ok(0);
+    }
+    if !a.apply {
+        for c in records(state, &ids) {
+            out.say(t!("would forget {}", line(c)));
+        }
+        if let Some(why) = &needs_owner {
+            out.say(t!("the owner must confirm this (--owner): {why}"));
+        }
+        document(false, state, space::tell(out, &zone, &ids));
+        let n = plural(ids.len() as u64, "backup", "backups");
+        out.say(t!("{n} would be forgotten; --apply does it. You can then undo it for {grace} (zoneward undelete)"));
+        return Ok(0);
+    }
+    let keys = owner_keys(g);
+    let unlock_owner: OwnerKeyPrompt<'_> = &keys;
+    let owner = if a.owner || a.now { Some(unlock_owner) } else { None };
+    operate(g, &mut zone, |cx| {
+        operations::forget(cx, ForgetRequest { checkpoints: ids.clone(), now: a.now, owner, seen: None })
+    })?;
+    let state = zone.state();
+    document(true, state, None);
+    for c in records(state, &ids) {
+        out.say(t!("forgotten {}", line(c)));
+    }
+    if a.now {
+        out.say("the next backup deletes them; zoneward prune --apply --owner frees the room that only they needed");
+    } else {
+        let seqs = numbers(state, &ids);
+        out.say(t!(
+            "you can undo this for {grace}: zoneward undelete {seqs}. After that zoneward prune frees their room"
+        ));
+        out.say(t!(
+            "to free it today, for good: zoneward forget {seqs} --apply --now, then zoneward prune --apply --owner"
+        ));
+    }
+    Ok(0)
+}
+
+fn tell_judged(out: Out, state: &State, judged: &[JudgedCheckpoint]) {
+    for j in judged.iter().filter(|j| !j.reasons.is_empty()) {
+        if let Some(c) = state.checkpoints.get(&j.id) {
+            out.say(t!("keep {}  {}", line(c), Text::join(j.reasons.iter(), ", ")));
+        }
+    }
+}
+
+pub fn undelete(g: &GlobalArgs, out: Out, a: &UndeleteArgs) -> Result<i32, Failure> {
+    let mut zone = open(g)?;
+    let ids = find_where(zone.state(), &a.checkpoints, |c| c.forgotten.is_some())?;
+    let tagged = operate(g, &mut zone, |cx| operations::undelete(cx, &ids, None))?;
+    out.json(&serde_json::json!({"schema": "zoneward.undelete/1", "checkpoints": ids}));
+    let state = zone.state();
+    for c in records(state, &ids) {
+        out.say(t!("kept again {}", line(c)));
+    }
+    if !tagged.is_empty() {
+        let remove = t!("zoneward tag {} --remove {UNDELETED}", numbers(state, &tagged));
+        out.say(t!("a tag keeps the zone's rules from forgetting it again. To end that: {remove}"));
+    }
+    Ok(0)
+}

@@ -1,0 +1,30 @@
+//! Tells how much space forgetting frees.
+
+use zoneward_ops::retention::freed::{EstimateGap, SpaceEstimate, freed_by};
+use zoneward_ops::text::units::bytes;
+use zoneward_sectors::ids::CheckpointId;
+use zoneward_zone::Zone;
+
+use crate::output::Out;
+
+/// Says what forgetting these checkpoints frees. `None` if only a lower bound is known.
+pub fn tell(out: Out, zone: &Zone, ids: &[CheckpointId]) -> Option<SpaceEstimate> {
+    let (space, unknown) = freed_by(zone, ids);
+    if let Some(unknown) = unknown {
+        out.say(t!("after the grace, zoneward prune can free at least {} on the targets", bytes(space.freed)));
+        out.say(match unknown {
+            EstimateGap::Catalogs(why) => t!("it may be more, but the catalogs cannot be read: {why}"),
+            EstimateGap::WriteOnly => t!("it may be more: only --with-owner-key can look into write-only sources"),
+        });
+        return None;
+    }
+    if space.freed == 0 {
+        out.say("this frees too little room for zoneward prune to rewrite anything");
+    } else {
+        out.say(t!("after the grace, zoneward prune frees about {} on the targets", bytes(space.freed)));
+    }
+    if bytes(space.dead) != bytes(space.freed) {
+        out.say(t!("with --max-waste 0 it writes more again, and frees about {}", bytes(space.dead)));
+    }
+    Some(space)
+}

@@ -1,0 +1,113 @@
+//! A command's wait for a daemon that restarts: its own, or the one voter that it needs. Its requests share the limits.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use zoneward_actors::node::requests::RESTART;
+use zoneward_base::message::Text;
+use zoneward_ops::text::escape::on_one_line;
+
+use super::client::{ClientError, WAIT};
+use crate::output::tell;
+
+/// How long a command looks for its daemon.
+pub const LIMIT: Duration = Duration::from_secs(90);
+/// A longer wait is explained on standard error.
+pub const UNNOTICED: Duration = Duration::from_secs(4);
+const LOOK: Duration = Duration::from_millis(50);
+
+#[derive(Debug)]
+pub struct ClientTimeouts {
+    quiet: bool,
+    /// The time at which the daemon was first missed, and whether the person knows.
+    missed: Mutex<Option<(Instant, bool)>>,
+    /// The time at which the voter was first missed.
+    voter_missed: Mutex<Option<Instant>>,
+    /// The command has asked for the majority. Others can do without it, and wait for no voter.
+    pub(super) needs_majority: AtomicBool,
+    /// The person knows that the daemon does not answer.
+    told_of_silence: AtomicBool,
+}
+
+impl ClientTimeouts {
+    pub fn new(quiet: bool) -> Self {
+        let needs_majority = false.into();
+        let told_of_silence = quiet.into();
+        Self { quiet, missed: Mutex::default(), voter_missed: Mutex::default(), needs_majority, told_of_silence }
+    }
+
+    /// Says once that the daemon is there and does not answer.
+    pub fn tell_of_silence(&self) {
+        if !self.told_of_silence.swap(true, Ordering::Relaxed) {
+            let wait = WAIT.as_secs();
+            tell(t!("the daemon does not answer; waiting up to {wait} s. zoneward doctor says how to restart it"));
+        }
+    }
+
+    /// Waits before the next try. Fails once the limit is reached, or after Ctrl-C.
+    pub fn pause(&self) -> Result<(), ClientError> {
+        self.miss(Instant::now())?;
+        blink()
+    }
+
+    /// Whether to ask for the majority again. The first time it tells `why`, even under `--quiet`: a missing majority
+    /// is always named at once.
+    pub fn waits_for_voter(&self, why: &Text, now: Instant) -> bool {
+        let mut missed = self.voter_missed.lock();
+        let since = missed.get_or_insert_with(|| {
+            tell(t!("{}; waiting up to {} s in case it restarts", on_one_line(why), RESTART.as_secs()));
+            now
+        });
+        now.saturating_duration_since(*since) < RESTART
+    }
+
+    /// The majority has answered, so the voter's next restart gets the whole limit.
+    pub fn renew_for_voter(&self) {
+        *self.voter_missed.lock() = None;
+    }
+
+    fn miss(&self, now: Instant) -> Result<(), ClientError> {
+        let mut missed = self.missed.lock();
+        let (since, told) = missed.get_or_insert((now, self.quiet));
+        let away = now.saturating_duration_since(*since);
+        if away > UNNOTICED && !std::mem::replace(told, true) {
+            tell(t!("waiting up to {} s for the daemon to start", LIMIT.as_secs()));
+        }
+        if away < LIMIT { Ok(()) } else { Err(ClientError::Gone) }
+    }
+
+    /// The daemon has answered, so its next restart gets the whole limit.
+    pub fn renew(&self) {
+        *self.missed.lock() = None;
+    }
+}
+
+/// The pause between two tries. Fails after Ctrl-C.
+pub fn blink() -> Result<(), ClientError> {
+    std::thread::sleep(LOOK);
+    if zoneward_ops::process::interrupt::is_set() { Err(ClientError::Interrupted) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_for_a_voter_ends_and_is_not_repeated_until_it_was_heard() {
+        let (patience, start) = (ClientTimeouts::new(true), Instant::now());
+        let waits = |s| patience.waits_for_voter(&t!("no answer"), start + Duration::from_secs(s));
+        assert_eq!([0, 29, 30, 40].map(waits), [true, true, false, false]);
+        patience.renew_for_voter();
+        assert_eq!([50, 80].map(waits), [true, false]);
+    }
+
+    #[test]
+    fn one_absence_is_waited_for_once_and_the_next_one_again() {
+        let (patience, start) = (ClientTimeouts::new(true), Instant::now());
+        let waits = |s| patience.miss(start + Duration::from_secs(s)).is_ok();
+        assert_eq!([0, 89, 90, 91].map(waits), [true, true, false, false]);
+        patience.renew();
+        assert_eq!([100, 189, 190].map(waits), [true, true, false]);
+    }
+}

@@ -1,0 +1,95 @@
+//! The words for a state directory whose state is damaged or old, in a zone with other devices. They advise going on
+//! alone only if those cannot give the state, because that would make a second zone on the same targets.
+
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+
+use tracing::warn;
+use zoneward_actors::node::known_zone::KnownZone;
+use zoneward_actors::node::resync::{self, ResyncWait};
+use zoneward_base::message::Text;
+use zoneward_consensus::store::{Store, StoreError};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_zone::errors::ZoneError;
+use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::util::log::chain;
+
+use super::notify;
+
+const START: &str = "start the daemon, and it fetches the state from the zone's other devices: zoneward up";
+const JOIN: &str = "join again with an empty home: zoneward node invite on another device, then zoneward node replace";
+
+/// Opens the store for a daemon, and waits for the other devices' state if it has to.
+pub(super) fn open_store(home: &Home, stop: &AtomicBool) -> Result<Store, ZoneError> {
+    resync::open_store(home, stop, |waits| match waits {
+        // This wait depends on other devices, and must not hold up the boot of this one.
+        ResyncWait::Begun => notify::ready("waiting for the zone's state from another device"),
+        waits => {
+            let Failure { why, help, .. } = failure(waits);
+            warn!(
+                error = why.as_ref().map(Text::english),
+                help = help.as_ref().map(Text::english),
+                "this node has no new state yet"
+            );
+        }
+    })
+}
+
+/// Fails if the state directory waits for a new state.
+pub(crate) fn refuse_while_noted(dir: &Path) -> Result<(), Failure> {
+    resync::waits(dir).map_or(Ok(()), |waits| Err(failure(&waits)))
+}
+
+/// The failure for a state directory that cannot be opened.
+pub(crate) fn explain(dir: &Path, e: ZoneError) -> Failure {
+    let is_damaged = matches!(e, ZoneError::Store(StoreError::Damaged(_)));
+    let is_gone = matches!(e, ZoneError::Unfinished | ZoneError::Home(HomeError::NoZone(_)));
+    match resync::waits(dir) {
+        Some(waits) if is_damaged || is_gone || matches!(e, ZoneError::Home(HomeError::Busy { .. })) => failure(&waits),
+        _ if is_damaged && KnownZone::read(dir).is_some() => Failure::new(table::STATE_DAMAGED, chain(&e)).help(START),
+        _ if is_gone && KnownZone::kept(dir).is_some() => failure(&ResyncWait::Begun),
+        _ => e.into(),
+    }
+}
+
+fn failure(waits: &ResyncWait) -> Failure {
+    let failure =
+        Failure::new(table::STATE_AWAITED, "this device's state is damaged or old, and it waits for a new one");
+    match waits {
+        ResyncWait::Begun => failure.help(START),
+        ResyncWait::Silent { devices } => {
+            failure.why(t!("no other device answers: {}", Text::join(devices.iter(), ", "))).help(
+                "switch them on and start zoneward up there and here. Only if all of them are lost for good: zoneward \
+             --home DIR recover --target URL",
+            )
+        }
+        ResyncWait::Older { devices } => failure
+            .why(t!("an older zoneward gives no state, and runs on {}", Text::join(devices.iter(), ", ")))
+            .help_elsewhere(t!("update it there. Otherwise: {JOIN:t}")),
+        ResyncWait::Refused { devices } => failure
+            .why(t!("this device was removed: its key is not accepted by {}", Text::join(devices.iter(), ", ")))
+            .help_elsewhere(JOIN),
+        ResyncWait::Leader => failure
+            .why("other devices answer, and the one that leads has not given the state yet")
+            .help_elsewhere("keep zoneward up running here. zoneward node ls on another device shows which one leads"),
+        ResyncWait::Majority { newest } => {
+            let failure = failure.why("the other devices that answer have no majority without this one");
+            match newest {
+                Some(name) => failure.help_elsewhere(t!(
+                    "start the other devices that vote. If there are none, or they are lost for good, type on {name}, \
+                     which has the newest state: zoneward zone recover-quorum"
+                )),
+                None => failure.help_elsewhere("start the other devices that vote"),
+            }
+        }
+        ResyncWait::Doubled { by } => {
+            failure.why(t!("{by} hears another machine that runs with a copy of this home")).help_elsewhere(
+                "to keep this machine, switch the other one off for good, and restart the daemon here. To keep both, \
+                 join here with an empty home: zoneward node invite on another device",
+            )
+        }
+        ResyncWait::Failed { why } => {
+            failure.why(why.clone()).help_elsewhere(t!("the daemon tries again. Otherwise: {JOIN:t}"))
+        }
+    }
+}

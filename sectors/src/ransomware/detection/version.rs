@@ -1,0 +1,117 @@
+//! One version of a file, as far as the detection of ransomware needs it.
+
+use crate::dedup::blocks::TRACKED_MIN;
+use crate::ransomware::content_profile::ContentKind::{
+    Base64, Broken, Container, Garbled, Sound, Text, Unclear, Unknown,
+};
+use crate::ransomware::content_profile::ContentProfile;
+use crate::ransomware::content_profile::names::{Promise, holds_samples, promised};
+use crate::ransomware::content_profile::profile::Profile;
+use crate::tree::entry::{Entry, Stamp};
+
+/// Ransomware appends a key and some padding.
+const TRAILER_LEN_MAX: u64 = 16 << 10;
+
+#[derive(Clone, Debug)]
+pub struct FileVersion {
+    pub size: u64,
+    pub mtime: Stamp,
+    pub form: ContentProfile,
+    /// A hash of the content. A file that no backup has read yet has none.
+    content: Option<u64>,
+    has_holes: bool,
+    pub(super) promise: Option<Promise>,
+    /// Its name is that of an uncompressed picture, sound or array.
+    pub(super) holds_samples: bool,
+}
+
+impl FileVersion {
+    pub fn of(entry: &Entry) -> Self {
+        let sums = entry.extents.sums();
+        Self {
+            size: entry.meta.size,
+            mtime: entry.meta.mtime,
+            form: entry.form.clone(),
+            content: (!entry.extents.is_empty()).then(|| entry.extents.mark()),
+            has_holes: sums.data_len < sums.len,
+            promise: promised(&entry.path),
+            holds_samples: holds_samples(&entry.path),
+        }
+    }
+
+    /// Whether it is empty, garbled, or too short to tell.
+    pub fn looks_odd(&self) -> bool {
+        self.size == 0 || matches!(self.form.kind, Garbled | Unclear)
+    }
+
+    /// Whether it is known to be no noise. A version that was never described is judged by its name.
+    pub fn is_sound(&self) -> bool {
+        !self.looks_odd() && (self.form.kind != Unknown || self.promise.is_some_and(|it| it != Promise::Noise))
+    }
+
+    /// Ransomware may keep the size and the time of a file, so those alone prove nothing.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        if self.size != other.size {
+            return false;
+        }
+        if self.content.is_some() && self.content == other.content {
+            return true;
+        }
+        // A full backup cuts a patched file at other places, and so changes the hash of its content.
+        let may_be_patched = self.size >= TRACKED_MIN && !self.is_media();
+        let is_hash_decisive = self.content.is_some() && other.content.is_some() && !may_be_patched;
+        let has_same_form = match self.form.is_complete() && other.form.is_complete() {
+            true => {
+                self.form.profile == other.form.profile && (self.form.kind == Broken) == (other.form.kind == Broken)
+            }
+            false => self.looks_odd() && other.looks_odd(),
+        };
+        self.size == 0 || (!is_hash_decisive && self.mtime == other.mtime && has_same_form)
+    }
+
+    /// Whether encryption of `former` could have given this size.
+    pub fn has_size_of(&self, former: &Self) -> bool {
+        // Some ciphers also add a tag to each block.
+        (former.size..=former.size.saturating_add(TRAILER_LEN_MAX + former.size / 256)).contains(&self.size)
+    }
+
+    /// Whether its name promises other content, whatever was there before.
+    pub fn contradicts_name(&self) -> bool {
+        let has_noise = || self.profile().is_some_and(|profile| profile.text_len < u32::MAX);
+        match self.promise {
+            None | Some(Promise::Noise) => false,
+            Some(Promise::Text) if self.form.kind == Sound => has_noise(),
+            Some(_) => matches!(self.form.kind, Garbled | Broken),
+        }
+    }
+
+    /// Whether it may have the first bytes of `former`.
+    pub fn begins_like(&self, former: &Self) -> bool {
+        match (former.profile(), self.profile()) {
+            (Some(then), Some(now)) => then.magic == now.magic,
+            (None, Some(now)) => former.is_text() && now.text_len >= 5,
+            (_, None) => false,
+        }
+    }
+
+    /// Whether programs change it in place, or fill it bit by bit.
+    pub(super) fn is_container(&self) -> bool {
+        self.form.kind == Container || self.has_holes
+    }
+
+    /// Whether it is a picture, sound, video, document or archive, which programs write from start to end.
+    pub(super) fn is_media(&self) -> bool {
+        matches!(self.promise, Some(Promise::Signature | Promise::Document)) && !self.is_container()
+    }
+
+    pub(super) fn profile(&self) -> Option<Profile> {
+        Profile::decode(&self.form.profile)
+    }
+
+    pub(super) fn is_text(&self) -> bool {
+        match self.form.is_complete() {
+            true => matches!(self.form.kind, Text | Base64),
+            false => self.promise == Some(Promise::Text) && self.is_sound(),
+        }
+    }
+}

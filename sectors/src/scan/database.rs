@@ -1,0 +1,31 @@
+//! Consistent copies of the SQLite databases among a source's files.
+//!
+//! The last changes of `app.db` lie in `app.db-wal` or `app.db-journal` beside it. Files that are read one after the
+//! other while a program writes to them do not fit together. So whoever knows SQLite makes a whole copy
+//! ([`DatabaseCopier`]), and that is stored in place of them all.
+
+use std::fs::File;
+use std::sync::atomic::AtomicBool;
+
+pub use crate::scan::database_files::{JOURNAL, SHARED, WAL, begins_log, begins_one, is_one, owner};
+use crate::scan::walk::ScannedEntry;
+
+/// There is no whole copy of a database. The implementation of [`DatabaseCopier`] reports why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoDatabaseCopy;
+
+/// Makes whole copies of databases in use.
+pub trait DatabaseCopier: Send + Sync + std::fmt::Debug {
+    /// A copy of the database `seen`, which is open as `file`: as it was at one moment, with all that was committed.
+    /// `None` if it rests, so that it can be read as any file. `again`: it changed while it was read so.
+    ///
+    /// This process must open it only through [`ScannedEntry::open`]: closing another handle would end the locks that
+    /// keep writers away meanwhile.
+    fn copy(
+        &self,
+        seen: &ScannedEntry,
+        file: &File,
+        again: bool,
+        stop: &AtomicBool,
+    ) -> Result<Option<File>, NoDatabaseCopy>;
+}

@@ -1,0 +1,415 @@
+//! Exclude rules: which entries a scan leaves out, by the pattern rules of restic's `--exclude`.
+//!
+//! A pattern is a path in which some characters stand for others. It must fit the end of an entry's absolute path,
+//! component by component:
+//!
+//! | pattern | fits |
+//! | --- | --- |
+//! | `*.tmp` | any entry with such a name, at any depth |
+//! | `foo/bar` | `bar` in a directory `foo`, at any depth |
+//! | `/home/*/cache` | from the root of the file system on, not from the source's |
+//! | `foo/**/bar` | `**`, alone between slashes, is any number of components, also none |
+//! | `foo/**` | everything below `foo`, but not `foo` itself |
+//! | `target/` | directories only |
+//!
+//! In a component `*` is any run of bytes, `?` one character, `[a-z]` one of these, `[!a-z]` or `[^a-z]` one of all
+//! others; `\` takes the next character as it is. No wildcard crosses a slash; case matters; a leading dot is like any
+//! other character; braces mean themselves. Names are bytes: where they are UTF-8 a character is one of Unicode,
+//! elsewhere one byte. A pattern without `[ ]` fits its accents composed and decomposed, as macOS writes them.
+//!
+//! Whoever walks the tree leaves out what fits with all that is below it. The source's own root is never left out:
+//! an exclude rule must not turn a source into an empty one. For the same reason, `foo/**` excludes nothing from a
+//! source that is somewhere below `foo`. There is no negation: a rule that brings back what
+//! another one takes away makes it hard to tell what is backed up, so `!` is refused by name.
+
+mod names;
+
+use std::fmt;
+use std::iter::Peekable;
+use std::str::Chars;
+
+use unicode_normalization::UnicodeNormalization;
+use zoneward_base::message::messages;
+
+/// Patterns in one set.
+pub const PATTERNS_MAX: usize = 10_000;
+/// Bytes of one pattern: as long as any path the kernel takes.
+pub const PATTERN_LEN_MAX: usize = 4096;
+
+/// The first bytes of a valid `CACHEDIR.TAG` file (<https://bford.info/cachedir/>).
+const CACHEDIR_SIGNATURE: &[u8] = b"Signature: 8a477f597d28d172789f06886806bc55";
+
+/// Whether the content of a file named `CACHEDIR.TAG` marks its directory as a cache. The first 43 bytes are enough.
+pub fn is_cachedir_tag(content: &[u8]) -> bool {
+    content.starts_with(CACHEDIR_SIGNATURE)
+}
+
+/// The reason why a pattern is refused.
+#[messages]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternProblem {
+    #[error("is empty")]
+    Empty,
+    #[error("is longer than {PATTERN_LEN_MAX} bytes")]
+    TooLong,
+    #[error("is one of more than {PATTERNS_MAX} patterns")]
+    TooMany,
+    #[error(
+        "begins with !: nothing can be excepted from an exclude; write narrower patterns, or \\! for a name with !"
+    )]
+    Negation,
+    #[error("begins with ~, which is not replaced here: write the whole path of the user folder")]
+    Home,
+    #[error("has an empty component: two slashes follow each other, or it is nothing but slashes")]
+    EmptyComponent,
+    #[error("has a component . or .., so it can never match a path")]
+    DotComponent,
+    #[error("has ** beside other characters: ** must stand alone between slashes")]
+    StarStar,
+    #[error("ends in a \\ with no character to escape")]
+    DanglingEscape,
+    #[error("has a [ without its ]; write \\[ for a name with [")]
+    UnclosedClass,
+    #[error("has a range in [ ] whose end comes before its start")]
+    BackwardRange,
+    #[error("has a zero byte")]
+    ZeroByte,
+    /// It can be read, and a source cannot be backed up with it.
+    #[error("leaves out files that were stored, and none is left")]
+    Everything,
+}
+
+/// A pattern that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PatternError {
+    /// The line of the patterns file, from 1.
+    pub line: Option<usize>,
+    /// The pattern, cut at 200 characters.
+    pub pattern: String,
+    pub problem: PatternProblem,
+}
+
+impl std::error::Error for PatternError {}
+
+impl fmt::Display for PatternError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(line) = self.line {
+            t!("line {line}: ").fmt(f)?;
+        }
+        t!("the pattern {:?} {}", self.pattern, self.problem).fmt(f)
+    }
+}
+
+/// A set of exclude rules.
+#[derive(Clone, Debug, Default)]
+pub struct Excludes {
+    patterns: Vec<Pattern>,
+    caches: bool,
+}
+
+impl Excludes {
+    /// Compiles patterns. `caches`: directories with a valid `CACHEDIR.TAG` are left out too (see
+    /// [`Excludes::caches`]).
+    pub fn new(patterns: &[String], caches: bool) -> Result<Excludes, PatternError> {
+        if let Some(extra) = patterns.get(PATTERNS_MAX) {
+            return Err(named(None, extra, PatternProblem::TooMany));
+        }
+        let compiled = patterns.iter().map(|p| Pattern::new(p).map_err(|problem| named(None, p, problem)));
+        let mut compiled: Vec<Pattern> = compiled.collect::<Result<_, _>>()?;
+        // In a class, a decomposed accent would be two characters.
+        for pattern in patterns.iter().filter(|p| !p.is_ascii() && !p.contains('[')) {
+            let forms: [String; 2] = [pattern.nfc().collect(), pattern.nfd().collect()];
+            compiled.extend(forms.iter().filter(|form| *form != pattern).filter_map(|form| Pattern::new(form).ok()));
+        }
+        Ok(Excludes { patterns: compiled, caches })
+    }
+
+    /// Whether the walker shall look for `CACHEDIR.TAG` in every directory and, where [`is_cachedir_tag`] holds,
+    /// keep the directory and the tag and leave out all else in it.
+    pub fn caches(&self) -> bool {
+        self.caches
+    }
+
+    /// True if there is no rule at all.
+    pub fn is_empty(&self) -> bool {
+        self.patterns.is_empty() && !self.caches
+    }
+
+    /// Whether an entry is left out, with all that is below it. `rel_path` is its path inside the source (empty for
+    /// the source's root, which is never left out), `abs_path` the absolute path; both without trailing slash. The
+    /// walker prunes: what is below an excluded directory is not asked for, and would not always fit by itself.
+    pub fn matches(&self, rel_path: &[u8], abs_path: &[u8], is_dir: bool) -> bool {
+        if rel_path.is_empty() || self.patterns.is_empty() {
+            return false;
+        }
+        let path: Vec<&[u8]> = abs_path.split(|b| *b == b'/').filter(|c| !c.is_empty()).collect();
+        let root_depth = path.len().saturating_sub(rel_path.split(|b| *b == b'/').filter(|c| !c.is_empty()).count());
+        self.patterns.iter().any(|p| (is_dir || !p.dirs_only) && p.fits(&path, root_depth))
+    }
+}
+
+/// Reads a patterns file: one pattern a line; blank lines and lines that begin with `#` are left out, white space
+/// around a pattern is dropped. Every pattern is checked, so that an error can name its line. `\#` begins a pattern
+/// with `#`, and `[ ]` stands for a space at an end.
+pub fn parse_patterns_file(text: &str) -> Result<Vec<String>, PatternError> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let mut out = Vec::new();
+    for (i, line) in text.lines().enumerate() {
+        let pattern = line.trim();
+        if pattern.is_empty() || pattern.starts_with('#') {
+            continue;
+        }
+        if out.len() == PATTERNS_MAX {
+            return Err(named(Some(i + 1), pattern, PatternProblem::TooMany));
+        }
+        Pattern::new(pattern).map_err(|problem| named(Some(i + 1), pattern, problem))?;
+        out.push(pattern.to_owned());
+    }
+    Ok(out)
+}
+
+fn named(line: Option<usize>, pattern: &str, problem: PatternProblem) -> PatternError {
+    PatternError { line, pattern: pattern.chars().take(200).collect(), problem }
+}
+
+#[derive(Clone, Debug)]
+struct Pattern {
+    /// Never empty; an unanchored one begins with [`GlobComponent::Any`].
+    components: Vec<GlobComponent>,
+    dirs_only: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum GlobComponent {
+    /// `**`: any number of components.
+    Any,
+    /// A name without wildcards.
+    Name(Vec<u8>),
+    Glob(Vec<GlobToken>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum GlobToken {
+    Char(char),
+    /// `?`: one character.
+    One,
+    /// `*`: any run of bytes.
+    Star,
+    Class {
+        negated: bool,
+        ranges: Vec<(char, char)>,
+    },
+}
+
+impl Pattern {
+    fn new(text: &str) -> Result<Pattern, PatternProblem> {
+        if text.is_empty() {
+            return Err(PatternProblem::Empty);
+        }
+        if text.len() > PATTERN_LEN_MAX {
+            return Err(PatternProblem::TooLong);
+        }
+        if text.starts_with('!') {
+            return Err(PatternProblem::Negation);
+        }
+        if text == "~" || text.starts_with("~/") {
+            return Err(PatternProblem::Home);
+        }
+        if text.contains('\0') {
+            return Err(PatternProblem::ZeroByte);
+        }
+        let (body, dirs_only) = match text.strip_suffix('/') {
+            Some(body) => (body, true),
+            None => (text, false),
+        };
+        let (body, anchored) = match body.strip_prefix('/') {
+            Some(body) => (body, true),
+            None => (body, false),
+        };
+        let mut components = if anchored { Vec::new() } else { vec![GlobComponent::Any] };
+        for part in body.split('/') {
+            let component = GlobComponent::new(part)?;
+            // `**/**` is `**`, but at the end it asks for one component more: see below.
+            if component != GlobComponent::Any || components.last() != Some(&GlobComponent::Any) {
+                components.push(component);
+            }
+        }
+        if components.last() == Some(&GlobComponent::Any) {
+            // `foo/**` is what is below `foo`: at least one component.
+            components.push(GlobComponent::Glob(vec![GlobToken::Star]));
+        }
+        Ok(Pattern { components, dirs_only })
+    }
+
+    /// Whether the pattern fits the whole path, whose first `root_depth` components name the source.
+    fn fits(&self, path: &[&[u8]], root_depth: usize) -> bool {
+        // The commonest patterns are one name: no need to look at more than the last component.
+        if let ([GlobComponent::Any, only], Some(name)) = (self.components.as_slice(), path.last()) {
+            return only.fits(name);
+        }
+        if !fits_path(&self.components, path) {
+            return false;
+        }
+        match self.components.as_slice() {
+            // `foo/**` selects the whole content of a folder, which must be the source or a folder in it.
+            [folder @ .., GlobComponent::Any, GlobComponent::Glob(last)] if *last == [GlobToken::Star] => {
+                let is_that_folder = |depth: usize| fits_path(folder, &path[..depth]);
+                folder.is_empty() || (root_depth..path.len()).any(is_that_folder)
+            }
+            _ => true,
+        }
+    }
+}
+
+fn fits_path(components: &[GlobComponent], path: &[&[u8]]) -> bool {
+    spread(
+        components,
+        path,
+        |c| *c == GlobComponent::Any,
+        |path| path.split_first().map(|(_, rest)| rest),
+        |c, path| path.split_first().filter(|(name, _)| c.fits(name)).map(|(_, rest)| rest),
+    )
+}
+
+impl GlobComponent {
+    fn new(text: &str) -> Result<GlobComponent, PatternProblem> {
+        match text {
+            "" => return Err(PatternProblem::EmptyComponent),
+            "." | ".." => return Err(PatternProblem::DotComponent),
+            "**" => return Ok(GlobComponent::Any),
+            _ => {}
+        }
+        let tokens = tokens(text)?;
+        let plain: Option<String> =
+            tokens.iter().map(|t| if let GlobToken::Char(c) = t { Some(*c) } else { None }).collect();
+        Ok(plain.map_or(GlobComponent::Glob(tokens), |name| GlobComponent::Name(name.into_bytes())))
+    }
+
+    fn fits(&self, name: &[u8]) -> bool {
+        match self {
+            GlobComponent::Any => true,
+            GlobComponent::Name(bytes) => bytes == name,
+            GlobComponent::Glob(tokens) => spread(
+                tokens,
+                name,
+                |t| *t == GlobToken::Star,
+                |text| first_char(text).map(|(_, rest)| rest),
+                GlobToken::eat,
+            ),
+        }
+    }
+}
+
+impl GlobToken {
+    /// The rest of the text after this token; `None` if the token does not match.
+    fn eat<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
+        match self {
+            GlobToken::Char(want) => first_char(text).filter(|(c, _)| *c == Some(*want)).map(|(_, rest)| rest),
+            GlobToken::One => first_char(text).map(|(_, rest)| rest),
+            GlobToken::Class { negated, ranges } => {
+                let (c, rest) = first_char(text)?;
+                // A byte that is no character is in no range, so only a negated class takes it.
+                let within = c.is_some_and(|c| ranges.iter().any(|(a, b)| (*a..=*b).contains(&c)));
+                (within != *negated).then_some(rest)
+            }
+            GlobToken::Star => None,
+        }
+    }
+}
+
+/// The first character of a text, or its first byte where it is not UTF-8 (then `None` for the character).
+fn first_char(text: &[u8]) -> Option<(Option<char>, &[u8])> {
+    let head = text.get(..4).unwrap_or(text);
+    let valid = match std::str::from_utf8(head) {
+        Ok(s) => s,
+        Err(e) => std::str::from_utf8(head.get(..e.valid_up_to())?).ok()?,
+    };
+    match valid.chars().next() {
+        Some(c) => Some((Some(c), text.get(c.len_utf8()..)?)),
+        None => Some((None, text.split_first()?.1)),
+    }
+}
+
+/// Fits items to a whole text, where a `wild` item takes any stretch of it and every other item exactly one unit
+/// (`skip` passes over one). Only the last wild item is ever tried again, one unit further each time: that finds a fit
+/// if there is one, in time of items × text, whatever the pattern.
+fn spread<I, T>(
+    mut items: &[I],
+    mut text: &[T],
+    wild: impl Fn(&I) -> bool,
+    skip: impl for<'a> Fn(&'a [T]) -> Option<&'a [T]>,
+    eat: impl for<'a> Fn(&I, &'a [T]) -> Option<&'a [T]>,
+) -> bool {
+    let mut last_wild = None;
+    loop {
+        match items.split_first() {
+            None if text.is_empty() => return true,
+            None => {}
+            Some((item, rest)) if wild(item) => {
+                last_wild = Some((rest, text));
+                items = rest;
+                continue;
+            }
+            Some((item, rest)) => {
+                if let Some(left) = eat(item, text) {
+                    items = rest;
+                    text = left;
+                    continue;
+                }
+            }
+        }
+        let Some((after, longer)) = last_wild.and_then(|(after, from)| Some((after, skip(from)?))) else {
+            return false;
+        };
+        last_wild = Some((after, longer));
+        items = after;
+        text = longer;
+    }
+}
+
+/// The tokens of one component.
+fn tokens(text: &str) -> Result<Vec<GlobToken>, PatternProblem> {
+    let mut out = Vec::new();
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
+        out.push(match c {
+            '*' if out.last() == Some(&GlobToken::Star) => return Err(PatternProblem::StarStar),
+            '*' => GlobToken::Star,
+            '?' => GlobToken::One,
+            '[' => class(&mut chars)?,
+            '\\' => GlobToken::Char(chars.next().ok_or(PatternProblem::DanglingEscape)?),
+            c => GlobToken::Char(c),
+        });
+    }
+    Ok(out)
+}
+
+/// The rest of a class, after its `[`. A `]` that comes first stands for itself, as does a `-` at either end.
+fn class(chars: &mut Peekable<Chars<'_>>) -> Result<GlobToken, PatternProblem> {
+    const UNCLOSED: PatternProblem = PatternProblem::UnclosedClass;
+    let escaped = |c: char, chars: &mut Peekable<Chars<'_>>| if c == '\\' { chars.next() } else { Some(c) };
+    let negated = chars.next_if(|c| matches!(c, '!' | '^')).is_some();
+    let mut ranges = Vec::new();
+    loop {
+        let c = chars.next().ok_or(UNCLOSED)?;
+        if c == ']' && !ranges.is_empty() {
+            return Ok(GlobToken::Class { negated, ranges });
+        }
+        let from = escaped(c, chars).ok_or(UNCLOSED)?;
+        let mut ahead = chars.clone();
+        let to = match (ahead.next(), ahead.next()) {
+            (Some('-'), Some(end)) if end != ']' => {
+                *chars = ahead;
+                escaped(end, chars).ok_or(UNCLOSED)?
+            }
+            _ => from,
+        };
+        if to < from {
+            return Err(PatternProblem::BackwardRange);
+        }
+        ranges.push((from, to));
+    }
+}
+
+#[cfg(test)]
+mod tests;

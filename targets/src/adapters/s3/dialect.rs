@@ -1,0 +1,309 @@
+//! The way to one bucket: how it wants to be asked is read from its own answers.
+//!
+//! Stores differ in whether the bucket's name stands in the host or in the path, in the region that requests are signed
+//! for, and in whether a PUT may carry a condition. Each says so when it is asked wrongly. So every request is made for
+//! the path of the usual kind, and gets its last shape, and its signature, here.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use http_body_util::BodyExt;
+use md5::{Digest as _, Md5};
+use object_store::ClientOptions;
+use object_store::aws::{AwsAuthorizer, AwsCredential};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
+};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::ANSWER_LEN_MAX;
+use crate::transfer::net::{HttpAnswer, Wire, WireError, WireRequest, is_name};
+use crate::url::S3Url;
+
+const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
+/// The most corrections that one request can learn from the store, one at a time.
+const LESSONS_MAX: usize = 4;
+/// By these a store says that the bucket's name belongs into the host.
+const NAMED_HOST: [&str; 3] = ["SecondLevelDomainForbidden", "PathStyleDomainForbidden", "InvalidPathAccess"];
+/// Hosts of a store that has one for each region.
+const AMAZON: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];
+
+/// How many bytes an answer may have, where the request does not show it.
+#[derive(Clone, Copy)]
+pub(super) struct AnswerMax(pub u64);
+
+/// How a bucket wants to be asked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Dialect {
+    /// The server, perhaps with a port.
+    host: String,
+    region: String,
+    /// Its name stands in the host.
+    named_host: bool,
+    /// It takes no conditions: what is there is looked at first, and put over.
+    plain_puts: bool,
+}
+
+/// A dialect that was learnt, and the URL that it is for.
+#[derive(Serialize, Deserialize)]
+struct SavedDialect {
+    url: String,
+    #[serde(rename = "ways")]
+    dialect: Dialect,
+}
+
+#[derive(Debug)]
+pub(super) struct BucketClient {
+    pub wire: Wire,
+    credential: AwsCredential,
+    tls: bool,
+    /// The bucket's name.
+    pub bucket: String,
+    /// The dialect that the URL alone suggests.
+    first: Dialect,
+    dialect: Mutex<Dialect>,
+}
+
+/// A request to the bucket.
+pub(super) struct BucketRequest {
+    pub method: Method,
+    /// The text after the bucket's address: a key behind a slash, a query behind a question mark.
+    pub rest: String,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+    pub answer_max: u64,
+}
+
+impl BucketClient {
+    pub fn new(url: &S3Url, wire: Wire, credential: AwsCredential) -> Self {
+        let host = url.server.host.clone();
+        let region = url.region().to_owned();
+        let first = Dialect { host, region, named_host: false, plain_puts: false };
+        let dialect = Mutex::new(first.clone());
+        Self { wire, credential, tls: url.server.tls, bucket: url.bucket.clone(), first, dialect }
+    }
+
+    /// The dialect as a text, if the bucket corrected it.
+    pub fn dialect(&self, url: &str) -> Option<String> {
+        let dialect = Some(self.dialect.lock().clone()).filter(|dialect| *dialect != self.first)?;
+        serde_json::to_string(&SavedDialect { url: url.to_owned(), dialect }).ok()
+    }
+
+    /// Takes up such a text if it is about this URL. It cannot lead to a host that no answer could lead to.
+    pub fn recall(&self, url: &str, dialect: &str) -> bool {
+        let may_be =
+            |w: &Dialect| w.host == self.first.host || Some(&w.host) == host_in(&self.first.host, &w.region).as_ref();
+        let known = serde_json::from_str::<SavedDialect>(dialect).ok();
+        let known = known.filter(|l| l.url == url && is_name(&l.dialect.region) && may_be(&l.dialect));
+        known.map(|l| *self.dialect.lock() = l.dialect).is_some()
+    }
+
+    /// Sends a request in the way that the bucket is known to want; where it names another way, in that.
+    pub async fn ask(&self, request: &BucketRequest) -> Result<HttpAnswer, WireError> {
+        let mut left = LESSONS_MAX;
+        loop {
+            let dialect = self.dialect.lock().clone();
+            let failed = match self.wire.ask(&self.shape(&dialect, request)?).await {
+                Ok(answer) => return Ok(answer),
+                Err(e) => e,
+            };
+            if left == 0 {
+                return Err(failed);
+            }
+            let Some(better) = learn(&dialect, request, &failed) else { return Err(failed) };
+            *self.dialect.lock() = better;
+            left -= 1;
+        }
+    }
+
+    /// The request as it goes out.
+    fn shape(&self, dialect: &Dialect, request: &BucketRequest) -> Result<WireRequest, WireError> {
+        let nonsense = || WireError::Nonsense(t!("the request cannot be made"));
+        let scheme = if self.tls { "https" } else { "http" };
+        let server = format!("{scheme}://{}", dialect.host);
+        let host = named_host(&self.bucket, &dialect.host);
+        let (signed, url) = match dialect.named_host {
+            true => {
+                let rest = if request.rest.starts_with('/') { "" } else { "/" };
+                let signed = format!("{scheme}://{host}{rest}{}", request.rest);
+                // A server without a name is reached by its address.
+                let url =
+                    if is_nameless(&dialect.host) { format!("{server}{rest}{}", request.rest) } else { signed.clone() };
+                (signed, url)
+            }
+            false => {
+                let url = format!("{server}/{}{}", self.bucket, request.rest);
+                (url.clone(), url)
+            }
+        };
+        let mut http = HttpRequest::new(HttpRequestBody::from(request.body.clone()));
+        *http.method_mut() = request.method.clone();
+        *http.uri_mut() = signed.parse().map_err(|_| nonsense())?;
+        *http.headers_mut() = request.headers.clone();
+        if request.method == Method::PUT {
+            // A bucket that locks by itself wants it; nobody minds.
+            let sum = HeaderValue::from_str(&STANDARD.encode(Md5::digest(&request.body))).map_err(|_| nonsense())?;
+            http.headers_mut().insert(CONTENT_MD5, sum);
+        }
+        if dialect.plain_puts {
+            http.headers_mut().remove(header::IF_NONE_MATCH);
+        }
+        let signer = AwsAuthorizer::new(&self.credential, "s3", &dialect.region);
+        signer.try_authorize(&mut http, None).map_err(|_| nonsense())?;
+        let mut headers = http.headers().clone();
+        if url != signed {
+            headers.insert(header::HOST, HeaderValue::from_str(&host).map_err(|_| nonsense())?);
+        }
+        let method = request.method.clone();
+        let body = request.body.clone();
+        let answer_max = request.answer_max;
+        Ok(WireRequest { method, url, headers, body, answer_max })
+    }
+
+    /// A request in the way that the bucket is known to want, for a caller that sends it itself.
+    pub fn signed(&self, request: &BucketRequest) -> Result<WireRequest, WireError> {
+        let dialect = self.dialect.lock().clone();
+        self.shape(&dialect, request)
+    }
+
+    /// The address that the storage library is given. Only what follows it counts.
+    pub fn base(&self) -> String {
+        format!("http://{}", self.dialect.lock().host)
+    }
+}
+
+/// The host, and its port with the colon.
+fn split(host: &str) -> (&str, &str) {
+    match host.rfind(':') {
+        Some(at) if !host.ends_with(']') => host.split_at(at),
+        _ => (host, ""),
+    }
+}
+
+/// Whether nothing can be named below a host: it is an address, or this machine.
+fn is_nameless(host: &str) -> bool {
+    let (name, _) = split(host);
+    name == "localhost" || name.starts_with('[') || name.parse::<std::net::Ipv4Addr>().is_ok()
+}
+
+/// The host of a bucket.
+fn named_host(bucket: &str, host: &str) -> String {
+    let (_, port) = split(host);
+    if is_nameless(host) { format!("{bucket}.localhost{port}") } else { format!("{bucket}.{host}") }
+}
+
+/// The store's host for a region, if it has one for each.
+fn host_in(host: &str, region: &str) -> Option<String> {
+    AMAZON.iter().find(|tail| split(host).0.ends_with(*tail)).map(|tail| format!("s3.{region}{tail}"))
+}
+
+/// A better dialect, if an answer names one.
+fn learn(dialect: &Dialect, request: &BucketRequest, e: &WireError) -> Option<Dialect> {
+    let WireError::Status { status, code, region, .. } = e else { return None };
+    let mut better = dialect.clone();
+    // A missing object, or any other error, says nothing of signatures.
+    let about_signatures = status.is_redirection() || matches!(status.as_u16(), 400 | 401 | 403);
+    if about_signatures && let Some(region) = region {
+        better.region.clone_from(region);
+        // A mere refusal names the region too. It must not lead away from a private or an IPv6 endpoint.
+        let elsewhere = status.is_redirection() || *region != dialect.region;
+        if elsewhere && let Some(host) = host_in(&dialect.host, region) {
+            better.host = host;
+        }
+    }
+    better.named_host |= NAMED_HOST.contains(&code.as_str());
+    let unknown = status.as_u16() == 501 || code == "NotImplemented";
+    better.plain_puts |= unknown && request.headers.contains_key(header::IF_NONE_MATCH);
+    (better != *dialect).then_some(better)
+}
+
+/// Hands over what the storage library asks.
+#[derive(Debug, Clone)]
+pub(super) struct StoreConnector(pub std::sync::Arc<BucketClient>);
+
+#[async_trait::async_trait]
+impl HttpService for StoreConnector {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (parts, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        let answer_max = parts.extensions.get::<AnswerMax>().map_or(ANSWER_LEN_MAX, |m| m.0);
+        let path = parts.uri.path_and_query().map_or("", |p| p.as_str());
+        let rest = path.strip_prefix('/').and_then(|p| p.strip_prefix(self.0.bucket.as_str())).unwrap_or(path);
+        let request =
+            BucketRequest { method: parts.method, rest: rest.to_owned(), headers: parts.headers, body, answer_max };
+        // Tries are counted by the wire alone: what it gives up is not sent again.
+        let answer = self.0.ask(&request).await.map_err(|e| HttpError::new(HttpErrorKind::Decode, e))?;
+        let mut response = HttpResponse::new(answer.body.into());
+        *response.status_mut() = answer.status;
+        *response.headers_mut() = answer.headers;
+        Ok(response)
+    }
+}
+
+impl HttpConnector for StoreConnector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[cfg(test)]
+mod checks {
+    use http::StatusCode;
+
+    use super::*;
+
+    fn said(status: u16, code: &str, region: Option<&str>) -> WireError {
+        let status = StatusCode::from_u16(status).unwrap();
+        let (code, region) = (code.to_owned(), region.map(str::to_owned));
+        WireError::Status { status, code, said: String::new(), wait: None, region }
+    }
+
+    #[test]
+    fn only_an_answer_that_names_another_way_changes_how_the_bucket_is_asked() {
+        let dialect = |host: &str, region: &str, named_host, plain_puts| Dialect {
+            host: host.to_owned(),
+            region: region.to_owned(),
+            named_host,
+            plain_puts,
+        };
+        let first = dialect("s3.amazonaws.com", "us-east-1", false, false);
+        let mut request = BucketRequest {
+            method: Method::PUT,
+            rest: "/x".into(),
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+            answer_max: 1,
+        };
+        let moved = dialect("s3.eu-west-1.amazonaws.com", "eu-west-1", false, false);
+        assert_eq!(learn(&first, &request, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved.clone()));
+        assert_eq!(learn(&moved, &request, &said(403, "AccessDenied", Some("eu-west-1"))), None);
+        assert_eq!(learn(&first, &request, &said(404, "NoSuchKey", Some("eu-west-1"))), None);
+        let dual = dialect("s3.dualstack.eu-west-1.amazonaws.com", "eu-west-1", false, false);
+        assert_eq!(learn(&dual, &request, &said(403, "AccessDenied", Some("eu-west-1"))), None);
+        let with_port = dialect("s3.amazonaws.com:443", "us-east-1", false, false);
+        assert_eq!(learn(&with_port, &request, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved));
+        let named = learn(&first, &request, &said(403, "SecondLevelDomainForbidden", None));
+        assert_eq!(named, Some(dialect("s3.amazonaws.com", "us-east-1", true, false)));
+        assert_eq!(learn(&first, &request, &said(501, "NotImplemented", None)), None);
+        request.headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static("*"));
+        assert!(learn(&first, &request, &said(501, "NotImplemented", None)).unwrap().plain_puts);
+        assert!(learn(&first, &request, &said(400, "NotImplemented", None)).unwrap().plain_puts);
+        assert_eq!(learn(&first, &request, &said(403, "AccessDenied", None)), None);
+    }
+
+    #[test]
+    fn buckets_get_a_host_below_the_servers_name_or_this_machines() {
+        for (host, wanted) in [
+            ("oss-cn-hangzhou.aliyuncs.com", "b.oss-cn-hangzhou.aliyuncs.com"),
+            ("nas.home:9000", "b.nas.home:9000"),
+            ("127.0.0.1:9000", "b.localhost:9000"),
+            ("[::1]:9000", "b.localhost:9000"),
+            ("[::1]", "b.localhost"),
+            ("localhost", "b.localhost"),
+        ] {
+            assert_eq!(named_host("b", host), wanted);
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Time limits for retrying a request that fails for the moment.
+//!
+//! A router takes minutes to restart, and a growing store may throttle for as long. A transfer that has begun waits,
+//! because giving up would cost more. Opening a target or asking for its state does not wait.
+
+use std::future::Future;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::errors::Op;
+use crate::limits::{PATIENCE, PAUSE_MS, PAUSE_MS_MAX, PAUSE_MS_MOST, TRIES};
+use crate::transfer::rate_limit::{Flow, POLL};
+
+tokio::task_local! {
+    static OF_TASK: RequestTimeouts;
+}
+
+/// The patience of a request. It is stored in the task, because the storage library cannot pass it on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestTimeouts {
+    /// A few tries, and little time for them: it is not known yet whether the server works at all.
+    Opening,
+    /// A few tries.
+    Short,
+    /// As long as a router takes to start.
+    Long,
+}
+
+impl RequestTimeouts {
+    /// That of an operation.
+    pub fn of(op: Op) -> RequestTimeouts {
+        match op {
+            Op::Open | Op::Write | Op::Seal | Op::Read | Op::Remove | Op::PutObject | Op::GetObject => {
+                RequestTimeouts::Long
+            }
+            Op::CreateTarget | Op::OpenTarget => RequestTimeouts::Opening,
+            Op::Abandon | Op::Discard | Op::List | Op::Prove | Op::TakeBack | Op::Ask => RequestTimeouts::Short,
+        }
+    }
+
+    /// That of the task that asks.
+    pub fn now() -> RequestTimeouts {
+        OF_TASK.try_with(|p| *p).unwrap_or(RequestTimeouts::Short)
+    }
+
+    /// Carries something out with it.
+    pub async fn with<T>(self, work: impl Future<Output = T>) -> T {
+        OF_TASK.scope(self, work).await
+    }
+}
+
+/// The pauses before what is asked of one server again.
+#[derive(Default)]
+pub(crate) struct Pauses {
+    clock: Clock,
+    /// Somebody waited as long as anybody does, and nothing was answered since: the next ones need not wait too.
+    away: AtomicBool,
+}
+
+impl Pauses {
+    /// For something new that is asked.
+    pub fn begin(&self, patience: RequestTimeouts) -> Trial<'_> {
+        let pause = Duration::from_millis(PAUSE_MS);
+        Trial { all: self, patience, tries: 1, since: None, silence: Duration::ZERO, pause }
+    }
+
+    /// The server does again what it is asked.
+    pub fn answered(&self) {
+        self.away.store(false, Ordering::Relaxed);
+    }
+
+    pub async fn wait(&self, time: Duration) {
+        match cfg!(test) {
+            true => self.clock.skip(time),
+            false => tokio::time::sleep(time).await,
+        }
+    }
+
+    /// Waits by blocking the thread. A stop ends the wait.
+    pub fn block(&self, time: Duration) {
+        if cfg!(test) {
+            return self.clock.skip(time);
+        }
+        let begun = Instant::now();
+        while begun.elapsed() < time && !Flow::current().must_stop() {
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// Time that a test did not wait.
+    #[cfg(test)]
+    pub fn skipped(&self) -> Duration {
+        self.clock.skipped()
+    }
+}
+
+/// Something that is asked until it is answered.
+pub(crate) struct Trial<'p> {
+    all: &'p Pauses,
+    pub patience: RequestTimeouts,
+    tries: u32,
+    /// When it failed first.
+    since: Option<Duration>,
+    /// How long it was waited for before that.
+    silence: Duration,
+    pause: Duration,
+}
+
+impl Trial<'_> {
+    /// Notes that the last try was waited for in vain for so long. That counts as waiting, and uses up a few tries.
+    pub fn was_silent(&mut self, time: Duration) {
+        if self.since.is_none() {
+            self.silence = time;
+        }
+        self.tries = TRIES;
+    }
+
+    /// After a failure that passes: how long to wait before the next try; `None` if it was asked often enough. The
+    /// server may have `asked` for a pause.
+    pub fn again(&mut self, asked: Option<Duration>) -> Option<Duration> {
+        let wait = asked.unwrap_or_default().max(self.pause);
+        let now = self.all.clock.now();
+        let waits = now.saturating_sub(*self.since.get_or_insert(now)) + self.silence + wait;
+        let patient = self.patience == RequestTimeouts::Long && !self.all.away.load(Ordering::Relaxed);
+        let enough = match patient {
+            true => waits > PATIENCE,
+            false => self.tries >= TRIES || wait > Duration::from_millis(PAUSE_MS_MAX),
+        };
+        if enough {
+            self.all.away.fetch_or(patient, Ordering::Relaxed);
+            return None;
+        }
+        self.tries += 1;
+        self.pause = (self.pause * 4).min(Duration::from_millis(PAUSE_MS_MOST));
+        Some(wait)
+    }
+}
+
+/// The clock that pauses are counted by. In this crate's own tests it jumps over them.
+struct Clock {
+    begun: Instant,
+    skipped_ms: AtomicU64,
+}
+
+impl Default for Clock {
+    fn default() -> Self {
+        Self { begun: Instant::now(), skipped_ms: AtomicU64::new(0) }
+    }
+}
+
+impl Clock {
+    fn now(&self) -> Duration {
+        self.begun.elapsed() + self.skipped()
+    }
+
+    fn skip(&self, time: Duration) {
+        self.skipped_ms.fetch_add(time.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    fn skipped(&self) -> Duration {
+        Duration::from_millis(self.skipped_ms.load(Ordering::Relaxed))
+    }
+}

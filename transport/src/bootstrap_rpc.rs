@@ -1,0 +1,95 @@
+//! The door: one question and one answer between nodes that can have no link.
+//!
+//! A node knocks if the other one does not know it yet, or if it has lost its own state. A knock proves both keys,
+//! makes no link, and replaces none. The [`BootstrapHandler`] decides what a visitor is told.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use zoneward_base::ids::NodeId;
+
+use crate::endpoint::{EndpointCore, LinkSide, widen};
+use crate::error::{CallError, CallRefusal, DialError, LinkFailure};
+use crate::hints::plain;
+use crate::limits::{DEADLINE_MS_MAX, HANDSHAKE_MS_MAX, KNOCK_LEN_MAX, RPC_BODY_MAX};
+use crate::members::close;
+use crate::rpc::{BoxFuture, FrameReadError, read_response, response_bytes};
+
+/// The longest time for a member's knock with its answer.
+const KNOCK: Duration = Duration::from_millis(DEADLINE_MS_MAX as u64);
+
+/// Somebody who knocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Visitor {
+    /// The key that TLS proved.
+    pub key: [u8; 32],
+    /// The member with that key, if there is one.
+    pub member: Option<NodeId>,
+    pub from: SocketAddr,
+}
+
+/// Answers those who knock.
+pub trait BootstrapHandler: Send + Sync + 'static {
+    /// Whether a stranger may finish a handshake now. Members always may.
+    fn hears_strangers(&self) -> bool;
+
+    /// Answers a question of at most [`KNOCK_LEN_MAX`] bytes. Anybody may have written it.
+    fn answer(&self, visitor: Visitor, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>>;
+}
+
+/// Serves one knock. A stranger gets no more time for all of it than for a handshake.
+pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]) {
+    let member = core.members.snapshot().node_of(&key);
+    let visitor = Visitor { key, member, from: plain(connection.remote_address()) };
+    let wait = if member.is_some() { KNOCK } else { Duration::from_millis(HANDSHAKE_MS_MAX) };
+    let code = match core.door.get().filter(|door| member.is_some() || door.hears_strangers()) {
+        Some(door) => match timeout(wait, answer(door.as_ref(), connection, visitor)).await {
+            Ok(Some(())) => close::DONE,
+            _ => close::REFUSED,
+        },
+        None if member.is_some() => close::REFUSED,
+        None => close::NOT_MEMBER,
+    };
+    connection.close(code.into(), b"the door is closed");
+}
+
+async fn answer(door: &dyn BootstrapHandler, connection: &quinn::Connection, visitor: Visitor) -> Option<()> {
+    let (mut send, mut recv) = connection.accept_bi().await.ok()?;
+    let body = recv.read_to_end(KNOCK_LEN_MAX).await.ok()?;
+    send.write_all(&response_bytes(&door.answer(visitor, body).await)).await.ok()?;
+    send.finish().ok()?;
+    // The visitor leaves when it has all of the answer.
+    connection.closed().await;
+    Some(())
+}
+
+/// Asks the question on a connection to the door of `node`, and closes that.
+pub(crate) async fn knock(connection: &quinn::Connection, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
+    widen(connection, LinkSide::Dialing);
+    let answer = timeout(KNOCK, ask(connection, node, body)).await;
+    connection.close(close::DONE.into(), b"done");
+    answer.unwrap_or(Err(CallError::Deadline { node, after: KNOCK }))
+}
+
+async fn ask(connection: &quinn::Connection, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
+    let broken = |e: quinn::ConnectionError| CallError::Broken { node, source: LinkFailure::from(e) };
+    let (mut send, mut recv) = connection.open_bi().await.map_err(broken)?;
+    // After a failed write, the answer or the end of the connection tells why.
+    if send.write_all(body).await.is_ok() {
+        let _ = send.finish();
+    }
+    match read_response(&mut recv, RPC_BODY_MAX).await {
+        Ok(answer) => answer.map_err(|source| CallError::Refused { node, source }),
+        Err(FrameReadError::Lost(e)) => Err(broken(e)),
+        Err(FrameReadError::Frame(source)) => Err(CallError::Frame { node, source }),
+    }
+}
+
+impl CallError {
+    /// True if a knock found a release that has no door.
+    pub fn lacks_door(&self) -> bool {
+        // TLS has one alert for every protocol that it does not offer.
+        matches!(self.dial(), Some(DialError::Broken(_, LinkFailure::NoJoins)))
+    }
+}
