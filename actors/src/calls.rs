@@ -63,9 +63,9 @@ impl RpcHandler for Read {
     fn handle(&self, _: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let range: ReadCopy = question(&body, "the range")?;
+            let range: ReadCopy = question(&body, "the byte range")?;
             if range.len > READ_LEN_MAX {
-                return Err(CallRefusal::new(CallRetry::Never, t!("at most {READ_LEN_MAX} bytes are sent at once")));
+                return Err(CallRefusal::new(CallRetry::Never, t!("at most {READ_LEN_MAX} bytes can be sent at once")));
             }
             // A disk may take its time: consensus and links do not wait for it.
             let read = tokio::task::spawn_blocking(move || node.read_copy(range));
@@ -100,7 +100,7 @@ impl RpcHandler for Members {
     fn handle(&self, _: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let change: MemberChange = question(&body, "the change of members")?;
+            let change: MemberChange = question(&body, "the membership change")?;
             let done = node.cluster.change(&change).await;
             done.map(|()| Vec::new()).map_err(|e| match e {
                 CommandError::NoLeader | CommandError::Busy => CallRefusal::new(CallRetry::Later, Text::of(&e)),
@@ -114,7 +114,7 @@ impl RpcHandler for Members {
 pub fn change_members(node: &Arc<RunningNode>, change: &MemberChange) -> Result<(), ZoneError> {
     let me = node.id();
     let until = std::time::Instant::now() + Duration::from_millis(CHANGE_MS);
-    let body = serde_json::to_vec(change).map_err(|_| ZoneError::State { what: "a change of members" })?;
+    let body = serde_json::to_vec(change).map_err(|_| ZoneError::State { what: "a membership change" })?;
     loop {
         let failed = match node.cluster.metrics().leader {
             Some(leader) if leader == me => match node.cluster.change_here(change) {

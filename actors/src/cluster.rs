@@ -350,7 +350,7 @@ impl Cluster {
 
     /// Waits until entry `revision` is applied here.
     pub fn applied(&self, revision: u64) -> Result<Arc<State>, CommandError> {
-        let stopped = || CommandError::Stopped(t!("this device stops"));
+        let stopped = || CommandError::Stopped(t!("this node is stopping"));
         let mut at = None;
         // An entry that the leader acknowledged will arrive here, unless this node is removed.
         while self.view().revision < revision {
@@ -370,7 +370,9 @@ impl Cluster {
         let wait = async {
             let mut at = None;
             while !self.view().nodes.contains_key(&node) {
-                at = Some(self.applied_beyond(at).await.ok_or_else(|| CommandError::Stopped(t!("this device stops")))?);
+                at = Some(
+                    self.applied_beyond(at).await.ok_or_else(|| CommandError::Stopped(t!("this node is stopping")))?,
+                );
             }
             Ok(self.view())
         };
@@ -452,7 +454,7 @@ impl Cluster {
                     return Ok(());
                 }
                 if consensus.view().awaits_signature(*node) {
-                    return Err(ProposeError::Members(t!("the owner did not let the device {node} in")).into());
+                    return Err(ProposeError::Members(t!("the owner has not approved the node {node}")).into());
                 }
                 consensus.add_learner(*node, MemberChange::peer(public_key)).await
             }

@@ -58,7 +58,7 @@ impl HealthBoard {
     pub(crate) fn note_panic(&self, name: &'static str, panic: &(dyn Any + Send)) -> Text {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref().map(String::as_str));
-        let text = text.map_or_else(|| t!("a panic without words"), Text::plain);
+        let text = text.map_or_else(|| t!("a panic with no message"), Text::plain);
         debug!(work = name, error = %text, "panic");
         error!(work = name, "a step panicked, and is tried again: report this");
         self.note(name, |health| health.panics += 1);

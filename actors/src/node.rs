@@ -223,14 +223,14 @@ impl RunningNode {
     pub(crate) fn read_copy(&self, range: ReadCopy) -> Result<Vec<u8>, ZoneError> {
         let view = self.cluster.view();
         let known = view.copies.get(&range.copy).filter(|c| c.is_stored());
-        let known = known.ok_or_else(|| ZoneError::Sector(t!("no stored copy is called {}", range.copy)))?;
+        let known = known.ok_or_else(|| ZoneError::Sector(t!("there is no stored copy named {}", range.copy)))?;
         let mut bytes = vec![0; range.len as usize];
         if let Some(target) = self.reached().get(&known.target) {
             target.read_at(known.alias, known.id, range.offset, &mut bytes)?;
             return Ok(bytes);
         }
         let staged = self.parts.as_ref().and_then(|p| zoneward_zone::storage::copy_reader::staged(&p.home, known.id));
-        let staged = staged.ok_or_else(|| ZoneError::NoTarget(t!("this device cannot read the copy")))?;
+        let staged = staged.ok_or_else(|| ZoneError::NoTarget(t!("this node cannot read the copy")))?;
         staged.read_at(&mut bytes, range.offset).map_err(|e| ZoneError::Read(e.into()))?;
         Ok(bytes)
     }
@@ -280,7 +280,7 @@ impl RunningNode {
                     *self.refused.lock() = Some(Text::of(e));
                 }
             }
-            done => log::dropped("tell of this start", done),
+            done => log::dropped("announce that this node has started", done),
         }
     }
 

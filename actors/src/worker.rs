@@ -136,7 +136,7 @@ impl Worker {
         let run = move || drop(tell.send(catch_unwind(AssertUnwindSafe(|| job.run(&node, work)))));
         if let Err(e) = std::thread::Builder::new().name(self.job.name().into()).spawn(run) {
             warn!(work = self.job.name(), error = %e, "no thread could be started");
-            return self.failed(t!("no thread could be started: {e}"));
+            return self.failed(t!("could not start a thread: {e}"));
         }
         self.running.push(target);
         self.note_state();
@@ -146,7 +146,7 @@ impl Worker {
             if matches!(me.job, WorkerJob::Service(..)) && begun.elapsed() > WorkerBackoff::LONGEST {
                 me.backoff = WorkerBackoff::default();
             }
-            me.ended(target, outcome.unwrap_or_else(|_| Err(Box::new("the thread vanished"))), ctx);
+            me.ended(target, outcome.unwrap_or_else(|_| Err(Box::new("the thread exited unexpectedly"))), ctx);
         }));
     }
 

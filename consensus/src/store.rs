@@ -40,11 +40,11 @@ const CACHE_LEN: usize = 1 << 20;
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    #[error("the zone's state {path} cannot be opened")]
+    #[error("cannot open the zone's state {path}")]
     Open { path: PathBuf, source: std::io::Error },
     #[error("the zone's state is in use by another process")]
     Busy,
-    #[error("the zone's state has version {0}, this program knows {SCHEMA}: use a newer zoneward")]
+    #[error("the zone's state has version {0}, but this program supports {SCHEMA}: use a newer zoneward")]
     Newer(u64),
     #[error(
         "the zone's state has version {0}, which was never released and cannot be read: create the zone again, or use the program that wrote it"
@@ -52,18 +52,16 @@ pub enum StoreError {
     Older(u64),
     #[error("the zone's state is damaged: {0}")]
     Damaged(Text),
-    #[error("reading the zone's state failed: check its disk, then try again")]
+    #[error("cannot read the zone's state: check its disk, then try again")]
     Read(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A failed sync does not tell whether the change is on the disk. That shows when the store is opened again.
-    #[error("writing the zone's state failed: free some space or repair its disk, then run the command again")]
+    #[error("cannot write the zone's state: free some space or repair its disk, then run the command again")]
     Write(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("the zone's state failed before; open it again")]
+    #[error("the zone's state had an earlier error; open it again")]
     Poisoned,
-    #[error(
-        "this state belongs to the device {owner}, and the device {node} tried to use it: use the state of its own home"
-    )]
+    #[error("this state belongs to node {owner}, but node {node} tried to use it: use that node's own state directory")]
     Foreign { owner: NodeId, node: NodeId },
-    #[error("this zone has {0} devices, which decide together: run `zoneward up`, then run the command again")]
+    #[error("this zone has {0} nodes, which must agree on changes: run `zoneward up`, then run the command again")]
     Clustered(usize),
     #[error("the zone's state is from an earlier release, and cannot change until the zone is upgraded")]
     AwaitsUpgrade,
@@ -73,10 +71,11 @@ pub enum StoreError {
     Snapshot { what: &'static str, path: PathBuf, source: std::io::Error },
     #[error("the snapshot {path} is damaged: {what}")]
     SnapshotDamaged { path: PathBuf, what: String },
-    #[error("the snapshot has format {0}, this program knows up to {LEVEL}: use a newer zoneward")]
+    #[error("the snapshot has format {0}, but this program supports up to {LEVEL}: use a newer zoneward")]
     SnapshotNewer(u64),
     #[error(
-        "the state that {from} sent is refused, because {why}: switch that device off, and start the daemon here again"
+        "the state sent by {from} was rejected because {why}: switch that node off, then restart the daemon on this \
+         node"
     )]
     Forged { from: Text, why: zoneward_model::membership::roster::Forgery },
     #[error(transparent)]
@@ -127,7 +126,7 @@ impl Store {
     pub fn open_on(backend: impl StorageBackend) -> Result<Self, StoreError> {
         // redb asserts on some damaged pages. Nothing that was unwound is used again.
         let loaded = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| Self::load(backend)));
-        loaded.unwrap_or_else(|_| Err(StoreError::Damaged(t!("its pages contradict each other"))))
+        loaded.unwrap_or_else(|_| Err(StoreError::Damaged(t!("its database pages are inconsistent"))))
     }
 
     fn load(backend: impl StorageBackend) -> Result<Self, StoreError> {

@@ -49,8 +49,10 @@ use crate::output::Out;
 
 /// The state directory: flag, environment, or the usual one.
 pub(crate) fn home(g: &GlobalArgs) -> Result<PathBuf, Failure> {
-    let none =
-        || Failure::new(table::NO_HOME, "your user folder is unknown").help("give --home DIR or set ZONEWARD_HOME");
+    let none = || {
+        Failure::new(table::NO_HOME, "cannot determine your home directory")
+            .help("pass --home DIR or set ZONEWARD_HOME")
+    };
     g.home.clone().or_else(|| zoneward_ops::process::state_dirs::CallingUser::this().home()).ok_or_else(none)
 }
 
@@ -95,7 +97,7 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
     let mut since = None;
     let mut waits_its_turn = || {
         let begin = || {
-            g.out().warn(t!("another command works in this home; waiting up to {} s", TURN.as_secs()));
+            g.out().warn(t!("another command is using this state directory; waiting up to {} s", TURN.as_secs()));
             Instant::now()
         };
         purpose == ZoneUse::Change
@@ -123,8 +125,11 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
     }
     match opened {
         Err(ZoneError::Unfinished) if files::INTRODUCTION.path(&dir).exists() && KnownZone::kept(&dir).is_none() => {
-            Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")
-                .help("start it, so that it gets the zone's state: zoneward up"))
+            Err(Failure::new(
+                table::ZONE_UNFINISHED,
+                "this node has joined a zone, but has not received the zone's state yet",
+            )
+            .help("start the daemon to fetch the zone's state: zoneward up"))
         }
         Err(e) if purpose == ZoneUse::Read && is_in_the_way(&e) => {
             Zone::read_only(&dir).map_err(|_| resync::explain(&dir, e))
@@ -139,13 +144,14 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
             let said = match zoneward_ops::access::kit::file::settle(&zone.home, true) {
                 Ok(None) => None,
                 Ok(Some(PendingKitOutcome::InPlace)) => Some(t!(
-                    "a change of keys was cut after it took effect: the new recovery kit is in its place. The old kit \
-                     lies beside it, and its name ends in .old"
+                    "a key change was interrupted after it took effect: the new recovery kit has replaced the old \
+                     one. The old kit is in the same folder, with a name that ends in .old"
                 )),
                 Ok(Some(PendingKitOutcome::Dropped)) => {
-                    Some(t!("a change of keys was cut before it took effect: the keys and the kit are as before"))
+                    Some(t!("a key change was interrupted before it took effect: the keys and the recovery kit are \
+                         unchanged"))
                 }
-                Err(e) => Some(t!("{}, and a change of keys waits for it: {}", e.what, e.why.unwrap_or_default())),
+                Err(e) => Some(t!("{}, so a key change is still pending: {}", e.what, e.why.unwrap_or_default())),
             };
             if let Some(s) = said {
                 g.out().warn(s);
@@ -192,10 +198,8 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
     let mut fits = state.nodes.keys().filter(|id| text.len() >= 4 && id.to_string().starts_with(&text.to_lowercase()));
     match (fits.next(), fits.next()) {
         (Some(id), None) => Ok(*id),
-        _ => {
-            Err(Failure::new(table::NO_SUCH_NODE, t!("no device is called {text:?}"))
-                .help("zoneward node ls lists them"))
-        }
+        _ => Err(Failure::new(table::NO_SUCH_NODE, t!("there is no node named {text:?}"))
+            .help("zoneward node ls lists them")),
     }
 }
 
@@ -332,6 +336,9 @@ fn begin(g: &GlobalArgs, out: Out, code: i32) -> Result<i32, Failure> {
 
 fn warn_of_own_home(g: &GlobalArgs) {
     if home(g).is_ok_and(|dir| holds_zone(&dir) == Some(false) && may_mean_service(&dir)) {
-        g.out().warn("this makes a home of your own, which this device's service does not run. For that one, type sudo before the command");
+        g.out().warn(
+            "this creates a state directory for your user, which this node's service does not use. To use \
+             the service's state directory, run the command with sudo",
+        );
     }
 }

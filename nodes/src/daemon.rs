@@ -128,7 +128,7 @@ impl Daemon {
                 resync::refuse_while_noted(dir)?;
             }
             // This wait depends on other devices, and must not hold up the boot of this one.
-            announced.call_once(|| notify::ready("waiting for the zone's state from another device"));
+            announced.call_once(|| notify::ready("waiting for the zone's state from another node"));
             if stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted.into());
             }
@@ -138,11 +138,11 @@ impl Daemon {
         let node = Arc::new(node);
         let console_auth = Arc::new(ConsoleAuth::open(home.dir(), node.id(), day::length_ms(day::OF_LOCK)?));
         zoneward_actors::calls::serve(&node);
-        let supervisor = Supervisor::start(node.clone())
-            .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(Text::of(&e)))?;
-        let server = socket::serve(home.dir(), &node, console_auth.clone()).map_err(|e| {
-            Failure::new(table::SOCKET_FAILED, "the daemon's socket cannot be opened").why(Text::of(&e))
+        let supervisor = Supervisor::start(node.clone()).map_err(|e| {
+            Failure::new(table::ACTORS_NOT_STARTED, "cannot start the worker threads").why(Text::of(&e))
         })?;
+        let server = socket::serve(home.dir(), &node, console_auth.clone())
+            .map_err(|e| Failure::new(table::SOCKET_FAILED, "cannot open the daemon's socket").why(Text::of(&e)))?;
         Ok(Self { node, console_auth, _home: home, supervisor, server: Some(server) })
     }
 

@@ -82,7 +82,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     };
     zoneward_sectors::fsx::report();
     if output::is_lost() && code == 0 {
-        let failure = Failure::new(table::STDOUT_UNWRITABLE, "the answer cannot be written")
+        let failure = Failure::new(table::STDOUT_UNWRITABLE, "cannot write the output")
             .help("is the disk full? The command itself took effect: see zoneward status --all");
         output::show_failure(&failure, false);
         return failure.exit;
@@ -107,8 +107,8 @@ fn reporting_damage(command: impl FnOnce() -> Result<i32, Failure>) -> Result<i3
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(command)) {
         Ok(done) => done,
         Err(_) if DAMAGED.load(Ordering::Relaxed) => {
-            Err(Failure::new(table::STATE_DAMAGED, "the state in this home is damaged")
-                .why("the pages of zone.redb contradict each other")
+            Err(Failure::new(table::STATE_DAMAGED, "the database in this state directory is damaged")
+                .why("the pages of zone.redb are inconsistent")
                 .help("the zone can be rebuilt from a target and the recovery kit: docs/rescue/README.md"))
         }
         Err(panic) => std::panic::resume_unwind(panic),

@@ -82,7 +82,7 @@ pub fn start(level: LogLevel, format: LogFormat) {
     let lost = writer.lost.clone();
     let thread = std::thread::Builder::new().name("log".into()).spawn(move || write_all(&waiting, &lost));
     if let Err(e) = thread {
-        return tell(t!("warning: there is no log: {e}"));
+        return tell(t!("warning: logging is unavailable: {e}"));
     }
     let all = tracing_subscriber::registry().with(levels(level)).with(Others::default()).with(recent::Recorder);
     let begun = match format {

@@ -27,11 +27,11 @@ fn of_file(path: &Path, takes_words: bool) -> Result<Zeroizing<String>, Failure>
     let fail = |why: Text| {
         Failure::new(table::PASSPHRASE_UNUSABLE, t!("the passphrase file {} cannot be used", path.display()))
             .why(why)
-            .help("give a file whose first line is the passphrase")
+            .help("specify a file whose first line is the passphrase")
     };
     if others_can_read(path) {
         let path = typed(&path.to_string_lossy());
-        tell(t!("warning: others can read the passphrase file {path}: chmod 600 {path}"));
+        tell(t!("warning: other users can read the passphrase file {path}: chmod 600 {path}"));
     }
     let bytes = read(path).map_err(fail)?;
     let is_words = |text: &Zeroizing<String>| {
@@ -138,8 +138,8 @@ fn ask(question: &Text, variable: &str, takes_words: bool) -> Result<Zeroizing<S
     let option = option_of(variable);
     if !stdin.is_terminal() {
         return Err(Failure::new(table::PASSPHRASE_NEEDED, "a passphrase is needed")
-            .why("there is no terminal to ask on")
-            .help(t!("set {variable}, or give a file with the passphrase in its first line: {option} FILE")));
+            .why("there is no terminal to prompt on")
+            .help(t!("set {variable}, or specify a file with the passphrase on its first line: {option} FILE")));
     }
     let fail = |e: std::io::Error| {
         Failure::new(table::PASSPHRASE_NEEDED.with_exit(exit::FAILED), "the passphrase cannot be read")
@@ -184,7 +184,7 @@ fn not_empty(text: Zeroizing<String>, variable: &str) -> Result<Zeroizing<String
     if text.is_empty() {
         let option = option_of(variable);
         return Err(Failure::new(table::PASSPHRASE_EMPTY, "the passphrase is empty")
-            .help(t!("type one, set {variable}, or write it into the first line of the file of {option}")));
+            .help(t!("enter one, set {variable}, or put it on the first line of the file given with {option}")));
     }
     Ok(text)
 }
@@ -234,15 +234,16 @@ pub fn get_words(file: Option<&Path>, variable: &str, question: &Text) -> Result
         return get(file, variable, question);
     }
     let option = option_of(variable);
-    Err(Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed")
-        .why("there is no terminal to ask on")
+    Err(Failure::new(table::PASSPHRASE_NEEDED, "the 24 recovery words are required")
+        .why("there is no terminal to prompt on")
         .help(t!("put them into {variable}, or into a file: {option} FILE")))
 }
 
 /// Asks for the rest of the 24 words, row by row, up to an empty one.
 pub fn rest_of_words(mut typed: Zeroizing<String>, variable: &str) -> Result<Zeroizing<String>, Failure> {
     while Words::split(&typed).len() < WORD_COUNT {
-        let row = ask(&t!("the words from number {} on", Words::split(&typed).len() + 1), variable, true)?;
+        let row =
+            ask(&t!("the remaining words, starting with word {}", Words::split(&typed).len() + 1), variable, true)?;
         if row.is_empty() {
             return Ok(typed);
         }
@@ -256,9 +257,10 @@ fn corrected(mut typed: Zeroizing<String>, variable: &str, question: &Text) -> R
         let position = if let WordsError::Unknown { position } = slip { Some(position) } else { None };
         tell(&match position {
             Some(_) => {
-                t!("{slip}. Type that word again, or all of them. If it is a passphrase, type the same once more")
+                t!("{slip}. Enter that word again, or all of them. If you entered a passphrase, enter it again \
+                     unchanged")
             }
-            None => t!("{slip}. Type all of them again. If it is a passphrase, type the same once more"),
+            None => t!("{slip}. Enter all the words again. If you entered a passphrase, enter it again unchanged"),
         });
         let again = not_empty(ask(question, variable, true)?, variable)?;
         if *again == *typed {
@@ -288,9 +290,9 @@ pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
     let from = match file {
         Some(path) => t!("it came from {} ({option}, which overrides {variable})", path.display()),
         None if std::env::var_os(variable).is_some() => {
-            t!("it came from {variable}: correct it, or unset it to be asked")
+            t!("it came from {variable}: correct it, or unset it to be prompted")
         }
-        None => t!("it was typed; {variable} and {option} FILE can hold it too"),
+        None => t!("it was entered at the prompt; you can also provide it with {variable} or {option} FILE"),
     };
     let help = f.help.as_ref().map_or_else(|| from.clone(), |help| t!("{from}; {help}"));
     f.help(help)
@@ -305,9 +307,9 @@ fn is_weak(text: &str) -> bool {
 pub fn get_new(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroizing<String>, Failure> {
     let text = not_empty(sealed_form(&chosen(file, variable, question)?), variable)?;
     if text.trim() != *text {
-        tell("warning: this passphrase begins or ends with a blank, which is a part of it");
+        tell("warning: this passphrase begins or ends with whitespace, which counts as part of it");
     } else if text.contains(|c: char| c != ' ' && (c.is_control() || text::is_blank(c))) {
-        tell("warning: this passphrase holds an invisible character or a special space, which is a part of it");
+        tell("warning: this passphrase contains an invisible character or a special space, which counts as part of it");
     }
     Ok(text)
 }
@@ -325,13 +327,14 @@ fn chosen(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroiz
         let words = Words::generate().text();
         let offer = Zeroizing::new(words.split(' ').take(OFFERED_WORDS).collect::<Vec<_>>().join(" "));
         tell(t!("This passphrase is easy to guess. Random words are better, such as: {}", *offer));
-        let next = not_empty(prompt(&t!("a better one, or the same once more to keep it"), variable)?, variable)?;
+        let next =
+            not_empty(prompt(&t!("a stronger passphrase, or the same one again to keep it"), variable)?, variable)?;
         if *next == *first {
             return Ok(first);
         }
         first = next;
     }
-    if *first != *prompt(&t!("once more"), variable)? {
+    if *first != *prompt(&t!("enter it again"), variable)? {
         return Err(
             Failure::new(table::PASSPHRASES_DIFFER, "the two passphrases differ").help("nothing was done: try again")
         );

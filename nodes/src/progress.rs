@@ -201,7 +201,7 @@ fn text_line(meter: &Meter, rate: &Throughput) -> String {
         line.push_str(&amount(done));
     }
     if zoneward_ops::process::interrupt::stop().load(Ordering::Relaxed) {
-        return cut(&format!("{line}  {}", local("stopping (Ctrl-C again: at once)")), width());
+        return cut(&format!("{line}  {}", local("stopping (Ctrl-C again to quit now)")), width());
     }
     if let Some(still) = rate.stalled(total) {
         line.push_str(&local(t!("  stalled {}", units::duration(still.as_secs_f64()))));

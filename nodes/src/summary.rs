@@ -142,12 +142,11 @@ impl BackupSummary {
             );
             match r.code {
                 RefusedSource::EMPTY | RefusedSource::MOVED => failure.help(t!(
-                    "its stored backups are untouched. If it is right as it is: zoneward backup {} --allow-empty",
+                    "its stored backups are untouched. If this is intended: zoneward backup {} --allow-empty",
                     typed(&name)
                 )),
-                code => {
-                    failure.help(t!("its stored backups are untouched; zoneward explain ZW-{code} says what to do"))
-                }
+                code => failure
+                    .help(t!("its existing checkpoints are not affected; zoneward explain ZW-{code} says what to do")),
             }
         });
         Self {
@@ -184,7 +183,10 @@ impl BackupSummary {
             out.warn(f);
         }
         if let Some(RewriteReport { unmoved_why: Some(why), unmoved_bytes, .. }) = &self.rewritten {
-            out.warn(t!("{} could not be moved, so their sectors stay: {why}", bytes(*unmoved_bytes)));
+            out.warn(t!(
+                "{} could not be moved, so the sectors that hold this data are kept: {why}",
+                bytes(*unmoved_bytes)
+            ));
         }
         for f in &self.refused {
             crate::output::show_failure(f, false);
@@ -196,21 +198,21 @@ impl BackupSummary {
         match self.checkpoint {
             None if self.dry_run => out.say("nothing was changed (dry run)"),
             None => match self.unfinished {
-                Some(seq) => out.say(t!("backup {seq} is unfinished, and goes on by itself when it can")),
-                None => out.say("nothing was backed up now"),
+                Some(seq) => out.say(t!("checkpoint {seq} is unfinished, and resumes automatically when possible")),
+                None => out.say("nothing was backed up in this run"),
             },
             Some(id) if self.unfinished == Some(self.seq) && state.pruning().is_some_and(|prune| prune.id == id) => {
                 out.say("the prune is unfinished. The daemon or a later backup finishes it")
             }
             Some(_) if self.unfinished == Some(self.seq) => {
-                out.say(t!("backup {} is unfinished, and goes on by itself when it can", self.seq))
+                out.say(t!("checkpoint {} is unfinished, and resumes automatically when possible", self.seq))
             }
             // Its checkpoint only records the failure.
             Some(_) if self.sources.is_empty() && self.refused.iter().any(|f| f.is(table::TOOL_FAILED)) => {
-                out.say("nothing was backed up now")
+                out.say("nothing was backed up in this run")
             }
             Some(id) => {
-                let made = if self.resumed { "finished what was cut" } else { "done" };
+                let made = if self.resumed { "resumed and finished" } else { "done" };
                 let (kind, layers) = match &self.rewritten {
                     Some(r) => (", synthetic,", t!("{} of catalogs, ", plural(r.layers, "layer", "layers"))),
                     None => ("", Text::default()),
@@ -226,18 +228,19 @@ impl BackupSummary {
             }
         }
         if self.copies_made > 0 {
-            out.say(t!("copies made on further targets: {}", count(self.copies_made)));
+            out.say(t!("copies created on other targets: {}", count(self.copies_made)));
         }
         let AppliedRetention { forgotten } = self.retention;
         if forgotten > 0 {
-            let n = plural(forgotten as u64, "backup", "backups");
-            out.say(t!("{n} forgotten by the zone's rules (zoneward retention show)"));
+            let n = plural(forgotten as u64, "checkpoint", "checkpoints");
+            out.say(t!("{n} deleted by the retention policy (zoneward retention show)"));
         }
         let targets = state.usable_targets().count();
         let of_source = |s: &SourceSummary| state.sources.get(&s.id).map(|s| state.copies_wanted(s));
         let wanted = self.sources.iter().filter_map(of_source).max().unwrap_or(1);
         if usize::from(wanted) > targets && self.checkpoint.is_some() {
-            out.say(t!("{wanted} copies are wanted, there is room for {targets}: zoneward target add URL"));
+            out.say(t!("only {targets} of {wanted} copies can be stored, because there are too few targets. Add \
+                 another: zoneward target add URL"));
         }
         self.exit_code()
     }
@@ -282,7 +285,7 @@ impl SourceSummary {
     fn tell(&self, out: Out) {
         let s = &self.stats;
         out.say(t!(
-            "{}: {}, {}; {} new, {} changed, {} gone; {} of new content",
+            "{}: {}, {}; {} new, {} changed, {} deleted; {} of new content",
             self.name,
             plural(s.files, "file", "files"),
             bytes(s.bytes),
@@ -295,7 +298,7 @@ impl SourceSummary {
         let left_out: Vec<Text> =
             left_out.iter().filter(|(n, _)| *n > 0).map(|(n, what)| t!("{} {what:t}", count(*n))).collect();
         if !left_out.is_empty() {
-            out.say(t!("  left out: {}", Text::join(left_out.iter(), ", ")));
+            out.say(t!("  skipped: {}", Text::join(left_out.iter(), ", ")));
         }
         for line in self.own.iter().chain(&self.restricted) {
             out.say(t!("  {line}"));
@@ -306,16 +309,17 @@ impl SourceSummary {
                 let more = if l.entries > l.paths.len() as u64 { ", …" } else { "" };
                 let paths = l.paths.iter().map(|p| show_path(p)).collect::<Vec<_>>().join(", ");
                 let what = plural(l.entries, "entry", "entries");
-                out.say(t!("  {pattern} leaves out {what}, {}: {paths}{more}", bytes(l.bytes)));
+                out.say(t!("  {pattern} excludes {what}, {}: {paths}{more}", bytes(l.bytes)));
             } else if l.inside_others {
-                out.say(t!("  {pattern} matches only paths that other patterns leave out"));
+                out.say(t!("  {pattern} matches only paths that other patterns already exclude"));
             } else {
                 out.warn(t!("{}: the pattern {pattern} matches nothing", self.path));
             }
         }
         if s.vanished > 0 {
             out.say(t!(
-                "  gone while the source was read: {} (their stored versions may stay until the next backup)",
+                "  disappeared while the source was being read: {} (their stored versions may remain until the next \
+                 backup)",
                 count(s.vanished)
             ));
         }
@@ -331,8 +335,15 @@ impl SourceSummary {
             _ => 0,
         };
         if corrupted > 0 {
-            out.warn(t!("{}: files that look ruined, as by ransomware: {}", self.name, count(corrupted)));
-            out.warn(t!("to get their good versions: zoneward undo {}", zoneward_ops::errors::typed(&self.name)));
+            out.warn(t!(
+                "{}: files that look encrypted or damaged, possibly by ransomware: {}",
+                self.name,
+                count(corrupted)
+            ));
+            out.warn(t!(
+                "to restore the last good versions: zoneward undo {}",
+                zoneward_ops::errors::typed(&self.name)
+            ));
         }
     }
 

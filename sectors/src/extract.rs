@@ -54,27 +54,27 @@ pub use overwrite::NEW_PREFIX;
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ExtractError {
-    #[error("the catalog names a path that leads outside: refused")]
+    #[error("the catalog contains a path that leads outside the destination: refused")]
     Outside,
-    #[error("a link or a file stands where a directory above it should be: it is not followed")]
+    #[error("a parent directory is a link or a file: it is not followed")]
     NotADirectory,
-    #[error("something that is not a file stands in the way")]
+    #[error("something other than a file already exists at this path")]
     InTheWay,
-    #[error("it is not moved: the zone works with {0}")]
+    #[error("it was not moved: the zone uses {0}")]
     Needed(String),
-    #[error("it is not restored, because whoever holds the target {0} could read it there")]
+    #[error("it was not restored, because anyone with access to target {0} could read it there")]
     InTarget(String),
-    #[error("it is not moved: restored files lie there, behind the link {0}")]
+    #[error("it was not moved: it contains files that were restored through the link {0}")]
     LedTo(String),
-    #[error("{0} uses this database, and would keep using the old one: stop it first")]
+    #[error("{0} is using this database, and would keep using the old one: stop it first")]
     InUse(Text),
-    #[error("it is an SQLite log, and would damage the database beside it, which is not restored")]
+    #[error("it is an SQLite log, and would damage the database next to it, which is not being restored")]
     LoneLog,
-    #[error("another restore writes it too, so this one skips it: run this one again afterwards")]
+    #[error("skipped, because another restore is also writing it: run this restore again afterwards")]
     Raced,
-    #[error("something is there already, and it is to be kept")]
+    #[error("something already exists there, and must be kept")]
     Exists,
-    #[error("cannot {what}: this user may not ({source})")]
+    #[error("cannot {what}: this user lacks permission ({source})")]
     NotPermitted { what: &'static str, source: io::Error },
     #[error("cannot {what}: {source}")]
     Io { what: &'static str, source: io::Error },
@@ -167,7 +167,7 @@ impl ExtractRoot {
     /// Opens the destination, and creates it and its parents (0700) if they are missing. Symlinks in `dest` are
     /// followed, because the user named this path.
     pub fn open(dest: &Path) -> Result<Self, ExtractError> {
-        crate::fsx::create_dir_all(dest, 0o700).map_err(ExtractError::of("make the directory to restore to"))?;
+        crate::fsx::create_dir_all(dest, 0o700).map_err(ExtractError::of("create the restore destination"))?;
         Self::open_there(dest)
     }
 
@@ -180,7 +180,7 @@ impl ExtractRoot {
     }
 
     fn open_there(dest: &Path) -> Result<Self, ExtractError> {
-        let what = "open the directory to restore to";
+        let what = "open the destination directory";
         gate(FileCall::Open).map_err(ExtractError::of(what))?;
         // A path-only descriptor would do for everything but the sync.
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;

@@ -95,9 +95,9 @@ pub enum RecordError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// A crash leaves a torn record. So does a writer that is still at work.
-    #[error("record {0} is cut short")]
+    #[error("record {0} is truncated")]
     Torn(u32),
-    #[error("record {0} was changed, or belongs in another place")]
+    #[error("record {0} was modified, or is in the wrong position")]
     Changed(u32),
 }
 

@@ -78,7 +78,7 @@ pub enum PackError {
     Catalog(#[from] CatalogError),
     #[error("writing a sector failed")]
     Sector(#[from] SectorWriteError),
-    #[error("compressing failed")]
+    #[error("compression failed")]
     Compress(#[source] io::Error),
     #[error("the chunk index cannot be written")]
     Index(#[source] io::Error),

@@ -176,7 +176,7 @@ impl TornFile {
     pub fn warning(&self) -> Text {
         match &self.intact {
             Some(intact) => t!(
-                "this file changed during its backup, and may be corrupt. Its last intact version is beside it: {}",
+                "this file changed during its backup, and may be corrupt. Its last intact version is next to it: {}",
                 crate::path_display::show_path(crate::beneath::split(intact).1)
             ),
             None => {
@@ -294,7 +294,10 @@ impl RestoreReport {
         self.tell_aside(root);
         for (path, name) in root.other_names() {
             let name = crate::path_display::show_path(&name);
-            self.warn(&path, t!("this disk cannot tell its name from another one: it is called {name} there"));
+            self.warn(
+                &path,
+                t!("this file system cannot distinguish its name from another one, so it was named {name}"),
+            );
         }
     }
 
@@ -362,9 +365,9 @@ pub enum RestoreError {
     Catalog(#[from] CatalogError),
     #[error(transparent)]
     Extract(#[from] ExtractError),
-    #[error("a restoring thread ended unexpectedly")]
+    #[error("a restore thread ended unexpectedly")]
     Threads,
-    #[error("a thread or a buffer could not be made")]
+    #[error("cannot create a thread or a buffer")]
     Resources(#[source] std::io::Error),
     #[error("interrupted")]
     Interrupted,
@@ -472,8 +475,8 @@ where
     Ok(report)
 }
 
-const COVERED: &str =
-    "the backup has both a link here and a folder with files of another source: only the folder can be made";
+const COVERED: &str = "at this path the checkpoint has both a link and a folder with another source's files: only the folder can be \
+     created";
 
 /// Whether the next entry is below one that is no directory. Nested sources are backed up at different times, and the
 /// path to the inner one may lead through a symlink.
@@ -536,7 +539,7 @@ fn make_parents(
                 );
             }
             Err(e) => {
-                report.fail(dir, t!("{e}; nothing is restored below it"), FailureCause::Destination);
+                report.fail(dir, t!("{e}; nothing below it is restored"), FailureCause::Destination);
                 return false;
             }
         }

@@ -38,9 +38,9 @@ pub struct TargetCode {
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CodeError {
-    #[error("the code of a target begins with {PREFIX}")]
+    #[error("a target code must begin with {PREFIX}")]
     Prefix,
-    #[error("the code has a format that this program does not know: use a newer zoneward")]
+    #[error("the code has a format that this program does not support: use a newer zoneward")]
     Unknown,
     #[error("the code is longer than {CODE_TEXT_MAX} characters")]
     TooLong,
@@ -48,9 +48,9 @@ pub enum CodeError {
     Character { at: usize },
     #[error("the code was copied wrongly or incompletely: copy it again")]
     Checksum,
-    #[error("the code is damaged: {0}; have it shown again")]
+    #[error("the code is damaged: {0}; display it again")]
     Damaged(&'static str),
-    #[error("the code names no target: {0}")]
+    #[error("the code has no valid target URL: {0}")]
     Url(#[from] UrlError),
 }
 
@@ -129,17 +129,17 @@ impl TargetCode {
         let text = std::str::from_utf8(url).map_err(|_| CodeError::Damaged("its URL is not text"))?;
         let url: Url = text.parse()?;
         if url.to_string() != text {
-            return Err(CodeError::Damaged("its URL is not written as it should be"));
+            return Err(CodeError::Damaged("its URL is malformed"));
         }
         let credentials = match credentials {
             [] => Credentials::default(),
             json => Credentials::from_json(json).map_err(|e| match e {
                 CredentialsError::TooLong => CodeError::TooLong,
-                _ => CodeError::Damaged("its credentials are none"),
+                _ => CodeError::Damaged("its credentials are invalid"),
             })?,
         };
         if !secret && credentials.names().any(|n| !PUBLIC.contains(&n)) {
-            return Err(CodeError::Damaged("it carries credentials and says that it does not"));
+            return Err(CodeError::Damaged("it contains credentials but is marked as having none"));
         }
         Ok(Self { url, credentials, secret })
     }

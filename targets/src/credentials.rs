@@ -31,17 +31,22 @@ pub struct Credentials(BTreeMap<String, Zeroizing<String>>);
 pub enum CredentialsError {
     #[error("the credentials are longer than {CREDENTIALS_LEN_MAX} bytes")]
     TooLong,
-    #[error("the credentials are not a JSON object of names and texts, as {{\"user\":\"ann\",\"password\":\"…\"}}")]
+    #[error(
+        "the credentials must be a JSON object with string values, such as {{\"user\":\"ann\",\"password\":\"…\"}}"
+    )]
     NotJson,
-    #[error("the credentials have curly quotes, as a word processor writes them: type straight ones (\")")]
+    #[error("the credentials contain curly quotes, as word processors write them: use straight quotes (\")")]
     CurlyQuotes,
-    #[error("the JSON of the credentials has a mistake in line {0}: a comma or a quote, or a value without quotes")]
+    #[error(
+        "the credentials have a JSON syntax error in line {0}: check the commas and quotes, and that each value \
+         is quoted"
+    )]
     Line(usize),
     #[error(transparent)]
     Text(#[from] TextError),
     #[error(transparent)]
     Code(#[from] CodeError),
-    #[error("others can read {}: chmod 600 it, then try again", .0.display())]
+    #[error("other users can read {}: run chmod 600 on it, then try again", .0.display())]
     Exposed(PathBuf),
     #[error("{} cannot be read: {source}", .path.display())]
     Io { path: PathBuf, source: io::Error },

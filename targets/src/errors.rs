@@ -43,7 +43,7 @@ pub enum Op {
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Text::from(match self {
-            Op::CreateTarget => "make the target",
+            Op::CreateTarget => "create the target",
             Op::OpenTarget => "open the target",
             Op::Open => "begin",
             Op::Write => "write",
@@ -56,7 +56,7 @@ impl fmt::Display for Op {
             Op::PutObject => "put",
             Op::GetObject => "get",
             Op::Prove => "prove",
-            Op::TakeBack => "take back",
+            Op::TakeBack => "undelete",
             Op::Ask => "ask",
         })
         .fmt(f)
@@ -79,29 +79,29 @@ pub enum TargetRetry {
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum TargetError {
     /// The target works, but does not hold this.
-    #[error("cannot {op} {what}: the target does not hold it")]
+    #[error("cannot {op} {what}: it is not on the target")]
     NotFound { op: Op, what: String },
     /// Bytes beyond the end were asked for; nothing was made up for them.
     #[error("cannot {op} {wanted} bytes at {offset} of {what}: it ends at byte {have}")]
     Truncated { op: Op, what: String, offset: u64, wanted: u64, have: u64 },
     /// The sector has another length than the caller says. Nothing was changed.
-    #[error("cannot {op} {what}: it should be {expected} bytes long and is {found}")]
+    #[error("cannot {op} {what}: it should be {expected} bytes long but is {found}")]
     WrongLength { op: Op, what: String, expected: u64, found: u64 },
     /// The target is not where it was: no marker, the marker of another target, or another directory than before.
     /// Nothing was written.
-    #[error("cannot {op} {what}: the target is not there ({reason}). {}, then try again", to_find(what, reason))]
+    #[error("cannot {op} {what}: the target was not found ({reason}). {}, then try again", to_find(what, reason))]
     Unplugged { op: Op, what: String, reason: Text },
     /// The place is already the target of a zone, under another id.
-    #[error("cannot {op} {what}: backups lie there already (target {found}){}", to_share(what))]
+    #[error("cannot {op} {what}: it already contains backups (target {found}){}", to_share(what))]
     OtherTarget { op: Op, what: String, found: TargetId },
     /// The marker is there but cannot be understood.
-    #[error("cannot {op} {what}: zoneward-target.json in it is not a marker of this release ({reason})")]
+    #[error("cannot {op} {what}: its zoneward-target.json is not a valid marker file for this release ({reason})")]
     BadMarker { op: Op, what: String, reason: Text },
     /// Somebody else is writing it.
-    #[error("cannot {op} {what}: another writer holds it")]
+    #[error("cannot {op} {what}: it is in use by another writer")]
     Busy { op: Op, what: String },
     /// No space is left, or the quota is used up.
-    #[error("cannot {op} {what}: the target is full. Free some room on it, or add another target")]
+    #[error("cannot {op} {what}: the target is full. Free some space on it, or add another target")]
     Full {
         op: Op,
         what: String,
@@ -110,16 +110,16 @@ pub enum TargetError {
     },
     /// The server in front of the target takes no request as long as a part of a sector.
     #[error(
-        "cannot {op} {what}: the server takes no files of 8 MiB. Raise its limit to 16 MiB (client_max_body_size in nginx, \
-         LimitRequestBody in Apache)"
+        "cannot {op} {what}: the server does not accept files of 8 MiB. Raise its limit to 16 MiB \
+         (client_max_body_size in nginx, LimitRequestBody in Apache)"
     )]
     TakesLess { op: Op, what: String },
     /// Files on the target's disk end before this sector does. It has learnt that, and takes sectors of this class from
     /// now on.
-    #[error("cannot {op} {what}: files on this disk cannot reach {} bytes, so it gets shorter ones now", beyond(*.class_log2))]
+    #[error("cannot {op} {what}: files on this disk cannot reach {} bytes, so smaller files will be written from now on", beyond(*.class_log2))]
     FilesEnd { op: Op, what: String, class_log2: u8 },
     /// The target refuses: permissions, or it is mounted read-only.
-    #[error("cannot {op} {what}: the target refuses ({source}). Let this user read and write it")]
+    #[error("cannot {op} {what}: the target denied access ({source}). Give this user read and write permission")]
     Denied {
         op: Op,
         what: String,
@@ -127,7 +127,7 @@ pub enum TargetError {
         source: io::Error,
     },
     /// Something that Zoneward did not make stands where one of its files belongs. It was not touched or followed.
-    #[error("cannot {op} {what}: {reason:t} stands in its place. Find out who put it there, and remove it")]
+    #[error("cannot {op} {what}: found {reason:t} at that path. Find out who put it there, and remove it")]
     Foreign {
         op: Op,
         what: String,
@@ -138,44 +138,42 @@ pub enum TargetError {
     #[error("cannot {op} {what}: {len} is more than the limit of {limit}")]
     TooLarge { op: Op, what: String, len: u64, limit: u64 },
     /// An earlier write or sync through this handle failed, so what it wrote cannot be trusted to be there.
-    #[error("cannot {op} {what}: an earlier write of it failed. Begin it again")]
+    #[error("cannot {op} {what}: an earlier write to it failed. Start it again")]
     Poisoned { op: Op, what: String },
     /// The target does not take the credentials, or needs some that were not given. No secret is in the reason.
-    #[error("cannot {op} {what}: its credentials are refused ({reason}). Give it the right ones")]
+    #[error("cannot {op} {what}: the credentials were rejected ({reason}). Provide the correct credentials")]
     Auth { op: Op, what: String, reason: Text },
     /// The time in the signed request differs from the target's clock. The credentials may be right.
-    #[error("cannot {op} {what}: the target reports that the clock of this device is wrong ({reason}). Set the clock")]
+    #[error("cannot {op} {what}: the target reports that this node's clock is wrong ({reason}). Set the clock")]
     Clock { op: Op, what: String, reason: Text },
     /// The target asks to be left alone for a while; it was asked again as often as is fair.
-    #[error("cannot {op} {what}: the target gets too many requests{}", wait_text(*.wait_ms))]
+    #[error("cannot {op} {what}: the target is receiving too many requests{}", wait_text(*.wait_ms))]
     Throttled { op: Op, what: String, wait_ms: Option<u64> },
     /// Nobody answers, or the connection does not hold.
-    #[error("cannot {op} {what}: the target does not answer ({reason})")]
+    #[error("cannot {op} {what}: the target does not respond ({reason})")]
     Unreachable { op: Op, what: String, reason: Text },
     /// The target answers what makes no sense: it is another kind of server, or it lies.
-    #[error(
-        "cannot {op} {what}: the target's answer makes no sense ({reason}). Check its URL and the server behind it"
-    )]
+    #[error("cannot {op} {what}: the target sent an invalid response ({reason}). Check its URL and its server")]
     Protocol { op: Op, what: String, reason: Text },
     /// The target server runs a release that is only read from.
     #[error("cannot {op} {what}: its server runs a release older than 0.5.0. Update zoneward on that server")]
     Outdated { op: Op, what: String },
     /// The server does not hold the pinned key. Nothing secret was sent to it.
     #[error(
-        "cannot {op} {what}: another server than the pinned one answers ({reason}). Ask its operator before you \
-             trust it"
+        "cannot {op} {what}: the server that responded is not the pinned one ({reason}). Ask its operator before you \
+         trust it"
     )]
     Untrusted { op: Op, what: String, reason: Text },
     /// The target keeps what was removed until its lock ends.
-    #[error("cannot {op} {what}: the target's lock keeps it for {left_s} more seconds")]
+    #[error("cannot {op} {what}: the target's retention lock protects it for {left_s} more seconds")]
     Locked { op: Op, what: String, left_s: u64 },
     /// The target takes bytes only at the end of what it holds.
-    #[error("cannot {op} {what} at {offset}: the target appends only, and it ends at byte {end}")]
+    #[error("cannot {op} {what} at {offset}: the target is append-only, and the data ends at byte {end}")]
     NotAtEnd { op: Op, what: String, offset: u64, end: u64 },
     /// The store keeps it in a class of storage from which nothing is read at once. Its bytes are not lost.
     #[error(
-        "cannot {op} {what}: the store has moved it to its archive ({reason}). Thaw it at the store, and remove the rule \
-         that archives. Then run: zoneward check"
+        "cannot {op} {what}: the storage provider has moved it to archive storage ({reason}). Restore it from the \
+         archive at the provider, and remove the archiving rule. Then run: zoneward check"
     )]
     Archived { op: Op, what: String, reason: Text },
     /// The store failed.
@@ -191,7 +189,7 @@ pub enum TargetError {
 /// Advice for a target that is missing.
 fn to_find(what: &str, reason: &Text) -> Text {
     Text::from(match what.contains("://") && !what.contains("file://") {
-        true if *reason == NO_BUCKET => "Make the bucket",
+        true if *reason == NO_BUCKET => "Create the bucket",
         true => "Check its URL, and whether its server has lost data",
         false => "Plug in or mount its disk",
     })
@@ -321,7 +319,7 @@ impl TargetError {
 
 /// Reads the reason of [`TargetError::Foreign`]. It must be a constant, so it becomes a general one.
 fn foreign_reason<'de, D: Deserializer<'de>>(from: D) -> Result<&'static str, D::Error> {
-    String::deserialize(from).map(|_| "something that Zoneward did not make")
+    String::deserialize(from).map(|_| "something that Zoneward did not create")
 }
 
 /// An error of the operating system travels as its number and its text.

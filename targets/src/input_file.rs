@@ -74,7 +74,7 @@ fn read_once(path: &Path, len_max: u64, writer_wait: &Timespec) -> io::Result<Ze
     let is_device = meta.file_type().is_char_device() || meta.file_type().is_block_device();
     let is_null = meta.file_type().is_char_device() && meta.rdev() == makedev(1, 3);
     if is_device && !is_null && !file.is_terminal() {
-        return Err(io::Error::other(t!("it is a device: name a file or a pipe")));
+        return Err(io::Error::other(t!("it is a device file: specify a regular file or a pipe")));
     }
     let mut is_silent = false;
     if meta.file_type().is_fifo() {
@@ -88,7 +88,7 @@ fn read_once(path: &Path, len_max: u64, writer_wait: &Timespec) -> io::Result<Ze
         return Err(io::Error::other(t!("it is longer than {len_max} bytes")));
     }
     if is_silent && bytes.is_empty() {
-        return Err(io::Error::other(t!("nothing writes into this pipe")));
+        return Err(io::Error::other(t!("no program is writing to this pipe")));
     }
     Ok(bytes)
 }

@@ -33,7 +33,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<TargetId, Text> {
     // The format is looked at alone first, so that a later release's marker is called by its name.
     let Format { format } = serde_json::from_slice(bytes).map_err(|e| Text::of(&e))?;
     if format != 1 {
-        return Err(t!("format {format}: a newer release made it"));
+        return Err(t!("format {format}: it was created by a newer release"));
     }
     serde_json::from_slice(bytes).map(|m: Marker| m.target).map_err(|e| Text::of(&e))
 }
@@ -62,8 +62,8 @@ pub(crate) fn created(
 pub(crate) fn opened(what: &str, found: Option<TargetId>, id: Option<TargetId>) -> Result<TargetId, TargetError> {
     let away = |reason| Err(TargetError::Unplugged { op: Op::OpenTarget, what: what.to_owned(), reason });
     match (found, id) {
-        (None, _) => away(t!("it holds no {NAME}")),
-        (Some(found), Some(id)) if id != found => away(t!("it is the target {found}, not {id}")),
+        (None, _) => away(t!("it contains no {NAME}")),
+        (Some(found), Some(id)) if id != found => away(t!("it is target {found}, not {id}")),
         (Some(found), _) => Ok(found),
     }
 }

@@ -23,19 +23,22 @@ const ALL: [StorageProvider; 3] = [
         domain: "wasabisys.com",
         billed_days: 90,
         requests: None,
-        caveat: "Wasabi bills each object for 90 days, also if it is deleted earlier. So a prune moves no data out of younger sectors",
+        caveat: "Wasabi bills each object for 90 days, even if it is deleted earlier, so pruning does not repack \
+             sectors younger than that",
     },
     StorageProvider {
         domain: "backblazeb2.com",
         billed_days: 0,
         requests: None,
-        caveat: "B2 bills deleted files until the bucket's lifecycle rules remove them: have those keep only the last version",
+        caveat: "B2 bills deleted files until the bucket's lifecycle rules remove them: set those rules to keep only \
+             the last version",
     },
     StorageProvider {
         domain: "jianguoyun.com",
         billed_days: 0,
         requests: Some((600, Duration::from_secs(30 * 60))),
-        caveat: "Jianguoyun allows a free account 600 requests in 30 minutes, so long work slows down to one request in 6 s. Keep continuous sources off this target",
+        caveat: "Jianguoyun limits a free account to 600 requests in 30 minutes, so long operations slow down to one \
+             request every 6 s. Do not store continuous sources on this target",
     },
 ];
 

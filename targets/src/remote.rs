@@ -120,7 +120,7 @@ impl Remote {
         let listing = self.list(folder);
         // A disk that is unplugged there has not lost its files. The next backup judges the empty or missing folder.
         if folder.is_empty() && listing.as_ref().map_or_else(|fault| *fault == RemoteFault::Gone, Vec::is_empty) {
-            return RemoteFault::Silent(t!("its whole folder has gone"));
+            return RemoteFault::Silent(t!("its entire folder is missing"));
         }
         let names = match listing {
             Ok(items) => HashSet::from_iter(items.into_iter().map(|item| item.name)),
@@ -128,7 +128,7 @@ impl Remote {
         };
         let is_listed = names.contains(name);
         *last() = Some((folder.to_vec(), names));
-        if is_listed { RemoteFault::Other(t!("it is listed, but its server does not give it")) } else { fault }
+        if is_listed { RemoteFault::Other(t!("it is listed, but its server does not return it")) } else { fault }
     }
 
     /// Reads a file that had `size` bytes, or the target of a link. `false`: it changed while it was read.
@@ -163,5 +163,5 @@ impl Remote {
 }
 
 fn broke() -> RemoteFault {
-    RemoteFault::Other(t!("the connection broke while it was read"))
+    RemoteFault::Other(t!("the connection was lost while reading it"))
 }

@@ -15,18 +15,18 @@ pub const PIECE_LEN: usize = 2 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RemoteFault {
     /// The computer is off, asleep or away.
-    #[error("it gives no answer ({0})")]
+    #[error("it does not respond ({0})")]
     Silent(Text),
     /// The login or the address is wrong.
     #[error("{0}")]
     Refused(Text),
     #[error("it is not there")]
     Gone,
-    #[error("another program has it locked")]
+    #[error("it is locked by another program")]
     Locked,
-    #[error("this account may not read it")]
+    #[error("this account has no permission to read it")]
     Denied,
-    #[error("it changed before all of it had come")]
+    #[error("it changed during the transfer")]
     Changed,
     #[error("{0}")]
     Other(Text),

@@ -235,7 +235,7 @@ impl TargetServer {
     }
 
     fn run(self: &Arc<Self>, listener: TcpListener, tls: Option<rustls::ServerConfig>) -> Result<Running, ServeError> {
-        let failed = |source| ServeError::Io { path: t!("the address to listen at"), source };
+        let failed = |source| ServeError::Io { path: t!("the listen address"), source };
         let address = listener.local_addr().map_err(failed)?;
         let server = self.clone();
         let (tell, told) = std::sync::mpsc::sync_channel(1);

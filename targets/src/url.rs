@@ -56,61 +56,71 @@ pub enum UrlError {
     PathTooLong,
     #[error("this is not a URL: it has no scheme; {SUPPORTED:t}")]
     NoScheme,
-    #[error("no target can be opened with {scheme}: yet; {SUPPORTED:t} (for a folder of this name write ./{scheme}:…)")]
+    #[error(
+        "{scheme}: is not yet supported for targets; {SUPPORTED:t} (for a folder with this name, write ./{scheme}:…)"
+    )]
     UnknownScheme { scheme: String },
     #[error(
-        "a URL must not carry a user or password: it is shown and logged. Put them in the file of credentials; {SUPPORTED:t}"
+        "a URL must not contain a user name or password, because it is displayed and logged. Put them in the \
+         credentials file; {SUPPORTED:t}"
     )]
     Credentials,
     #[error(
-        "a folder behind SSH is named sftp://host/folder, with the user in the credentials (for a local folder of this \
-         name, begin with ./)"
+        "for a folder accessed over SSH, write sftp://host/folder and put the user in the credentials (for a local \
+         folder with this name, begin with ./)"
     )]
     LikeScp,
-    #[error(
-        "this is how Windows names a share or a drive: mount it on this machine, and name the folder where it is mounted"
-    )]
+    #[error("this is a Windows path to a share or a drive: mount it on this machine, and specify the mount point")]
     LikeWindows,
-    #[error("~ is not replaced here: write the whole path of the user folder")]
+    #[error("~ is not expanded here: write the full path of the home directory")]
     Tilde,
-    #[error("variables are not replaced here: write the whole path")]
+    #[error("variables are not expanded here: write the full path")]
     Variable,
-    #[error("it begins or ends with a blank or a quote, or has a wide colon: type it again without them")]
+    #[error("it begins or ends with a space or a quote, or contains a full-width colon: type it again without them")]
     Pasted,
     #[error(
-        "the URL must name the kind of server: webdav://host/folder or s3://host/bucket/folder, and webdav+http:// or \
+        "the URL must specify the server type: webdav://host/folder or s3://host/bucket/folder, or webdav+http:// or \
          s3+http:// without TLS"
     )]
     Web,
-    #[error("a file URL names a folder of this machine, without a host: {SUPPORTED:t}")]
+    #[error("a file URL refers to a folder on this machine, and must not have a host: {SUPPORTED:t}")]
     Host,
     #[error("the path of a file URL must begin with /; {SUPPORTED:t}")]
     NotAbsolute,
-    #[error("a file URL has no query or fragment; write %3F for ? and %23 for # in a name")]
+    #[error("a file URL must not have a query or fragment; write %3F for ? and %23 for # in a name")]
     QueryOrFragment,
     #[error("% in a URL must be followed by two hex digits; write %25 for a % in a name")]
     BadPercent,
-    #[error("the path holds a zero byte, an encoded slash or a control character")]
+    #[error("the path contains a NUL byte, an encoded slash or a control character")]
     BadByte,
-    #[error("the URL names no server; {SUPPORTED:t}")]
+    #[error("the URL has no server name; {SUPPORTED:t}")]
     NoHost,
     #[error("the server in the URL has an invalid name, address or port")]
     BadHost,
-    #[error("an s3 URL names the server first: s3://s3.eu-central-1.amazonaws.com/bucket/folder, s3://nas:9000/bucket")]
+    #[error(
+        "an s3 URL must begin with the server: s3://s3.eu-central-1.amazonaws.com/bucket/folder, s3://nas:9000/bucket"
+    )]
     S3NeedsServer,
-    #[error("the URL names no bucket (3 to 63 letters, digits, dots and dashes): s3://host/bucket/folder")]
+    #[error("the URL has no valid bucket name (3 to 63 letters, digits, dots and dashes): s3://host/bucket/folder")]
     NoBucket,
-    #[error("the URL names no folder on the server: sftp://host/folder, or sftp://host/~/folder below the user folder")]
+    #[error(
+        "the URL must include a folder on the server: sftp://host/folder, or sftp://host/~/folder for one in the \
+         home directory"
+    )]
     NoFolder,
-    #[error("an rclone URL names a remote that rclone listremotes shows, and a folder in it: rclone://remote/folder")]
+    #[error(
+        "an rclone URL must contain a remote that rclone listremotes shows, and a folder in it: rclone://remote/folder"
+    )]
     NoRemote,
     #[error("the path of the URL must not contain ..")]
     Climbs,
-    #[error("this URL takes no such query; an s3 URL may end with ?region=NAME, and nothing secret belongs in a URL")]
+    #[error(
+        "this URL does not accept this query; an s3 URL may end with ?region=NAME, and a URL must not contain secrets"
+    )]
     UnknownQuery,
-    #[error("this URL takes no fragment; write %23 for a # in a name")]
+    #[error("this URL must not have a fragment; write %23 for a # in a name")]
     Fragment,
-    #[error("a target server is named zoneward://host:port/#fingerprint; {0}")]
+    #[error("a target server's URL has the form zoneward://host:port/#fingerprint; {0}")]
     Server(&'static str),
     #[error("the current directory is unknown, so a relative path cannot be used; {SUPPORTED:t}")]
     NoCurrentDir,

@@ -84,7 +84,7 @@ impl BulkReceiver {
                 Poll::Ready(done.map(|()| buf.filled().len()))
             }
             Poll::Pending if self.idle.as_mut().poll(cx).is_ready() => {
-                let text = t!("the sender sent nothing for {IDLE:?}, with {} bytes to come", self.left);
+                let text = t!("the sender sent nothing for {IDLE:?}, with {} bytes remaining", self.left);
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)))
             }
             Poll::Pending => Poll::Pending,
@@ -107,7 +107,7 @@ impl BulkReceiver {
                 _ => {
                     return Poll::Ready(Err(io::Error::new(
                         io::ErrorKind::InvalidData,
-                        t!("bytes follow the last one"),
+                        t!("unexpected data after the last byte"),
                     )));
                 }
             }
@@ -198,7 +198,10 @@ impl BulkSender {
             // The receiver wants no more bytes, and says why.
             Ok(Err(quinn::WriteError::Stopped(_))) => match answer(node, &mut self.recv).await {
                 Err(e) => Err(e),
-                Ok(_) => Err(CallError::Frame { node, source: LinkFrameError::Damaged("an answer before the end") }),
+                Ok(_) => Err(CallError::Frame {
+                    node,
+                    source: LinkFrameError::Damaged("a response arrived before the end of the stream"),
+                }),
             },
             Ok(Err(e)) => Err(CallError::Broken { node, source: LinkFailure::Other(Text::of(&e)) }),
         }

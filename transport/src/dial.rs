@@ -236,7 +236,7 @@ impl Dialer {
             peer.dialed(&result);
             result
         });
-        dial.await.unwrap_or_else(|e| Err(DialError::Tls(t!("the dial ended early: {e}"))))
+        dial.await.unwrap_or_else(|e| Err(DialError::Tls(t!("the connection attempt ended early: {e}"))))
     }
 }
 
@@ -316,7 +316,7 @@ async fn dial(core: &Arc<EndpointCore>, socket: &quinn::Endpoint, peer: &Arc<Dia
     let damaged = |what| refuse(DialError::Frame(addr, LinkFrameError::Damaged(what)));
     let us = core.identity.node();
     if (theirs.zone, theirs.node, theirs.peer) != (members.zone(), node, us) {
-        return Err(damaged("the hello comes from another zone or device, or is meant for another device"));
+        return Err(damaged("the handshake comes from another zone or node, or is meant for another node"));
     }
     let Some(version) = theirs.common_version() else {
         return Err(refuse(DialError::Frame(addr, LinkFrameError::Version { got: theirs.version_max })));
@@ -325,7 +325,9 @@ async fn dial(core: &Arc<EndpointCore>, socket: &quinn::Endpoint, peer: &Arc<Dia
     let admitted = core.members.admit(node, &member.key, incarnation, LinkDirection::Dialed, &connection);
     let admission = admitted.map_err(|e| match e {
         NotAdmitted::NotMember => refuse(gone.clone()),
-        NotAdmitted::Stale { .. } => damaged("the device shows an earlier start than before: its disk was put back"),
+        NotAdmitted::Stale { .. } => {
+            damaged("the node's start counter is lower than before: its disk was reverted to an older copy")
+        }
     })?;
     widen(&connection, LinkSide::Dialing);
     core.gate.met(addr.ip());

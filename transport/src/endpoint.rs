@@ -57,11 +57,11 @@ pub struct EndpointConfig {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    #[error("listening on UDP {addr} failed: is the port free and the address this machine's?")]
+    #[error("cannot listen on UDP {addr}: is the port free, and does the address belong to this machine?")]
     Socket { addr: SocketAddr, source: std::io::Error },
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("the largest UDP payload of {UDP_PAYLOAD_MAX} bytes was not taken: this build of zoneward is broken")]
+    #[error("the maximum UDP payload of {UDP_PAYLOAD_MAX} bytes was not accepted: this build of zoneward is broken")]
     Payload,
 }
 

@@ -52,23 +52,23 @@ impl From<LinkFrameError> for CallRefusal {
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFailure {
-    #[error("it refuses this device's key: it does not, or no longer, know this device as a member")]
+    #[error("it rejected this node's key: it does not, or no longer, recognize this node as a member")]
     KeyRefused,
-    #[error("its key is not the one in the membership: something else answers at this address")]
+    #[error("its key does not match the member list: something else is responding at this address")]
     OtherKey,
-    #[error("it takes no joining devices now: no invite is open there")]
+    #[error("it is not accepting new nodes: it has no open invite")]
     NoJoins,
-    #[error("this device closed it: the peer was removed from the zone, or this device is stopping")]
+    #[error("this node closed the connection: the peer was removed from the zone, or this node is stopping")]
     ClosedHere,
-    #[error("another connection replaced this one: does another machine run with this device's identity?")]
+    #[error("another connection replaced this one: is another machine running with this node's identity?")]
     Replaced,
     #[error("it stopped")]
     Stopped,
-    #[error("nothing was heard from it")]
+    #[error("nothing was received from it")]
     Silent,
-    #[error("it does not know this connection any more: it restarted, or closed it")]
+    #[error("it no longer recognizes this connection: it restarted, or closed the connection")]
     Forgotten,
-    #[error("it is too busy with others")]
+    #[error("it is too busy with other nodes")]
     Crowded,
     #[error("{0}")]
     Other(Text),
@@ -109,21 +109,21 @@ impl From<quinn::ConnectionError> for LinkFailure {
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
-    #[error("the address {0} cannot be dialed: {1}")]
+    #[error("cannot connect to the address {0}: {1}")]
     Address(SocketAddr, Text),
-    #[error("no answer from {0} within {1:?}: is the device up, and does a firewall let UDP through?")]
+    #[error("no response from {0} within {1:?}: is the node running, and does the firewall allow UDP?")]
     TimedOut(SocketAddr, Duration),
-    #[error("{0} broke the connection off: {1}")]
+    #[error("{0} aborted the connection: {1}")]
     Broken(SocketAddr, LinkFailure),
     #[error("{0} refused the connection: {1}")]
     Refused(SocketAddr, CallRefusal),
-    #[error("{0} sent something other than a hello: {1}")]
+    #[error("{0} sent something other than a handshake: {1}")]
     Frame(SocketAddr, LinkFrameError),
-    #[error("no address of the device is known")]
+    #[error("the node has no known address")]
     NoAddress,
-    #[error("the name {0} was not found: is it spelt right, and does the name server answer?")]
+    #[error("cannot resolve the name {0}: is it spelled correctly, and does the DNS server respond?")]
     Name(String),
-    #[error("the last dial failed and the next is due in {0:?}: {1}")]
+    #[error("the last connection attempt failed, and the next is in {0:?}: {1}")]
     Waiting(Duration, Box<DialError>),
     #[error("{0}")]
     Tls(Text),
@@ -139,29 +139,29 @@ impl From<TlsError> for DialError {
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    #[error("device {0} is not a member of this zone")]
+    #[error("node {0} is not a member of this zone")]
     NotMember(NodeId),
-    #[error("device {node} cannot be reached: {source}")]
+    #[error("node {node} cannot be reached: {source}")]
     Unreachable { node: NodeId, source: DialError },
-    #[error("device {node} did not answer within {after:?}; the request may still take effect")]
+    #[error("node {node} did not respond within {after:?}; the request may still take effect")]
     Deadline { node: NodeId, after: Duration },
     #[error("the deadline of {0:?} is zero or over the limit")]
     BadDeadline(Duration),
     #[error(
-        "the {what} for device {node} has {got} bytes, over the limit of {max}: send it as a bulk stream or in parts"
+        "the {what} for node {node} has {got} bytes, over the limit of {max}: send it as a bulk stream or in parts"
     )]
     TooLarge { node: NodeId, what: &'static str, got: u64, max: u64 },
-    #[error("device {node} refused: {source}")]
+    #[error("node {node} refused: {source}")]
     Refused { node: NodeId, source: CallRefusal },
-    #[error("the link to device {node} broke: {source}; the request may still take effect")]
+    #[error("the connection to node {node} was lost: {source}; the request may still take effect")]
     Broken { node: NodeId, source: LinkFailure },
-    #[error("device {node} sent an invalid answer: {source}")]
+    #[error("node {node} sent an invalid response: {source}")]
     Frame { node: NodeId, source: LinkFrameError },
-    #[error("{got} bytes were given to a bulk stream to device {node} that was opened for {want}")]
+    #[error("{got} bytes were written to a bulk stream to node {node} that was opened for {want}")]
     Length { node: NodeId, got: u64, want: u64 },
-    #[error("reading the data for device {node} failed: {text}")]
+    #[error("cannot read the data to send to node {node}: {text}")]
     Source { node: NodeId, text: Text },
-    #[error("this device's links are closed")]
+    #[error("this node's connections are closed")]
     Closed,
 }
 

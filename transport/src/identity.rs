@@ -33,24 +33,24 @@ const FILE_LEN: usize = CERT_AT + CERT_LEN;
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    #[error("this device has an identity already, {}: it is never replaced", path.display())]
+    #[error("this node already has an identity, {}: it is never replaced", path.display())]
     Exists { path: PathBuf },
-    #[error("this device has no identity: {} is missing", path.display())]
+    #[error("this node has no identity: {} is missing", path.display())]
     Missing { path: PathBuf },
-    #[error("{what} the device's identity {} failed", path.display())]
+    #[error("{what} the node's identity {} failed", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "others can read the device's secret key (mode {mode:o}); if nobody has read it, protect it: chmod 600 {}",
+        "other users can read the node's secret key (mode {mode:o}); if nobody has read it, protect it: chmod 600 {}",
         shell_quote(path)
     )]
     Readable { path: PathBuf, mode: u32 },
-    #[error("the device's identity {} is damaged: {what}", path.display())]
+    #[error("the node's identity {} is damaged: {what}", path.display())]
     Damaged { path: PathBuf, what: &'static str },
-    #[error("the device's identity {} has version {version}, this program knows version {VERSION}", path.display())]
+    #[error("the node's identity {} has version {version}, but this program supports version {VERSION}", path.display())]
     Version { path: PathBuf, version: u16 },
-    #[error("the certificate is for another key or device ({got}) than the one that joins ({node}): join again")]
+    #[error("the certificate is for a different key or node ({got}) than the one that is joining ({node}): join again")]
     OtherCertificate { node: NodeId, got: NodeId },
-    #[error("the certificate in the device's identity {} is refused", path.display())]
+    #[error("the certificate in the node's identity {} was rejected", path.display())]
     Certificate { path: PathBuf, source: CertError },
 }
 

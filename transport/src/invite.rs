@@ -56,7 +56,7 @@ impl std::fmt::Debug for InviteCode {
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InviteError {
-    #[error("an invite begins with {PREFIX}")]
+    #[error("an invite must begin with {PREFIX}")]
     Prefix,
     #[error("an invite has at most {INVITE_TEXT_MAX} characters, not {0}")]
     TooLong(usize),
@@ -64,11 +64,11 @@ pub enum InviteError {
     Character { at: usize },
     #[error("the invite was copied wrongly or incompletely: copy it again")]
     Checksum,
-    #[error("the invite has a format that this program does not know: use a newer zoneward")]
+    #[error("the invite has a format that this program does not support: use a newer zoneward")]
     Unknown,
     #[error("the invite is damaged: {0}; ask for a new one")]
     Damaged(&'static str),
-    #[error("an invite names 1 to {INVITE_ADDRESSES_MAX} addresses, not {0}")]
+    #[error("an invite must contain 1 to {INVITE_ADDRESSES_MAX} addresses, not {0}")]
     Addresses(usize),
 }
 
@@ -199,12 +199,12 @@ impl InviteCode {
             let ip = match b.u8()? {
                 V4 => IpAddr::from(Ipv4Addr::from(b.take::<4>()?)),
                 V6 => IpAddr::from(Ipv6Addr::from(b.take::<16>()?)),
-                _ => return Err(InviteError::Damaged("an address is of no known kind")),
+                _ => return Err(InviteError::Damaged("an address has an unknown type")),
             };
             addresses.push(SocketAddr::new(ip, u16::from_le_bytes(b.take()?)));
         }
         if !b.0.is_empty() {
-            return Err(InviteError::Damaged("bytes follow the last one"));
+            return Err(InviteError::Damaged("unexpected data after the last byte"));
         }
         Ok(Self { zone, fingerprint, addresses, expires_unix, role, secret })
     }

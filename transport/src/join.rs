@@ -87,7 +87,7 @@ pub trait JoinHost: Send + Sync + 'static {
 /// Too many invites are open.
 #[messages]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{INVITES_MAX} invites are open on this device: close one first")]
+#[error("{INVITES_MAX} invites are open on this node: close one first")]
 pub struct TooManyInvites;
 
 struct Open {
@@ -106,7 +106,7 @@ impl Open {
     }
 
     fn used_text(&self, by: &[u8; 32]) -> Text {
-        const USED: &str = "the invite was used by another device: ask for a new one";
+        const USED: &str = "the invite was already used by another node: ask for a new one";
         match self.host.user(by) {
             Some((name, time)) => t!("{USED:t} ({name}, {time})"),
             None => USED.into(),
@@ -170,7 +170,7 @@ impl OpenInvites {
         let unknown = || {
             refuse(
                 CallStatus::InviteUnknown,
-                &t!("no such invite is open on this device: it was used or taken back, or is another's"),
+                &t!("no such invite is open on that node: it was used or revoked, or belongs to another node"),
             )
         };
         let Some(found) = open.get_mut(token) else { return Err(unknown()) };
@@ -182,7 +182,7 @@ impl OpenInvites {
             if found.failed >= JOIN_FAILED_MAX {
                 open.remove(token);
             }
-            return Err(refuse(CallStatus::InviteProof, &t!("the proof does not stand under the invite's secret")));
+            return Err(refuse(CallStatus::InviteProof, &t!("the proof does not match the invite's secret")));
         }
         // Only the holder of the secret learns the name of a node.
         if let Some(by) = found.used_by.filter(|by| by != key) {
@@ -310,7 +310,7 @@ async fn reply(
         Ok(prove) => timeout(ADMISSION, admit(core, connection, key, &prove)).await.ok()?,
     };
     if let Err(refusal) = &answer {
-        told(core, connection, "a node was not let in", refusal);
+        told(core, connection, "a node was not allowed to join", refusal);
     }
     let answering = async {
         send.write_all(&response_bytes(&answer)).await.ok()?;
@@ -368,7 +368,13 @@ async fn admit(
     key: [u8; 32],
     prove: &Prove,
 ) -> Result<Vec<u8>, CallRefusal> {
-    let failed = || CallRefusal::with(CallStatus::Failed, CallRetry::Later, "the member failed on this: see its log");
+    let failed = || {
+        CallRefusal::with(
+            CallStatus::Failed,
+            CallRetry::Later,
+            "the member node failed to handle the request: see its log",
+        )
+    };
     let session = JoinSession {
         exported: exported(connection).ok_or_else(failed)?,
         joiner_key: key,
@@ -420,29 +426,31 @@ pub enum JoinError {
     Socket(#[from] BindError),
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("{addr} cannot be dialed: {text}")]
+    #[error("cannot connect to {addr}: {text}")]
     Address { addr: SocketAddr, text: Text },
-    #[error("no answer from {addr} in time: is the device up, and does a firewall let UDP through?")]
+    #[error("{addr} did not respond in time: is the node running, and does the firewall allow UDP?")]
     TimedOut { addr: SocketAddr },
-    #[error("{addr} broke the connection off: {source}")]
+    #[error("{addr} aborted the connection: {source}")]
     Broken { addr: SocketAddr, source: LinkFailure },
-    #[error("{addr} sent an invalid answer: {source}")]
+    #[error("{addr} sent an invalid response: {source}")]
     Frame { addr: SocketAddr, source: LinkFrameError },
     #[error(
-        "{addr} does not belong to the zone of the invite: somebody else answers there; nothing was revealed to it"
+        "{addr} does not belong to the invite's zone: another computer is responding at that address; nothing was \
+         revealed to it"
     )]
     OtherZone { addr: SocketAddr },
-    #[error("the certificate that {addr} shows is refused; nothing was revealed to it")]
+    #[error("the certificate presented by {addr} was rejected; nothing was revealed to it")]
     Certificate { addr: SocketAddr, source: CertError },
     #[error(
-        "{addr} shows the certificate of another key: somebody intercepts the connection; nothing was revealed to it"
+        "{addr} presented a certificate for a different key: somebody is intercepting the connection; nothing was \
+         revealed to it"
     )]
     OtherKey { addr: SocketAddr },
     #[error("{addr} refused: {source}")]
     Refused { addr: SocketAddr, source: CallRefusal },
     #[error("{addr} does not know the invite's secret: it was removed from the zone; use another member's address")]
     HostProof { addr: SocketAddr },
-    #[error("the invite names no address: ask for a new one")]
+    #[error("the invite contains no address: ask for a new one")]
     NoAddress,
 }
 

@@ -36,13 +36,15 @@ pub struct LinkMembers {
 pub enum MembersError {
     #[error("a zone has at most {MEMBERS_MAX} members, not {0}")]
     TooMany(usize),
-    #[error("devices {0} and {1} have the same key: one of them is a copy of the other and must be set up again")]
+    #[error("nodes {0} and {1} have the same key: one of them is a clone of the other and must be set up again")]
     SameKey(NodeId, NodeId),
-    #[error("the membership is for zone {got}, this device belongs to {want}")]
+    #[error("the member list is for zone {got}, but this node belongs to {want}")]
     OtherZone { got: ZoneId, want: ZoneId },
-    #[error("the membership has revision {got}, this device has {have} already")]
+    #[error("the member list has revision {got}, but this node already has {have}")]
     Older { got: u64, have: u64 },
-    #[error("two different memberships have revision {0}: this device's state is damaged, let it rejoin")]
+    #[error(
+        "two different member lists have revision {0}: this node's state is damaged, so it must join the zone again"
+    )]
     Conflict(u64),
 }
 

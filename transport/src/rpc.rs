@@ -112,17 +112,17 @@ impl RpcServices {
 
     pub(crate) fn handler(&self, kind: u16) -> Result<Arc<dyn RpcHandler>, CallRefusal> {
         let found = self.0.read().calls.get(&kind).cloned();
-        found.ok_or_else(|| unknown("calls of kind", kind))
+        found.ok_or_else(|| unknown("calls of type", kind))
     }
 
     pub(crate) fn bulk_handler(&self, purpose: u16) -> Result<Arc<dyn BulkHandler>, CallRefusal> {
         let found = self.0.read().bulk.get(&purpose).cloned();
-        found.ok_or_else(|| unknown("bulk streams of purpose", purpose))
+        found.ok_or_else(|| unknown("bulk streams of type", purpose))
     }
 }
 
 fn unknown(what: &'static str, number: u16) -> CallRefusal {
-    let text = t!("this device serves no {what:t} {number}: it may be older, or still starting");
+    let text = t!("this node does not handle {what:t} {number}: it may run an older release, or still be starting");
     CallRefusal::with(CallStatus::UnknownKind, CallRetry::Later, text)
 }
 
@@ -253,7 +253,7 @@ pub(crate) async fn read_body(recv: &mut RecvStream, len: u32) -> Result<Vec<u8>
             Err(_) => return Err(LinkFrameError::Cut.into()),
         }
         if body.len() > len {
-            return Err(LinkFrameError::Damaged("bytes follow the body").into());
+            return Err(LinkFrameError::Damaged("unexpected data after the body").into());
         }
     }
 }
@@ -406,7 +406,7 @@ async fn answer(
     };
     let deadline = Duration::from_millis(u64::from(header.deadline_ms));
     timeout(deadline, work).await.unwrap_or_else(|_| {
-        let text = t!("not done within {deadline:?}; it may still happen");
+        let text = t!("not finished within {deadline:?}; it may still take effect");
         Some(Err(CallRefusal::with(CallStatus::Deadline, CallRetry::Later, text)))
     })
 }
@@ -425,14 +425,18 @@ pub(crate) async fn run_handler(
         Err(failed())
     })?;
     if answer.len() > RPC_BODY_MAX {
-        let text = t!("the answer has {} bytes, over the limit of {RPC_BODY_MAX}: ask for less", answer.len());
+        let text = t!("the response has {} bytes, over the limit of {RPC_BODY_MAX}: request less", answer.len());
         return Err(CallRefusal::with(CallStatus::TooLarge, CallRetry::Never, text));
     }
     Ok(answer)
 }
 
 pub(crate) fn failed() -> CallRefusal {
-    CallRefusal::with(CallStatus::Failed, CallRetry::Operator, "the service failed on this: see the log of that device")
+    CallRefusal::with(
+        CallStatus::Failed,
+        CallRetry::Operator,
+        "the service failed to handle the request: see that node's log",
+    )
 }
 
 /// A task that ends when its handle is dropped.

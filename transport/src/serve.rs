@@ -177,17 +177,16 @@ fn judge(
     if theirs.common_version().is_none() {
         let a = theirs.version_min;
         let b = theirs.version_max;
-        let text = t!("this device speaks versions {VERSION_MIN} to {VERSION}, not {a} to {b}: upgrade the older");
+        let text = t!(
+            "this node supports protocol versions {VERSION_MIN} to {VERSION}, not {a} to {b}: upgrade the older node"
+        );
         return refuse(CallStatus::WrongVersion, text);
     }
     if theirs.zone != members.zone() {
-        return refuse(
-            CallStatus::WrongZone,
-            t!("this device belongs to zone {}, not {}", members.zone(), theirs.zone),
-        );
+        return refuse(CallStatus::WrongZone, t!("this node belongs to zone {}, not {}", members.zone(), theirs.zone));
     }
     if theirs.peer != us {
-        return refuse(CallStatus::WrongNode, t!("this is device {us}, not {}: the address is wrong", theirs.peer));
+        return refuse(CallStatus::WrongNode, t!("this is node {us}, not {}: the address is wrong", theirs.peer));
     }
     match core.members.admit(node, &key, theirs.incarnation, LinkDirection::Accepted, connection) {
         Ok(admission) => {
@@ -199,10 +198,13 @@ fn judge(
             let ours = Hello { version_min, version_max, zone, node: us, peer: node, incarnation, revision };
             Ok((ours, node, admission))
         }
-        Err(NotAdmitted::NotMember) => refuse(CallStatus::WrongNode, t!("the key shown is not that of device {node}")),
+        Err(NotAdmitted::NotMember) => {
+            refuse(CallStatus::WrongNode, t!("the presented key does not belong to node {node}"))
+        }
         Err(NotAdmitted::Stale { shown, known }) => {
             let text = t!(
-                "device {node} shows start {shown} where {known} was seen: its disk was put back; let it rejoin as new"
+                "node {node} reports start counter {shown}, but {known} was seen before: its disk was reverted to an \
+                 older copy; join it again as a new node"
             );
             refuse(CallStatus::StaleIncarnation, text)
         }
@@ -250,7 +252,7 @@ async fn stream(core: &EndpointCore, mut send: SendStream, mut recv: RecvStream,
         Ok(Ok(magic @ REQUEST)) => return rpc::serve(magic, send, recv, node, &core.services, limits).await,
         Ok(Ok(magic @ BULK_OPEN)) => return bulk::serve(magic, send, recv, node, &core.services, limits).await,
         Ok(Err(FrameReadError::Lost(_))) => return,
-        Ok(Ok(HELLO)) => LinkFrameError::Damaged("a second hello").into(),
+        Ok(Ok(HELLO)) => LinkFrameError::Damaged("a second handshake").into(),
         Ok(Ok(got)) => LinkFrameError::Magic { got, want: "zwrq or zwbo" }.into(),
         Err(_) | Ok(Err(FrameReadError::Frame(_))) => LinkFrameError::Cut.into(),
     };

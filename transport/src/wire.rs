@@ -29,9 +29,9 @@ pub(crate) const BULK_END: [u8; MAGIC_LEN] = *b"zwbe";
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFrameError {
-    #[error("the frame starts with {got:02x?}, not with {want:?}: the peer does not speak this protocol")]
+    #[error("the frame starts with {got:02x?}, not with {want:?}: the peer does not use this protocol")]
     Magic { got: [u8; 4], want: &'static str },
-    #[error("the frame has version {got}, this device speaks {VERSION_MIN} to {VERSION}: upgrade the older device")]
+    #[error("the frame has version {got}, but this node supports {VERSION_MIN} to {VERSION}: upgrade the older node")]
     Version { got: u16 },
     #[error("the {what} of {got} bytes is over the limit of {max}")]
     TooLarge { what: &'static str, got: u64, max: u64 },
@@ -233,7 +233,7 @@ impl ResponseHeader {
             0 => CallRetry::Never,
             1 => CallRetry::Later,
             2 => CallRetry::Operator,
-            _ => return Err(LinkFrameError::Damaged("unknown advice about trying again")),
+            _ => return Err(LinkFrameError::Damaged("unknown retry advice")),
         };
         let body_len = u32::from_le_bytes(array_at(b, 12));
         let max = if status == CallStatus::Ok { body_max } else { TEXT_LEN_MAX };
@@ -288,7 +288,7 @@ impl BulkOpen {
     pub(crate) fn check(&self) -> Result<(), LinkFrameError> {
         limit("bulk stream", self.length, BULK_LEN_MAX)?;
         if self.offset.checked_add(self.length).is_none() {
-            return Err(LinkFrameError::Damaged("offset and length run over"));
+            return Err(LinkFrameError::Damaged("offset plus length overflows"));
         }
         Ok(())
     }

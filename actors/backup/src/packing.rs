@@ -84,7 +84,7 @@ pub enum PackEvent<'a> {
 
 impl PackEvent<'_> {
     /// The label of the work that follows the packing.
-    pub const FINISHING: &'static str = "copies and system data";
+    pub const FINISHING: &'static str = "copies and zone metadata";
 
     /// The new label of a progress display, if the event changes it.
     pub fn label(&self) -> Option<Text> {
@@ -122,7 +122,7 @@ pub(crate) fn pack_sources(
         zone.renumber(None);
     }
     let known = zone.state().checkpoints.get(&checkpoint);
-    let known = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
+    let known = known.ok_or(ZoneError::State { what: "a backup in progress" })?;
     let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
     let mut planned = Vec::new();
     let mut refused = Vec::new();
@@ -170,7 +170,7 @@ fn has_problem(
     let names: Vec<&str> = other_readers.iter().filter_map(|id| Some(&state.nodes.get(id)?.name[..])).collect();
     let mut why = chain(e);
     if !another_answers && !names.is_empty() {
-        why += &t!("; not heard, and may be able to read it: {}", Text::join(names.iter(), ", "));
+        why += &t!("; these nodes may be able to read it, but do not respond: {}", Text::join(names.iter(), ", "));
     }
     let why = why.shortened(limits::WHY_LEN_MAX - 4);
     let refused = RefusedSource { source, code: e.source_code(), why };
@@ -251,7 +251,7 @@ fn pack_all(
         }
         if let Some(round) = report.round.take() {
             // Without the ledger, the next backup scans.
-            dropped("sum up a watched source", round.end(zone, checkpoint, report.unread_scope()));
+            dropped("summarize a watched source", round.end(zone, checkpoint, report.unread_scope()));
         }
         finish_task(zone, checkpoint, report)?;
     }

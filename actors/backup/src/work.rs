@@ -135,7 +135,7 @@ fn dispatch(zone: &mut Zone, work: &[Work], cx: StepContext<'_>) -> Result<StepF
             done.copied_bytes = copied?;
         }
         Work::Stage { sector } => {
-            let no_links = || ZoneError::Sector(t!("only a daemon can fetch sector {sector} from another device"));
+            let no_links = || ZoneError::Sector(t!("only the daemon can fetch sector {sector} from another node"));
             cx.daemon.ok_or_else(no_links)?.stage(zone, sector)?;
         }
         Work::Audit { target, .. } => {

@@ -150,7 +150,7 @@ impl ImageCopy<'_> {
     fn folder(&mut self, found: &ImageEntry, path: &[u8], meta: &Meta) -> Result<ExtractResult, ZoneError> {
         let holds_itself = meta.ino != 0 && self.above.contains(&meta.ino);
         if holds_itself || self.above.len() >= DEPTH_MAX {
-            return Ok(Err(ExtractError::Io { what: "make the directory", source: rustix::io::Errno::LOOP.into() }));
+            return Ok(Err(ExtractError::Io { what: "create the directory", source: rustix::io::Errno::LOOP.into() }));
         }
         if self.extractor.is_home(path) {
             return Ok(Err(ExtractError::Exists));

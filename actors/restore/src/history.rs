@@ -181,7 +181,7 @@ impl History {
                         // The state directory takes no more indexes.
                         Ok(false) => return,
                         failed => {
-                            zoneward_zone::util::log::dropped("index the newest backup", failed);
+                            zoneward_zone::util::log::dropped("index the newest checkpoint", failed);
                             continue 'sources;
                         }
                     }

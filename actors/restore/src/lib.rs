@@ -294,7 +294,7 @@ fn restore_over_corruption(
         if is_restored_in_place && has_every_file {
             let is_whole = |held: &&HeldSource| held.is_all_wanted(request.wanted);
             let back = Vec::from_iter(branch.sources().filter(is_whole).map(|held| held.source));
-            dropped("note that sources are back", note_back(zone, &back));
+            dropped("record that sources were restored", note_back(zone, &back));
         }
         let intact = Vec::from_iter(report.torn.iter().filter_map(|file| file.intact.clone()));
         tell(report);

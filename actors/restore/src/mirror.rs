@@ -58,7 +58,7 @@ pub enum MirrorError {
     #[error("not all files could be fetched: {}", .0.failed.first().map_or_else(Text::default, |(at, why)| t!("{}: {why}", show_path(at))))]
     Incomplete(Box<RestoreReport>),
     /// The update is then repeated without a focus.
-    #[error("somebody has changed an older version of the mirror")]
+    #[error("an older version of the mirror has been modified")]
     Unexpected,
 }
 
@@ -219,14 +219,14 @@ impl MirrorTrees {
         let opener = zone.opener();
         let stored = SourceCatalogs { zone, opener: &opener, source: self.source, stop, focus: None };
         let tree = self.followed()?.current()?;
-        let differs = || MirrorError::Unfit(t!("the mirror {} differs from its backup", self.path().display()));
+        let differs = || MirrorError::Unfit(t!("the mirror {} differs from its checkpoint", self.path().display()));
         let held = self.intent_log.current.ok_or_else(differs)?;
         if stored.is_whole(&tree, held)? { Ok(()) } else { Err(differs()) }
     }
 
     fn followed(&self) -> Result<MirrorPlace, MirrorError> {
         if !self.intent_log.follows {
-            return Err(MirrorError::Unfit(t!("nobody on this device has made this folder a mirror")));
+            return Err(MirrorError::Unfit(t!("this folder has not been set up as a mirror on this node")));
         }
         MirrorPlace::open(self.path())
     }

@@ -279,7 +279,7 @@ fn view(
         used.extend(zone.state().newest());
     }
     let Some(newest) = used.into_iter().max_by_key(|c| c.seq) else {
-        return Err(ZoneError::Sector(t!("there is no finished backup yet")));
+        return Err(ZoneError::Sector(t!("there is no completed checkpoint yet")));
     };
     let mut private = private::PrivateState::new(zone, newest.id);
     let mut tasks = Vec::new();

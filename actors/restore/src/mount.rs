@@ -41,9 +41,9 @@ pub const ROOT_INO: u64 = 1;
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum MountFault {
-    #[error("there is no such thing")]
+    #[error("no such file or directory")]
     Missing,
-    #[error("it is no directory")]
+    #[error("it is not a directory")]
     NotDir,
     /// Stored bytes are damaged or out of reach. The text names the path.
     #[error("{0}")]
@@ -247,7 +247,7 @@ impl MountView {
         let name = self.path(number, top);
         let tell = self.tell.clone();
         let skipped = move |skipped| {
-            tell(&t!("{name}: {skipped} entries have a parent that is not a directory and are not shown"))
+            tell(&t!("{name}: {skipped} entries are not shown, because their parent is not a directory"))
         };
         Ok(tree
             .numbered
@@ -279,7 +279,7 @@ impl MountView {
         Err(self.unreadable(
             tree,
             place,
-            &std::io::Error::other(t!("the catalog does not hold the file of this hard link")),
+            &std::io::Error::other(t!("the file that this hard link refers to is not in the catalog")),
         ))
     }
 

@@ -53,19 +53,23 @@ pub enum RecoverError {
     Zone(#[from] ZoneError),
     #[error(transparent)]
     Target(#[from] TargetError),
-    #[error("no sector on the target holds system data that these keys open")]
+    #[error("no sector on the target contains zone metadata that these keys can decrypt")]
     NothingFound,
-    #[error("none of the targets that can be reached has a whole copy of the newest system data (head {n}): {why}")]
+    #[error("no reachable target has an intact copy of the newest zone metadata (head record {n}): {why}")]
     Unreadable { n: u64, why: Text },
-    #[error("the state in the system data is damaged: {0}")]
+    #[error("the zone metadata is damaged: {0}")]
     State(Text),
-    #[error("zoneward-target.json calls the target {found}, but the backups in it are those of the target {right}")]
+    #[error("zoneward-target.json identifies the target as {found}, but the backups on it belong to target {right}")]
     WrongMarker { found: TargetId, right: TargetId },
     #[error(
-        "target {other} shows a head {theirs}, newer than head {n} on {one}, but the zone's voters did not sign it"
+        "target {other} has head record {theirs}, which is newer than head record {n} on {one} but was not signed by \
+         the zone's voting nodes"
     )]
     Unvouched { one: String, n: u64, other: String, theirs: u64 },
-    #[error("targets {one} and {other} both show a head {n}, and they differ: two homes have written as one zone")]
+    #[error(
+        "targets {one} and {other} have different versions of head record {n}: two state directories have \
+         written independently as the same zone"
+    )]
     Forked { one: String, other: String, n: u64 },
 }
 

@@ -42,21 +42,21 @@ pub use space::{SpaceAndEntries, SpaceShortage};
 pub enum RollbackError {
     #[error(transparent)]
     Zone(#[from] ZoneError),
-    #[error("the journal of a rollback, {path}, cannot be used: {why}")]
+    #[error("cannot use the rollback journal {path}: {why}")]
     IntentLog { path: PathBuf, why: Text },
-    #[error("what the backup holds could not be brought back whole")]
+    #[error("the checkpoint could not be restored completely")]
     Incomplete(Box<RestoreReport>),
-    #[error("backup {0} is no longer there")]
+    #[error("checkpoint {0} no longer exists")]
     NoCheckpoint(u64),
-    #[error("backup {0} is being made")]
+    #[error("checkpoint {0} is still being created")]
     Running(u64),
     #[error("cannot {what} {path}")]
     Move { what: &'static str, path: PathBuf, source: io::Error },
-    #[error("the folder {folder} is not there: is the right disk mounted?")]
+    #[error("the folder {folder} does not exist: is the right disk mounted?")]
     Gone { folder: PathBuf },
-    #[error("the replaced files include paths that backups leave out")]
+    #[error("the replaced files include paths that are excluded from backups")]
     NotBackedUp(Vec<PathBuf>),
-    #[error("the rollback is at another step than this needs")]
+    #[error("this is not possible at the current step of the rollback")]
     WrongStep,
 }
 
@@ -188,7 +188,10 @@ fn refuse_merged_places(intent_log: &RollbackLog) -> Result<(), RollbackError> {
     for swap in &intent_log.swaps {
         let path = swap.dir.path();
         if let Some(other) = places.insert(real(&path).join(&swap.folder), path.clone()) {
-            let why = t!("a link has made it one with {}: put back the folder that was there", other.display());
+            let why = t!(
+                "because of a symlink, it is now the same folder as {}: put the original folder back",
+                other.display()
+            );
             return Err(RollbackError::Move { what: "reach", path, source: io::Error::other(why) });
         }
     }

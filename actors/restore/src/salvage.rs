@@ -128,7 +128,9 @@ fn write_file(dir: &File, name: &[u8], member: &TarMember, reader: &mut TarReade
     for (start, end) in spans {
         for at in (start..end).step_by(piece.len()) {
             let len = (end - at).min(piece.len() as u64) as usize;
-            reader.read_content(&mut piece[..len]).map_err(|_| io::Error::other(t!("a part of it is destroyed")))?;
+            reader
+                .read_content(&mut piece[..len])
+                .map_err(|_| io::Error::other(t!("part of it is irreparably damaged")))?;
             file.write_all_at(&piece[..len], at)?;
         }
     }

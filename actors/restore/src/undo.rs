@@ -59,7 +59,7 @@ pub struct Undo {
 }
 
 fn no_backup() -> ZoneError {
-    ZoneError::Sector(t!("there is no finished backup yet"))
+    ZoneError::Sector(t!("there is no completed checkpoint yet"))
 }
 
 /// The backup at which the search begins: the one of 30 days ago, or the last good one of an older alarm. It is never
@@ -209,8 +209,8 @@ impl Undo {
         report: &mut RestoreReport,
     ) -> Result<(), ZoneError> {
         if to.is_none() && !self.is_live {
-            let why =
-                "this device does not have it as a folder now, so its files can only go into another folder: --to DIR";
+            let why = "it is not currently a folder on this node, so its files can only be restored to another folder: use \
+                 --to DIR";
             return Err(WorkloadError::Unfit(why.into()).of(&self.name));
         }
         if self.ruin.files.is_empty() {

@@ -89,7 +89,7 @@ impl TargetScan {
         for record in zone.state().targets.values() {
             let Some(target) = zone.target(record.id) else {
                 let cause = zone.unreachable().iter().find(|away| away.target == record.id);
-                scan.failed.insert(record.id, cause.map_or(t!("it is not reachable"), |away| chain(&away.error)));
+                scan.failed.insert(record.id, cause.map_or(t!("it is unreachable"), |away| chain(&away.error)));
                 continue;
             };
             opened.insert(record.id, OpenTarget::new(record.name.clone(), record.alias, target.clone()));
@@ -129,7 +129,7 @@ impl TargetScan {
                     }
                     Err(e) if !e.is_damage() => return Err(chain(&e)),
                     Err(e) if is_offline_record(zone, open, copy) => {
-                        return Err(t!("file {copy} describes an offline backup, and is damaged: {}", chain(&e)));
+                        return Err(t!("file {copy}, which describes an offline backup, is damaged: {}", chain(&e)));
                     }
                     Err(_) => None,
                 };
@@ -147,10 +147,10 @@ impl TargetScan {
             Ok(bytes) => bytes,
             // Without a head, a recovery searches the target's files for system data.
             Err(e) if e.is_not_found() && has_no_unknown_files => return Ok(()),
-            Err(e) => return Err(t!("its head cannot be read: {}", chain(&e))),
+            Err(e) => return Err(t!("cannot read its head record: {}", chain(&e))),
         };
         let Some(head) = signed_head(&bytes, owner.public().sign_public()) else {
-            return Err(t!("its head is damaged, or belongs to another zone"));
+            return Err(t!("its head record is damaged or belongs to another zone"));
         };
         let state = read_state(opened, &head.payload, owner).map_err(|e| chain(&e))?;
         self.references.sectors.insert(head.payload.sector);
@@ -239,7 +239,7 @@ fn status_of(
 fn inspect(open: &OpenTarget, copy: CopyId, owner: &OwnerKeys) -> Result<(Trailer, Option<State>), SectorReadError> {
     let (_, _, reader) = open_sector(open, copy, owner, &ExpectedSector::default(), false)?;
     let index = serde_json::from_slice::<IndexJson>(&reader.index_json()?);
-    let index = index.map_err(|_| SectorReadError::Other("its index is not the JSON it should be"))?;
+    let index = index.map_err(|_| SectorReadError::Other("its index is not the expected JSON"))?;
     let Some((offset, len)) = index.record else { return Ok((reader.trailer().clone(), None)) };
     let state = import_state(&reader.read_tar(offset, len, EXPORT_LEN_MAX)?);
     let state = state.map_err(|_| SectorReadError::Other("its state cannot be read"))?;

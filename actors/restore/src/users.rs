@@ -34,23 +34,23 @@ pub enum UserError {
     NoKey(String),
     #[error("the user {0} is locked")]
     Locked(String),
-    #[error("backup {seq} holds nothing of the user {name}")]
+    #[error("checkpoint {seq} contains no data of user {name}")]
     Nothing { name: String, seq: u64 },
-    #[error("an export to {0} was cut, and it was of another backup or of other sources")]
+    #[error("an earlier export to {0} was interrupted, and it used a different checkpoint or different sources")]
     OtherExport(String),
-    #[error("the export is whole but could not be published: {0}")]
+    #[error("the export is complete but could not be published: {0}")]
     Unpublished(Text),
-    #[error("this is not an export of a user: {0}")]
+    #[error("this is not a user export: {0}")]
     NotAnExport(&'static str),
-    #[error("the note on this import, {0}, cannot be used")]
+    #[error("cannot use the record of this import, {0}")]
     Note(PathBuf),
-    #[error("not all could be brought back: {} failed", .0.failed_count)]
+    #[error("not everything could be restored: {} failed", .0.failed_count)]
     Incomplete(Box<RestoreReport>),
     #[error("{what} {path}")]
     Place { what: &'static str, path: PathBuf, source: std::io::Error },
-    #[error("something was created at {0} since the import began")]
+    #[error("something was created at {0} after the import started")]
     Taken(PathBuf),
-    #[error("there is not enough room where {place} lies: about {needs} bytes are needed and {free} are free")]
+    #[error("not enough disk space for {place}: about {needs} bytes are needed, {free} are free")]
     Room { place: PathBuf, needs: u64, free: u64 },
 }
 

@@ -238,7 +238,7 @@ impl<'a> RestoreRun<'a> {
         // Whichever source comes first, a new destination must let people through to the fetched ones.
         if let Some((_, widest)) = self.access.iter().max_by_key(|(_, access)| access.above().mode) {
             // Opening it reports why it cannot be made.
-            dropped("make the directory to restore to", widest.make_folder(self.dir));
+            dropped("create the restore destination", widest.make_folder(self.dir));
         }
         let has_fetched = !self.fetched_in(branch).is_empty();
         if !has_fetched
@@ -274,7 +274,10 @@ impl<'a> RestoreRun<'a> {
         if let Some(e) = unread {
             report.warn(
                 top,
-                t!("the folders above it are made with mode 755, because theirs cannot be read: {}", chain(&e)),
+                t!(
+                    "its parent folders are created with mode 755, because their original modes cannot be read: {}",
+                    chain(&e)
+                ),
             );
         }
         Ok(Some(place))

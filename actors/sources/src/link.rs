@@ -72,7 +72,7 @@ pub(crate) fn follow_on(shares: &mut Shares, path: &Path) -> Result<ResolvedPath
         }
         if !is_trusted(&at, &name, &to) {
             return Err(cannot(io::Error::other(t!(
-                "others may change the link {}, which leads to {} now: name that itself",
+                "other users can change the symlink {}, which currently points to {}: specify that path directly",
                 place.display(),
                 to.display()
             ))));

@@ -22,7 +22,7 @@ pub fn source_path(source: &Source) -> PathBuf {
 
 /// The names of the devices that read a source.
 pub fn devices_of(state: &State, source: &Source) -> String {
-    let name = |id: &NodeId| state.device_name(*id).unwrap_or("a device that has left the zone");
+    let name = |id: &NodeId| state.device_name(*id).unwrap_or("a node that has left the zone");
     source.nodes.iter().map(name).collect::<Vec<_>>().join(" and ")
 }
 

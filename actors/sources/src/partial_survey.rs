@@ -53,7 +53,7 @@ impl EventHints {
 
 fn admit_folder(zone: &Zone, source: &Source) -> Result<(), ZoneError> {
     if !zone.state().is_folder(source) {
-        let why = std::io::Error::other(t!("it is a bucket, and a bucket does not tell of its changes"));
+        let why = std::io::Error::other(t!("it is a bucket, and buckets do not report changes"));
         return Err(ZoneError::Source { path: source_path(source), source: why });
     }
     admit(ReadingDevice::of(zone), source).map(drop)

@@ -77,13 +77,13 @@ impl PreparedFolder {
             && let Err(e) = after.run(outcome)
         {
             self.failed += 1;
-            self.notes.push(t!("the command after it failed: {}", chain(&e)));
+            self.notes.push(t!("its --after command failed: {}", chain(&e)));
         }
         if let Some(taken) = self.taken.take()
             && let Err(e) = taken.remove()
         {
             self.failed += 1;
-            self.notes.push(t!("its snapshot is still there, and the next start tries again: {}", chain(&e)));
+            self.notes.push(t!("its snapshot could not be removed; this is retried at the next start: {}", chain(&e)));
         }
     }
 }
@@ -232,7 +232,8 @@ pub fn make_ready(
     ready.failed = ready.notes.len() as u64;
     if let Some(command) = reading.after.as_deref().map(|text| shell("after", text)) {
         let record = snapshot::record_after(host.home, command.clone());
-        let unsafe_from_kill = |e: &SnapshotError| t!("the command after it would not run after a kill: {}", chain(e));
+        let unsafe_from_kill =
+            |e: &SnapshotError| t!("its --after command will not run if the backup is killed: {}", chain(e));
         ready.notes.extend(record.as_ref().err().map(unsafe_from_kill));
         ready.after = Some(After { command, record: record.ok() });
     }
@@ -250,7 +251,7 @@ pub fn make_ready(
         ready.root = printed_path(said).ok_or_else(|| ZoneError::Hook {
             path: live.clone(),
             what: "that makes a snapshot of",
-            why: t!("the last line that it prints is not an absolute path"),
+            why: t!("the last line of its output is not an absolute path"),
         })?;
         return Ok(ready);
     }
@@ -261,7 +262,7 @@ pub fn make_ready(
     match done {
         Ok(()) => Ok(ready),
         Err(e) if reading.snapshot == SnapshotKind::Auto => {
-            ready.notes.push(t!("no snapshot could be made, so the live tree was read: {}", chain(&e)));
+            ready.notes.push(t!("could not create a snapshot, so the live files were read: {}", chain(&e)));
             Ok(ready)
         }
         Err(e) => Err(ZoneError::Snapshot { path: live.clone(), why: chain(&e) }),
@@ -283,7 +284,9 @@ fn take(
         SnapshotKind::Off | SnapshotKind::Command => return Ok(()),
         SnapshotKind::Reflink => {
             zoneward_sectors::system::reflink::probe(live).map_err(|e| {
-                SnapshotError::Unfit(t!("its file system makes no clones of files, or may not be written: {e}"))
+                SnapshotError::Unfit(t!(
+                    "its file system does not support file clones (reflinks), or is not writable: {e}"
+                ))
             })?;
             ready.clones = CloneUse::Always;
             return Ok(());
@@ -297,7 +300,7 @@ fn take(
         && let Err(e) = after.run(HookOutcome::Snapshot)
     {
         ready.failed += 1;
-        ready.notes.push(t!("the command after it failed: {}", chain(&e)));
+        ready.notes.push(t!("its --after command failed: {}", chain(&e)));
     }
     Ok(())
 }

@@ -22,16 +22,18 @@ use crate::kinds::shared::tool::{Tool, WaitLimits};
 use crate::kinds::shared::workload::strict_shell;
 use crate::{ReadingDevice, require_allowed, source_path};
 
-pub const ONLY_DISKS: &str = "with --into, --overwrite takes only always, and only for a disk";
-pub(crate) const OTHER_KIND: &str = "--into loads a database or volume into one of the same kind; --to gives files";
-pub(crate) const NEEDS_DATABASE: &str = "--table needs the name of a stored database";
+pub const ONLY_DISKS: &str = "with --into, --overwrite accepts only the value always, and only for a disk";
+pub(crate) const OTHER_KIND: &str =
+    "--into loads a database or volume into one of the same type; use --to to restore files";
+pub(crate) const NEEDS_DATABASE: &str = "--table needs the name of a backed-up database";
 pub(crate) const NO_DATABASE: &str = "only a database can be loaded into a database";
 pub(crate) const NOT_STARTABLE: WorkloadRestoreError = WorkloadRestoreError::Unfit {
-    what: "only a whole database server, disk or machine can be started",
+    what: "only an entire database server, disk or virtual machine can be started",
     help: Some("for example: zoneward start latest:postgres://main /var/tmp/copy"),
 };
 pub(crate) const NO_IMAGE: WorkloadRestoreError = WorkloadRestoreError::Unfit {
-    what: "--into writes one disk onto a device or file, or makes a new machine of a whole one, or of a disk",
+    what: "--into writes one disk to a block device or file, or creates a new virtual machine from an entire machine \
+         or a disk",
     help: Some(
         "for example: latest:disk://system --into DEVICE, latest:vm://web/vda.raw --into DEVICE, or latest:vm://web --into vm://web2",
     ),

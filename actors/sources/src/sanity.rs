@@ -31,10 +31,11 @@ const UPTIME_CLASS_MS: u64 = 35 * 24 * 3_600_000;
 const REWRITTEN_LEN_MIN: u64 = 128 << 10;
 const SHRUNK_LEN_MIN: u64 = 4 << 10;
 
-const BLANK: &str = "the server held data and has none now";
-const EMPTIED: &str = "most of its tables or volumes held data, and are empty or gone now";
-const EXCHANGED: &str = "it was exchanged or made anew, and lacks most of its stored data";
-const UNPROVEN: &str = "it cannot be compared with its last backup, so it may not be back on its new device yet";
+const BLANK: &str = "the server previously had data, but now has none";
+const EMPTIED: &str = "most of its tables or volumes previously had data, but are now empty or missing";
+const EXCHANGED: &str = "it was replaced or recreated, and most of its backed-up data is missing";
+const UNPROVEN: &str =
+    "it cannot be compared with its last checkpoint, so it may not have been restored on its new node yet";
 
 /// A device's memory of a source that is no folder. It is stored as JSON in `Source::grounds`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -141,7 +142,7 @@ fn facts_before(zone: &Zone, source: &Source) -> Result<Option<SourceFacts>, Zon
         Err(ZoneError::Interrupted) => Err(ZoneError::Interrupted),
         Err(_) if is_new_here(zone, source) && !source.write_only => Err(refusal(source, UNPROVEN)),
         Err(e) => {
-            dropped::<(), _>("read the facts of a backup", Err(e));
+            dropped::<(), _>("read the summary of a checkpoint", Err(e));
             Ok(None)
         }
         stored => stored,

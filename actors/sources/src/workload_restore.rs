@@ -133,7 +133,7 @@ impl DrillRequest<'_> {
         match source.workload() {
             Some(Workload::Database(_)) => database::restore::drill(self),
             Some(Workload::Vm) => vm::restore::drill(self),
-            _ => Err(WorkloadError::Unfit(t!("it is no database server")).of(&source.path)),
+            _ => Err(WorkloadError::Unfit(t!("it is not a database server")).of(&source.path)),
         }
     }
 }

@@ -44,27 +44,28 @@ impl RpcHandler for SignHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let which = question::<Which>(&body, "the question for a signature")?;
+            let which = question::<Which>(&body, "the signature request")?;
             let state = node.cluster.view();
             if !keepers(&state).contains(&from) {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
-                    "only a device that keeps the zone's data publishes heads",
+                    "only a node that holds the zone's data can publish head records",
                 ));
             }
             let head = state.head.as_ref().filter(|h| (h.n, h.payload_hash) == (which.n, which.payload_hash));
-            let head = head.ok_or_else(|| CallRefusal::new(CallRetry::Later, "this device does not know that head"))?;
+            let head =
+                head.ok_or_else(|| CallRefusal::new(CallRetry::Later, "this node does not know that head record"))?;
             let voters = node.cluster.electorate().0;
             if !is_true(&state, head, &voters) {
                 return Err(CallRefusal::new(
                     CallRetry::Later,
-                    "that head differs from the one that this device knows",
+                    "that head record differs from the one that this node has",
                 ));
             }
             let Some(how) = assent(&state, node.id(), &voters, node.sleeps()) else {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
-                    "only the owner lets these voters speak for the zone",
+                    "only the owner can authorize these voting nodes to sign for the zone",
                 ));
             };
             Ok(node.cluster.identity().sign(&how.message(&head.payload)).to_vec())

@@ -70,11 +70,11 @@ impl RpcHandler for RecordsHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let theirs = question(&body, "the records of devices")?;
+            let theirs = question(&body, "the node records")?;
             if !keepers(&node.cluster.view()).contains(&from) {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
-                    "only a device that keeps the zone's data may ask for this",
+                    "only a node that holds the zone's data may request this",
                 ));
             }
             let merged = tokio::task::spawn_blocking(move || take_in(&node, theirs)).await;

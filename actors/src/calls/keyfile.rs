@@ -46,14 +46,14 @@ impl RpcHandler for KeyFileHandler {
             if !holders(&node.cluster.view()).contains(&from) {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
-                    "only a device that keeps the zone's data may ask for this",
+                    "only a node that holds the zone's data may request this",
                 ));
             }
             let home = node.parts.as_ref().map(|p| p.home.clone());
             let home = home.ok_or_else(|| CallRefusal::new(CallRetry::Never, "a witness has no keys"))?;
             let file = tokio::task::spawn_blocking(move || read(&home)).await;
             let file = file.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
-            file.map_err(|_| CallRefusal::new(CallRetry::Later, "the owner's key file cannot be read there"))
+            file.map_err(|_| CallRefusal::new(CallRetry::Later, "the owner key file cannot be read on that node"))
         })
     }
 }

@@ -100,10 +100,12 @@ fn is_late(e: &CallError) -> bool {
 fn hint(device: &str, e: Option<&CallError>) -> Text {
     match e {
         Some(e) if refused_as(e, CallStatus::UnknownKind) => {
-            t!("{device} has it, but is still starting")
+            t!("it is attached to {device}, which is still starting")
         }
-        Some(e @ CallError::Refused { source, .. }) if !is_late(e) => t!("{device} refuses it: {}", source.text),
-        _ => t!("{device} had it last and does not answer: switch {device} on"),
+        Some(e @ CallError::Refused { source, .. }) if !is_late(e) => {
+            t!("{device} denies access to it: {}", source.text)
+        }
+        _ => t!("it was last attached to {device}, which does not respond: turn {device} on"),
     }
 }
 
@@ -334,7 +336,7 @@ impl RunningNode {
                 self.lend(self.id(), target, &call.concat()).map_err(|e| LenderError::Lost(e.text))
             }
             LenderSearch::Closed { hint } => {
-                Err(LenderError::Lost(hint.unwrap_or_else(|| t!("no device has it now: connect it to one of them"))))
+                Err(LenderError::Lost(hint.unwrap_or_else(|| t!("it is not attached to any node: connect it to one"))))
             }
         }
     }
@@ -360,7 +362,7 @@ impl RunningNode {
             tokio::select! {
                 answer = call => answer.map_err(failed),
                 () = flow.interrupted() => Err(LenderError::Late),
-                () = stopped => Err(LenderError::Lost(t!("this device is stopping"))),
+                () = stopped => Err(LenderError::Lost(t!("this node is shutting down"))),
             }
         })
     }

@@ -29,12 +29,12 @@ impl RpcHandler for MandateHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let voters = question::<BTreeSet<NodeId>>(&body, "the voters")?;
+            let voters = question::<BTreeSet<NodeId>>(&body, "the voting nodes")?;
             // A witness asks when it leads and moves votes.
             if !keepers(&node.cluster.view()).contains(&from) && node.cluster.metrics().leader != Some(from) {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
-                    "only a device that keeps the zone's data removes others",
+                    "only a node that holds the zone's data can remove other nodes",
                 ));
             }
             let given = tokio::task::spawn_blocking(move || give(&node, &voters)).await;
@@ -58,10 +58,10 @@ fn give(node: &RunningNode, voters: &BTreeSet<NodeId>) -> Result<(), ZoneError> 
 /// not hold up its own removal.
 pub fn collect(node: &Arc<RunningNode>, asked: &[NodeId], voters: &BTreeSet<NodeId>) -> Result<(), ZoneError> {
     give(node, voters)?;
-    let body = serde_json::to_vec(voters).map_err(|_| ZoneError::State { what: "the voters" })?;
+    let body = serde_json::to_vec(voters).map_err(|_| ZoneError::State { what: "the voting nodes" })?;
     let others: Vec<NodeId> = asked.iter().copied().filter(|id| *id != node.id()).collect();
     for (_, answer) in node.cluster.ask_all(&others, kind::MANDATE, &body, ASK) {
-        zoneward_zone::util::log::dropped("ask for a mandate", answer);
+        zoneward_zone::util::log::dropped("request consent to a change of voting nodes", answer);
     }
     // Whoever asked counts the mandates in this node's state.
     node.cluster.linearizable()?;

@@ -39,16 +39,16 @@ impl RpcHandler for SecretHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            let which = question::<Which>(&body, "the question for a secret")?;
+            let which = question::<Which>(&body, "the request for a secret")?;
             if !keepers(&node.cluster.view()).contains(&from) {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
-                    "only a device that keeps the zone's data gets its secret",
+                    "only a node that holds the zone's data can obtain the zone secret",
                 ));
             }
             let secret = node.parts.as_ref().and_then(|p| held(&p.keys, which.epoch, which.check));
             let secret =
-                secret.ok_or_else(|| CallRefusal::new(CallRetry::Later, "this device does not hold that secret"))?;
+                secret.ok_or_else(|| CallRefusal::new(CallRetry::Later, "this node does not have that secret"))?;
             Ok(ZoneSecrets::from(secret).to_json().to_vec())
         })
     }
@@ -64,7 +64,7 @@ pub(crate) fn step(node: &RunningNode) -> Result<(), ZoneError> {
 pub(crate) fn fetch(node: &RunningNode, epoch: u32, check: Digest) -> Result<ZoneSecret, ZoneError> {
     let which = Which { epoch, check };
     let parts = node.parts.as_ref().ok_or(ZoneError::Witness)?;
-    let body = serde_json::to_vec(&which).map_err(|_| ZoneError::State { what: "the question for a secret" })?;
+    let body = serde_json::to_vec(&which).map_err(|_| ZoneError::State { what: "the request for a secret" })?;
     let from = holders(&node.cluster.view(), node.id(), which.epoch);
     let answers = node.cluster.ask_all(&from, kind::SECRET, &body, Duration::from_millis(ASK_MS));
     for (_, answer) in answers {

@@ -49,7 +49,7 @@ impl BootstrapHandler for BootstrapService {
     ) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let p = alive(&self.0)?;
-            let knock = question::<Knock>(&body, "the question at the door")?;
+            let knock = question::<Knock>(&body, "the bootstrap request")?;
             let peer = Peer { address: visitor.from.to_string(), public_key: STANDARD.encode(visitor.key) };
             let knocking = BootstrapPeer { peer, member: visitor.member };
             let answer = if let Some(member) = p.consensus.member_at_door(&knocking)
@@ -113,7 +113,7 @@ pub(super) async fn keep_known(parts: Weak<ClusterParts>) {
     while let Some(p) = parts.upgrade() {
         let doze = p.consensus.doze();
         if let Ok(written) = tokio::task::spawn_blocking(move || p.write_known()).await {
-            log::dropped("note the zone's devices", written);
+            log::dropped("record the zone's nodes", written);
         }
         doze.nap(KEEP_EVERY).await;
     }

@@ -94,9 +94,9 @@ impl RpcHandler for Propose {
             let parts = alive(&self.0)?;
             let never = |text: Text| CallRefusal::new(CallRetry::Never, text);
             let entry: CommandEntry =
-                serde_json::from_slice(&body).map_err(|e| never(t!("the command cannot be read: {e}")))?;
+                serde_json::from_slice(&body).map_err(|e| never(t!("cannot read the command: {e}")))?;
             if entry.node != from {
-                return Err(never(t!("a command of device {} came from device {from}", entry.node)));
+                return Err(never(t!("a command issued by node {} was received from node {from}", entry.node)));
             }
             let answer = ForwardReply::of(propose_here(&parts, entry).await);
             parts.consensus.view().for_all_nodes(|| serde_json::to_vec(&answer)).map_err(|e| never(Text::of(&e)))
@@ -201,9 +201,10 @@ impl RpcHandler for Announce {
             let parts = alive(&self.0)?;
             let address = String::from_utf8(body).ok().filter(|a| is_address(a));
             let address =
-                address.ok_or_else(|| CallRefusal::new(CallRetry::Never, "this is not an address: use host:port"))?;
+                address.ok_or_else(|| CallRefusal::new(CallRetry::Never, "invalid address: use host:port"))?;
             let known = parts.consensus.known().remove(&from);
-            let peer = known.ok_or_else(|| CallRefusal::new(CallRetry::Later, "this device does not know you yet"))?;
+            let peer = known
+                .ok_or_else(|| CallRefusal::new(CallRetry::Later, "this node does not know the requesting node yet"))?;
             if peer.address != address {
                 // Its vote may be needed before the zone can agree on anything, this address too.
                 let now = Peer { address: address.clone(), ..peer.clone() };
@@ -240,7 +241,7 @@ pub(super) async fn announce(parts: Weak<ClusterParts>) {
                     let peer = Peer { address: p.position.address(), public_key: p.key.clone() };
                     // After a failure, the next round tries again.
                     zoneward_zone::util::log::dropped(
-                        "tell where this device is",
+                        "announce this node's address",
                         p.consensus.set_peer(p.me, peer).await,
                     );
                 }

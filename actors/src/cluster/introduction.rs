@@ -43,6 +43,6 @@ impl Introduction {
     /// The owner's signing key.
     pub fn owner(&self) -> Result<[u8; 32], ZoneError> {
         let bytes = STANDARD.decode(&self.owner_sign_public).ok();
-        bytes.and_then(|b| b.try_into().ok()).ok_or(ZoneError::State { what: "the introduction of this device" })
+        bytes.and_then(|b| b.try_into().ok()).ok_or(ZoneError::State { what: "this node's join data" })
     }
 }

@@ -89,7 +89,7 @@ pub(super) fn hint(endpoint: &Endpoint, origin: HintOrigin, id: NodeId, peer: &P
     if !peer.address.is_empty() {
         // It fails only for a node that was removed meanwhile.
         zoneward_zone::util::log::dropped(
-            "note where a device is",
+            "record a node's address",
             endpoint.set_hints(id, origin, std::slice::from_ref(&peer.address)),
         );
     }

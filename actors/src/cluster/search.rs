@@ -255,7 +255,7 @@ impl Search {
         match &mut self.nearby {
             Some((nearby, announced)) if *announced == addresses => {
                 for (id, places) in nearby.answers(&self.others) {
-                    log::dropped("note where a device is", p.endpoint.set_hints(id, HintOrigin::Nearby, &places));
+                    log::dropped("record a node's address", p.endpoint.set_hints(id, HintOrigin::Nearby, &places));
                 }
                 if ask {
                     nearby.ask_again()?;

@@ -102,7 +102,7 @@ impl ClusterParts {
         }
         let _one = self.upgrade.promising.lock();
         let file = HomeFile::<Promise>::of(&files::UPGRADE_PROMISE, &self.home);
-        let promise = file.load().map_err(|_| ZoneError::State { what: "this device's promise for the upgrade" })?;
+        let promise = file.load().map_err(|_| ZoneError::State { what: "this node's commitment to the upgrade" })?;
         let mut elected = promise.filter(|promise| promise.last == position.last).map(|promise| promise.to);
         if let Some((to, last)) = candidate
             && elected.is_none()
@@ -145,7 +145,7 @@ impl ClusterParts {
         let Some(own) = self.consensus.waits_at() else { return Ok(()) };
         // This also ends a request that two nodes pass to each other.
         let Ok(_one) = timeout(ANSWER_WAIT, self.upgrade.changing_store.lock()).await else {
-            return Err(UpgradeObstacle::Failed(t!("another upgrade is under way")));
+            return Err(UpgradeObstacle::Failed(t!("another upgrade is in progress")));
         };
         let mut statuses = self.ask_for_statuses(&Knock::UpgradeStatus).await;
         statuses.insert(self.me, self.upgrade_status(None).map_err(failed)?);
@@ -254,7 +254,7 @@ pub(super) async fn follow(parts: Weak<ClusterParts>) {
         let Some(own) = p.consensus.waits_at() else {
             let promise = HomeFile::<Promise>::of(&files::UPGRADE_PROMISE, &p.home);
             if promise.path().exists() {
-                log::dropped("remove the promise for the upgrade", promise.remove());
+                log::dropped("remove the commitment to the upgrade", promise.remove());
             }
             return;
         };

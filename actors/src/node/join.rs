@@ -191,7 +191,9 @@ impl Host {
         let public_key = STANDARD.encode(joiner.key);
         let view = node.cluster.view();
         if joiner.level < view.feature_level() {
-            return Err(operator(t!("this zone needs a newer zoneward: update this device, and join again")));
+            return Err(operator(t!(
+                "this zone requires a newer version of zoneward: upgrade this computer and join again"
+            )));
         }
         let known = view.nodes.get(&joiner.node).filter(|n| n.public_key == public_key);
         let certificate = match known {
@@ -202,7 +204,7 @@ impl Host {
         let owner = view.zone.as_ref().and_then(|z| STANDARD.decode(&z.owner_sign_public).ok());
         let owner: [u8; 32] = owner
             .and_then(|o| o.try_into().ok())
-            .ok_or_else(|| operator(t!("the owner's signing key is not known here")))?;
+            .ok_or_else(|| operator(t!("the owner's signing key is not available on this node")))?;
         let parsed = STANDARD.decode(&certificate).ok().and_then(|b| NodeCertificate::parse(&b).ok());
         let is_for_joiner = match parsed {
             Some(parsed) => {
@@ -211,7 +213,7 @@ impl Host {
             None => false,
         };
         if !is_for_joiner {
-            return Err(operator(t!("the certificate that was signed is not for this device")));
+            return Err(operator(t!("the signed certificate is not for this computer")));
         }
         node.desk.set(&token, InviteProgress::Admission { node: joiner.node });
         let work = node.clone();
@@ -262,8 +264,8 @@ async fn signature(
         Some(s.signed.subscribe())
     });
     let refusal = |text| CallRefusal::new(CallRetry::Operator, text);
-    let gone = || refusal("the person who invited you has ended the invite: ask for a new one");
-    let taken = || refusal("another device came with this invite first: if it is not yours, do not let it in");
+    let gone = || refusal("the person who invited you has cancelled the invite: ask for a new one");
+    let taken = || refusal("another computer used this invite first: if it is not yours, do not approve it");
     let mut signed = slot.ok_or_else(gone)?.ok_or_else(taken)?;
     let patience = Duration::from_millis(SIGN_MS);
     let until = Instant::now() + Duration::from_millis(JOIN_CONFIRM_MS_MAX);
@@ -274,7 +276,7 @@ async fn signature(
         }
         end = node.desk.with(token, |s| until.min(s.looked + patience)).ok_or_else(gone)?;
     }
-    Err(refusal("nobody signed in time: is the command that made the invite still running?"))
+    Err(refusal("the join was not approved in time: is the command that created the invite still running?"))
 }
 
 impl JoinHost for Host {
@@ -315,10 +317,11 @@ impl JoinHost for Host {
     fn payload(&self, joiner: Joiner) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = self.node()?;
-            let failed = |what: &Text| CallRefusal::new(CallRetry::Later, t!("{what}: see this member's log"));
+            let failed =
+                |what: &Text| CallRefusal::new(CallRetry::Later, t!("{what}: see the log of the inviting node"));
             let state = node.cluster.applied_node(joiner.node).await.map_err(|e| failed(&Text::of(&e)))?;
             let zone = state.zone.as_ref().ok_or_else(|| failed(&t!("the zone is unknown")))?;
-            let record = state.nodes.get(&joiner.node).ok_or_else(|| failed(&t!("the device is unknown")))?;
+            let record = state.nodes.get(&joiner.node).ok_or_else(|| failed(&t!("the node is unknown")))?;
             let keys = match joiner.role {
                 zoneward_transport::InviteRole::Witness => None,
                 zoneward_transport::InviteRole::Full => {
@@ -342,7 +345,7 @@ impl JoinHost for Host {
                 keys,
                 on_roster: zone.roster.is_some(),
             };
-            serde_json::to_vec(&payload).map_err(|_| failed(&t!("the introduction cannot be written")))
+            serde_json::to_vec(&payload).map_err(|_| failed(&t!("the join data cannot be written")))
         })
     }
 }
@@ -353,11 +356,11 @@ impl JoinHost for Host {
 pub enum JoinFailed {
     #[error(transparent)]
     Join(#[from] JoinError),
-    #[error("the data from the inviting member cannot be used: {0}")]
+    #[error("cannot use the data from the inviting node: {0}")]
     Payload(Text),
     #[error(transparent)]
     Zone(#[from] ZoneError),
-    #[error("the threads that join could not be started")]
+    #[error("could not start the threads for joining")]
     Threads(#[source] std::io::Error),
 }
 
@@ -406,12 +409,12 @@ pub fn join(dir: &Path, invite: &InviteCode, allowed: &[PathBuf], show: impl Fn(
         return Err(bad(&t!("it has no keys")));
     }
     if let Some(keys) = &payload.keys {
-        let secret = ZoneSecrets::from_json(&decode(&keys.zone_secret, &t!("the zone's secret"))?);
+        let secret = ZoneSecrets::from_json(&decode(&keys.zone_secret, &t!("the zone secret"))?);
         let secret = secret.map_err(ZoneError::from)?;
         let sealed = decode(&keys.owner_key, &t!("the owner's keys"))?;
         let keyfile = OwnerKeyFile::from_bytes(&sealed).map_err(|e| JoinFailed::Payload(Text::of(&e)))?;
         if *keyfile.public().sign_public() != owner {
-            return Err(bad(&t!("the owner's keys are another's")));
+            return Err(bad(&t!("the owner's keys belong to a different owner")));
         }
         files::ZONE_SECRET.write(home.dir(), &secret.to_json())?;
         files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes())?;

@@ -146,7 +146,7 @@ fn on_battery(power: &Path) -> Option<bool> {
     for entry in fs::read_dir(power).ok()?.flatten() {
         let read = |name: &str| fs::read_to_string(entry.path().join(name)).unwrap_or_default().trim().to_owned();
         // A mouse has a battery too.
-        let of_the_machine = read("scope") != "Device";
+        let of_the_machine = read("scope") != "Node";
         match read("type").as_str() {
             "Battery" | "UPS" if of_the_machine => {
                 battery = true;

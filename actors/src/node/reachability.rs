@@ -256,7 +256,7 @@ impl RunningNode {
                 Ok(thread) => {
                     reach.looking.insert(t.id, thread);
                 }
-                Err(e) => log::dropped::<(), _>("look at a target", Err(e)),
+                Err(e) => log::dropped::<(), _>("probe a target", Err(e)),
             }
         }
         drop(ending);
@@ -307,7 +307,7 @@ impl RunningNode {
         match self.cluster.propose(&Command::Reach { targets: open.into_keys().collect() }) {
             // The state has moved on, or the node is stopping.
             done @ Err(CommandError::Refused { .. } | CommandError::Stopped(_)) => {
-                log::dropped("report which targets are within reach", done);
+                log::dropped("report which targets are reachable", done);
                 Ok(())
             }
             done => Ok(done.map(drop)?),

@@ -35,7 +35,7 @@ pub fn refused_by(home: &Path) -> Vec<String> {
 
 /// The refusal of a change on a node whose key these nodes do not accept.
 pub fn refusal(refusers: &[String]) -> CommandError {
-    let text = t!("this device was removed: its key is not accepted by {}", Text::join(refusers.iter(), ", "));
+    let text = t!("this node was removed: its key is not accepted by {}", Text::join(refusers.iter(), ", "));
     CommandError::Refused { code: RefusalCode::Member, text }
 }
 
@@ -106,7 +106,7 @@ impl RunningNode {
         let awaits_signature = self.cluster.view().awaits_signature(self.id());
         let is_refused_by_half = is_refused && refusers.len() * 2 >= self.peers().len();
         if was_refused && is_refused_by_half && !awaits_signature {
-            let text = "this device was removed from the zone: the other devices no longer accept its key";
+            let text = "this node was removed from the zone: the other nodes no longer accept its key";
             error!("{text}");
             *self.refused.lock() = Some(text.into());
         }

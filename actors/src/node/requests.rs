@@ -73,7 +73,7 @@ impl RunningNode {
         // The send fails only if nobody waits any more.
         let work = move || drop(tell.send(span.in_scope(|| change(&node))));
         let thread = std::thread::Builder::new().name("request".into()).spawn(work);
-        thread.map_err(|e| CommandError::Stopped(t!("no thread can be started for the command: {e}")))?;
+        thread.map_err(|e| CommandError::Stopped(t!("cannot start a thread for the command: {e}")))?;
         outcome(&told, RESTART, || self.call_voters(true))
     }
 
@@ -97,7 +97,7 @@ impl RunningNode {
         };
         let mut names: Vec<String> = silent.iter().map(name_of).collect();
         names.sort();
-        let text = t!("the zone has no majority of its votes: no answer from {}", Text::join(names.iter(), ", "));
+        let text = t!("the zone has no quorum: no response from {}", Text::join(names.iter(), ", "));
         Err(CommandError::NoMajority { text, sent }.into())
     }
 }

@@ -52,7 +52,7 @@ pub fn secrets(dir: &Path) -> Result<(), HomeError> {
     erase_all(dir, &wiped(WipeStep::First))?;
     left.extend(zoneward_sources::release_all(dir, &workloads));
     for e in left {
-        dropped::<(), _>("let go of a live service", Err(e));
+        dropped::<(), _>("release a running service", Err(e));
     }
     erase_all(dir, &wiped(WipeStep::Then))
 }
@@ -110,11 +110,11 @@ fn erase(path: &Path, device: u64, depth: usize) -> io::Result<()> {
     };
     let kind = meta.file_type();
     if meta.dev() != device {
-        return Err(io::Error::other(t!("it lies on another file system")));
+        return Err(io::Error::other(t!("it is on another file system")));
     }
     if kind.is_dir() {
         if depth == 0 {
-            return Err(io::Error::other(t!("it lies too deep")));
+            return Err(io::Error::other(t!("it is nested too deeply")));
         }
         let mut failed = None;
         for inside in fsx::list(path)? {

@@ -182,7 +182,7 @@ fn check_protection(node: &RunningNode, state: &State, id: TargetId, target: &dy
             (hidden, pause)
         }
         Err(e) => {
-            log::dropped("check how a target keeps deleted data", Err::<(), _>(e));
+            log::dropped("check how a target retains deleted data", Err::<(), _>(e));
             (Vec::new(), CHECK_SOON)
         }
     }

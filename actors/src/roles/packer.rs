@@ -66,7 +66,7 @@ fn index(node: &Arc<RunningNode>) {
         let watch = Arc::new(QueryProgress { stop: node.stop.clone(), ..QueryProgress::default() });
         let all = || node.zone_at_hand(None).map(|zone| History::watched(&zone, watch).index_ahead(node.threads_now()));
         match catch_unwind(AssertUnwindSafe(all)) {
-            Ok(done) => dropped("index the catalogs of a backup", done),
+            Ok(done) => dropped("index the catalogs of a checkpoint", done),
             Err(panic) => drop(node.actors.note_panic(ROLE.name, &*panic)),
         }
         let mut indexer = node.indexer.lock();

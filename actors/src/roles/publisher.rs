@@ -59,7 +59,7 @@ fn save_settings(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         // Another node holds the lease.
         Ok(None) => None,
         Err(e) => {
-            failure_log::failed("bring the settings to a target", &e);
+            failure_log::failed("write the settings to a target", &e);
             None
         }
     };

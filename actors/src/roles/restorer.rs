@@ -402,7 +402,7 @@ impl Restores {
         if let Some(first) = next(&self.jobs.lock())
             && first.order < job.order
         {
-            return Some(t!("restore {} comes first", first.id));
+            return Some(t!("restore {} is ahead in the queue", first.id));
         }
         Some(job.hindrance.clone().unwrap_or_else(|| t!("its files are being counted")))
     }

@@ -49,7 +49,7 @@ pub(crate) fn stage(
         let readers = &state.targets.get(&c.target)?.reached_by;
         Some((c.clone(), readers.iter().copied().find(|id| *id != node.id())?))
     });
-    let (copy, from) = found.ok_or_else(|| ZoneError::Sector(t!("no device can read sector {sector}")))?;
+    let (copy, from) = found.ok_or_else(|| ZoneError::Sector(t!("no node can read sector {sector}")))?;
     let name = state.nodes.get(&from).map_or_else(|| from.to_string(), |n| n.name.clone());
     running.say(t!("sector {:.8} from {name}", sector.to_string()));
     running.total.store(copy.stored_len, Ordering::Relaxed);
@@ -70,9 +70,9 @@ pub(crate) fn stage(
         }
         let len = (copy.stored_len - at).min(u64::from(READ_LEN_MAX)) as u32;
         let ask = serde_json::to_vec(&ReadCopy { copy: copy.id, offset: at, len });
-        let ask = ask.map_err(|_| ZoneError::State { what: "a range" })?;
+        let ask = ask.map_err(|_| ZoneError::State { what: "a byte range" })?;
         let answer = node.cluster.ask(from, kind::READ, &ask, Duration::from_millis(RANGE_MS));
-        let bytes = answer.map_err(|e| ZoneError::NoTarget(t!("{name} does not send it: {}", chain(&e))))?;
+        let bytes = answer.map_err(|e| ZoneError::NoTarget(t!("{name} did not send it: {}", chain(&e))))?;
         if bytes.len() != len as usize {
             return Err(ZoneError::Sector(t!("{name} sent {} bytes instead of {len}", bytes.len())));
         }

@@ -30,7 +30,7 @@ const SWEEP: &str = "delete old indexes of file names";
 /// The pause between two checks of the cache's ledger, ms.
 const SWEEP_MS: u64 = 60_000;
 
-const DISKS: &str = "ask the disks for their health";
+const DISKS: &str = "query the health of the disks";
 /// The pause between two searches for new disks, ms. Each disk is asked once a day.
 const DISKS_MS: u64 = 5 * 60_000;
 
@@ -45,23 +45,23 @@ struct Chore {
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be
 /// slow.
 const ROUND: [Chore; 19] = [
-    each_round("hear the other nodes", |node| infallible(node, RunningNode::hear_others)),
+    each_round("receive updates from the other nodes", |node| infallible(node, RunningNode::hear_others)),
     Chore { name: "raise the feature level", is_due: may_raise_level, run: raise_level },
     each_round("check this node's membership", |node| node.look_for_removal()),
     each_round("measure the machine's load", |node| infallible(node, RunningNode::look_around)),
-    each_round("look at the targets", |node| infallible(node, RunningNode::look_at_targets)),
-    each_round("report the targets within reach", |node| node.report_reach()),
+    each_round("probe the targets", |node| infallible(node, RunningNode::look_at_targets)),
+    each_round("report the reachable targets", |node| node.report_reach()),
     each_round("look for the targets of other nodes", |node| infallible(node, RunningNode::look_for_lenders)),
-    each_round("hear the nodes without a target", |node| infallible(node, RunningNode::hear_borrowers)),
-    each_round("close the sectors that other nodes left", |node| infallible(node, RunningNode::close_left_sectors)),
-    each_round("find the places of targets", |node| infallible(node, RunningNode::look_at_places)),
-    Chore { name: "count the time that passes", is_due: RunningNode::credit_is_due, run: |node| node.report_credit() },
-    each_round("keep the zone's secrets", |node| secrets::step(node)),
-    each_round("keep the owner's key file", keyfile::step),
+    each_round("receive updates from nodes without a target", |node| infallible(node, RunningNode::hear_borrowers)),
+    each_round("close sectors left open by other nodes", |node| infallible(node, RunningNode::close_left_sectors)),
+    each_round("determine the locations of targets", |node| infallible(node, RunningNode::look_at_places)),
+    Chore { name: "track elapsed time", is_due: RunningNode::credit_is_due, run: |node| node.report_credit() },
+    each_round("maintain the zone secrets", |node| secrets::step(node)),
+    each_round("maintain the owner key file", keyfile::step),
     Chore { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
     Chore { name: "look for changed settings", is_due: device_records::is_look_due, run: device_records::look },
-    each_round("exchange the records of devices", |node| device_records::exchange(node)),
-    each_round("tidy the spool", |node| node.tidy_spool()),
+    each_round("exchange node records", |node| device_records::exchange(node)),
+    each_round("clean up the spool", |node| node.tidy_spool()),
     Chore { name: SWEEP, is_due: |node| node.chores.is_due(SWEEP, SWEEP_MS, now_ms()), run: trim_cache },
     Chore {
         name: DISKS,

@@ -151,7 +151,7 @@ impl EngineBoard {
         let posted = self.0.lock();
         let posted = posted.as_ref()?;
         if posted.looked.elapsed() > SILENCE && posted.run.is_some() {
-            let fault = GarageFault::Other(t!("its disk or its engine does not answer"));
+            let fault = GarageFault::Other(t!("its disk or its engine does not respond"));
             return Some(EngineReport { fault: Some(fault), ..EngineReport::default() });
         }
         Some(posted.report.clone())

@@ -62,7 +62,7 @@ impl CacheLedger {
         let mut ledger = Self::load(home);
         change(&mut ledger);
         if !is_wiped(home) {
-            dropped("note the size of the cache", HomeFile::of(&files::CACHE_LEDGER, home.dir()).store(&ledger));
+            dropped("record the size of the cache", HomeFile::of(&files::CACHE_LEDGER, home.dir()).store(&ledger));
         }
     }
 }

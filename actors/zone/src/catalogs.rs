@@ -93,7 +93,7 @@ impl<'a> Catalogs<'a> {
             for part in layer.parts.iter().filter(|part| !cache::is_local(self.home, layer, part)) {
                 let kept = keep_part(self.home, layer.id, part, &fetch_part(self.opener, part)?, CacheLimit::Floor);
                 if kept.is_err() {
-                    dropped("keep a catalog part", kept);
+                    dropped("save a catalog part", kept);
                     return Ok(());
                 }
             }
@@ -178,7 +178,7 @@ fn read_part(opener: &SectorOpener, layer: LayerId, part: &LayerPart) -> Result<
     }
     let plain = fetch_part(opener, part)?;
     if path.exists() {
-        dropped("keep a catalog part", keep_part(opener.home(), layer, part, &plain, CacheLimit::Floor));
+        dropped("save a catalog part", keep_part(opener.home(), layer, part, &plain, CacheLimit::Floor));
     }
     Ok(plain)
 }

@@ -217,7 +217,7 @@ impl ContentReader {
             why.push(t!("copy {} on target {target}: {}", copy.id, chain(&failed)));
         }
         if copies.is_empty() {
-            why.push(t!("no copy of it is stored"));
+            why.push(t!("it has no stored copy"));
             damage = true;
         }
         let kind = if damage { io::ErrorKind::InvalidData } else { io::ErrorKind::Other };

@@ -51,7 +51,7 @@ impl DeviceRecords {
         // Commands and the daemon may do this at once. The file itself is replaced, so the lock is on its folder.
         let folder = home.join(files::SECRETS.name());
         let lock = File::open(&folder).map_err(io_at("open", &folder))?;
-        dropped("lock the records of devices", lock.lock());
+        dropped("lock the node records", lock.lock());
         let before = Self::read(home);
         let mut all = before.clone();
         let done = change(&mut all);

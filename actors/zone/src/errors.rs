@@ -35,31 +35,35 @@ pub enum ZoneError {
     Home(#[from] HomeError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("this home holds no whole zone: if nothing was ever backed up with it, remove it and begin again")]
+    #[error(
+        "the zone in this state directory is incomplete: if it was never used for a backup, remove the directory \
+         and start again"
+    )]
     Unfinished,
     #[error(
-        "target {target} shows state {theirs} of this zone, which this state directory does not know: was the directory restored from an older copy?"
+        "target {target} has version {theirs} of the zone metadata, which is unknown to this state directory: was \
+         the directory restored from an older copy?"
     )]
     OlderHome { target: String, theirs: u64 },
-    #[error("the zone has two histories, and this device's is not the one of the device that leads")]
+    #[error("the zone's history has diverged: this node's history differs from the leader's")]
     Forked,
-    #[error("the keys of a zone are here, but its state is gone: {0}")]
+    #[error("the keys of a zone are present, but its state is missing: {0}")]
     KeysWithoutState(PathBuf),
-    #[error("{0} can be read by others: chmod 600 it, and consider who may have read it")]
+    #[error("{0} is readable by other users: run chmod 600 on it, and consider who may have read it")]
     Exposed(PathBuf),
     #[error("the zone's state is damaged: {what}")]
     State { what: &'static str },
-    #[error("this device's state is not the one that the owner signed: {0}")]
+    #[error("this node's state does not match what the owner signed: {0}")]
     Forged(#[from] zoneward_model::membership::roster::Forgery),
     /// Nothing was done. The secret arrives when another node answers.
-    #[error("this device does not have the zone's secret of epoch {epoch} yet, and no device that has it answers")]
+    #[error("this node does not have the zone secret for epoch {epoch} yet, and no node that has it responds")]
     SecretAway { epoch: u32 },
-    #[error("this device's secrets are sealed to a TPM, and cannot be opened: {0}")]
+    #[error("this node's secrets are sealed to a TPM and cannot be unsealed: {0}")]
     Sealed(Text),
-    #[error("no secret can be sealed to this machine: {0}")]
+    #[error("cannot seal secrets to this machine: {0}")]
     NoTpm(Text),
     /// `before_ms` and `after_ms` are the nearest times that can be restored. `seq` is the last backup before it.
-    #[error("{} is not covered at that time", path.display())]
+    #[error("{} has no recovery point for that time", path.display())]
     NotCovered {
         path: PathBuf,
         at_ms: u64,
@@ -68,9 +72,9 @@ pub enum ZoneError {
         seq: Option<u64>,
         doubts: Vec<Text>,
     },
-    #[error("the zone's secret is damaged")]
+    #[error("the zone secret is damaged")]
     Secret(#[from] ZoneSecretError),
-    #[error("this device's identity cannot be used")]
+    #[error("this node's identity cannot be used")]
     Identity(#[from] IdentityError),
     #[error("{0}")]
     TargetUrl(Text),
@@ -82,45 +86,47 @@ pub enum ZoneError {
     Restore(#[from] RestoreError),
     #[error(transparent)]
     Catalogs(#[from] CatalogsError),
-    #[error("a sector cannot be read")]
+    #[error("cannot read a sector")]
     Read(#[from] SectorReadError),
-    #[error("a sector cannot be written")]
+    #[error("cannot write a sector")]
     Write(#[from] SectorWriteError),
-    #[error("the source {path} cannot be read")]
+    #[error("cannot read the source {path}")]
     Source { path: PathBuf, source: std::io::Error },
-    #[error("{path} held {held} entries and is empty now")]
+    #[error("{path} previously had {held} entries, but is now empty")]
     SourceEmpty { path: PathBuf, held: u64 },
     #[error(
-        "{path} lacks most of its stored files on its new device: restore them first, or back it up by name with --allow-empty"
+        "{path} is missing most of its backed-up files on its new node: restore them first, or back it up by name \
+         with --allow-empty"
     )]
     SourceUnrestored { path: PathBuf },
-    #[error("{path} does not answer{}", if what.is_empty() { Text::default() } else { t!(": it lies on {what}") })]
+    #[error("{path} does not respond{}", if what.is_empty() { Text::default() } else { t!(": it is on {what}") })]
     SourceSilent { path: PathBuf, what: String },
-    #[error("{path} was {was} and is {now} now: is the right disk mounted?")]
+    #[error("{path} was {was}, but is now {now}: is the right disk mounted?")]
     SourceMoved { path: PathBuf, was: Text, now: Text },
     /// A backup finds another disk `at` a source, or at a folder in it.
-    #[error("{at} was {was} and is {now} now: is the right disk mounted?")]
+    #[error("{at} was {was}, but is now {now}: is the right disk mounted?")]
     DiskChanged { path: PathBuf, at: PathBuf, was: Text, now: Text },
     #[error("the command {what} {path} failed: {why}")]
     Hook { path: PathBuf, what: &'static str, why: Text },
     #[error("{path}")]
     Workload { path: PathBuf, source: WorkloadError },
-    #[error("this backup holds only a part of {0}, so it cannot tell which files to delete")]
+    #[error("this checkpoint contains only part of {0}, so the files to delete cannot be determined")]
     OnlyPart(String),
-    #[error("nothing is restored to {to}")]
+    #[error("cannot restore to {to}")]
     Destination {
         to: PathBuf,
         #[source]
         why: BadDestination,
     },
-    #[error("no snapshot of {path} could be made: {why}")]
+    #[error("could not create a snapshot of {path}: {why}")]
     Snapshot { path: PathBuf, why: Text },
-    #[error("the {what} command of {path} was not allowed on this device")]
+    #[error("the {what} command of {path} has not been allowed on this node")]
     NotAllowed { path: PathBuf, what: &'static str },
-    #[error("nobody has allowed {path} on {device}: zoneward source allow does that there")]
+    #[error("backing up {path} has not been allowed on {device}: run zoneward source allow on that node")]
     PathNotAllowed { path: PathBuf, device: String },
     #[error(
-        "{path} was write-only, and nobody on {device} has made it readable: zoneward source set --zone-readable does that there"
+        "{path} was write-only and has not been made readable on {device}: run zoneward source set --zone-readable \
+         on that node"
     )]
     WasWriteOnly { path: PathBuf, device: String },
     #[error("{path} is not backed up")]
@@ -129,17 +135,17 @@ pub enum ZoneError {
     OwnSource { path: PathBuf, why: Text },
     #[error("{path} is not backed up here: {mirror} is a mirror, or is no longer the live folder")]
     InMirror { path: PathBuf, mirror: PathBuf },
-    #[error("{path} lies nowhere on this device")]
+    #[error("{path} has no local path on this node")]
     Unmapped { path: PathBuf },
-    #[error("{path} is a source of {devices}: this device reads only its own")]
+    #[error("{path} is a source on {devices}: this node reads only its own sources")]
     Elsewhere { path: PathBuf, devices: String },
-    #[error("{path} has chosen targets of which none can be written to now: {targets}")]
+    #[error("{path} is restricted to targets that are not writable at present: {targets}")]
     ChosenAway { path: PathBuf, targets: String },
-    #[error("the last backup of {path} cannot be read")]
+    #[error("cannot read the last checkpoint of {path}")]
     NoBase { path: PathBuf, source: Box<ZoneError> },
-    #[error("{} can be read only with the owner's key: the zone has forgotten its own", .0.join(", "))]
+    #[error("{} can be read only with the owner's key: the zone has discarded its own key", .0.join(", "))]
     OwnerOnly(Vec<String>),
-    #[error("no target can take a sector: {0}")]
+    #[error("no target can store a sector: {0}")]
     NoTarget(Text),
     #[error(transparent)]
     NoCopy(#[from] NoReadableCopy),
@@ -149,14 +155,14 @@ pub enum ZoneError {
     Command(#[from] CommandError),
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    #[error("{by} of {of} voters have signed head {n}: more than half are needed")]
+    #[error("{by} of {of} voting nodes have signed head record {n}: more than half are required")]
     Unsigned { n: u64, by: usize, of: usize },
-    #[error("this device is a witness: it votes, and has no key to the zone's data")]
+    #[error("this node is a witness: it votes, but has no key to the zone's data")]
     Witness,
-    #[error("a daemon serves this home: stop it first")]
+    #[error("a daemon is using this state directory: stop it first")]
     Served,
     /// Work begun under the lease no longer counts. Acknowledged work is untouched.
-    #[error("the lease on this work has ended: another device continues it")]
+    #[error("the lease on this task has expired: another node continues it")]
     LeaseEnded,
     #[error("interrupted")]
     Interrupted,
@@ -277,7 +283,7 @@ impl ZoneError {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogsError {
-    #[error("a layer of the catalog is unknown to the zone's state ({0})")]
+    #[error("a catalog layer is not recorded in the zone's state ({0})")]
     UnknownLayer(LayerId),
     #[error(transparent)]
     Catalog(#[from] CatalogError),
@@ -307,7 +313,7 @@ pub enum WorkloadError {
     Unreached(Protocol, ConnectFailure),
     #[error("{0}")]
     Empty(&'static str),
-    #[error("{0} exists already, and is never written over")]
+    #[error("{0} already exists and will not be overwritten")]
     Exists(String),
     /// The request does not fit the source or its backup.
     #[error("{0}")]
@@ -352,13 +358,13 @@ impl From<WorkloadError> for std::io::Error {
 pub enum BadDestination {
     #[error("it exists and is not a directory")]
     NoFolder,
-    #[error("whoever holds the target {0} could read it")]
+    #[error("anyone with access to the target {0} could read it")]
     InTarget(PathBuf),
-    #[error("the zone's own files lie there")]
+    #[error("the zone's own files are stored there")]
     InHome,
-    #[error("the files of a zone lie there")]
+    #[error("the files of a zone are stored there")]
     InOtherHome,
-    #[error("an earlier restore made the link {0}, which leads elsewhere")]
+    #[error("an earlier restore created the symlink {0}, which points elsewhere")]
     BehindLink(PathBuf),
 }
 
@@ -366,13 +372,13 @@ pub enum BadDestination {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    #[error("the threads of the consensus could not be started")]
+    #[error("could not start the consensus threads")]
     Threads(#[source] std::io::Error),
     #[error(transparent)]
     Bind(#[from] BindError),
     #[error(transparent)]
     Start(#[from] StartError),
-    #[error("the zone's membership cannot be used")]
+    #[error("the zone's membership list cannot be used")]
     Members(#[from] MembersError),
 }
 
@@ -383,16 +389,16 @@ pub enum CommandError {
     #[error("the zone refuses: {text}")]
     Refused { code: RefusalCode, text: Text },
     /// Nothing was done.
-    #[error("no leader was found: does a majority of the zone's devices run? `zoneward node ls` shows them")]
+    #[error("no leader was found: is a majority of the zone's nodes running? `zoneward node ls` lists them")]
     NoLeader,
     /// Too few voters answer; the text names the others. A command that was `sent` before may still take effect.
     #[error("{text}")]
     NoMajority { text: Text, sent: bool },
     /// It may take effect now, later, or never.
-    #[error("the zone's majority gave no answer: check whether it took effect before trying again")]
+    #[error("no response from a quorum of the zone's nodes: check whether the command took effect before trying again")]
     Unknown,
     /// Nothing was done.
-    #[error("too many commands are under way: try again in a moment")]
+    #[error("too many commands are in progress: try again shortly")]
     Busy,
     #[error(transparent)]
     Decode(#[from] DecodeError),

@@ -29,15 +29,15 @@ pub use self::json_file::{HomeFile, LoadError};
 pub enum HomeError {
     #[error("there is no zone in {0}")]
     NoZone(PathBuf),
-    #[error("there is a zone in {0} already")]
+    #[error("a zone already exists in {0}")]
     Exists(PathBuf),
-    #[error("another zoneward{} is working in {home}", process(pid))]
+    #[error("another zoneward{} is using {home}", process(pid))]
     Busy { home: PathBuf, pid: String },
-    #[error("the home {0} was opened to look and to restore: nothing of the zone can be changed now")]
+    #[error("the state directory {0} was opened only for browsing and restoring: the zone cannot be changed now")]
     OnlySeen(PathBuf),
-    #[error("the home {0} is being wiped: it belongs to no zone any more")]
+    #[error("the state directory {0} is being wiped: it no longer belongs to a zone")]
     Wiping(PathBuf),
-    #[error("the home {0} cannot keep secrets: on its file system others can read every file")]
+    #[error("the state directory {0} cannot protect secrets: its file system lets other users read every file")]
     NoModes(PathBuf),
     #[error("cannot {what} {path}")]
     Io { what: &'static str, path: PathBuf, source: io::Error },
@@ -152,7 +152,10 @@ impl Home {
         fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir))?;
         for above in folders.iter().filter_map(|folder| folder.parent()) {
             // A folder that may be written and not read cannot be synced.
-            crate::util::log::dropped("sync the folder above the home", fsx::sync_dir(&Path::new(".").join(above)));
+            crate::util::log::dropped(
+                "sync the parent of the state directory",
+                fsx::sync_dir(&Path::new(".").join(above)),
+            );
         }
         let mut home = Self::lock(dir).inspect_err(|_| remove_empty(&folders))?;
         home.fresh = Some(FreshHome::new(dir, folders, is_lock_new));
@@ -186,7 +189,7 @@ impl Home {
         let Some(file) = &self._lock else { return true };
         // The lock file may have existed before, with any mode.
         crate::util::log::dropped(
-            "close the lock to others",
+            "restrict access to the lock file",
             file.set_permissions(std::fs::Permissions::from_mode(0o600)),
         );
         match file.metadata() {
@@ -218,7 +221,7 @@ impl Home {
         };
         // The id is for the message above only, so writing it may fail.
         let named = file.set_len(0).and_then(|()| file.write_all_at(std::process::id().to_string().as_bytes(), 0));
-        crate::util::log::dropped("write this process's id into its lock", named);
+        crate::util::log::dropped("write the process id to the lock file", named);
         Ok(file)
     }
 
@@ -329,7 +332,7 @@ fn last_incarnation(dir: &Path) -> io::Result<u64> {
         read => read?,
     };
     let number = std::str::from_utf8(&bytes).ok().and_then(|text| text.trim().parse::<u64>().ok());
-    number.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, t!("it holds no number")))
+    number.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, t!("it does not contain a number")))
 }
 
 /// Makes all later starts higher than this one, durably.

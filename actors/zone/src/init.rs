@@ -86,7 +86,8 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
         made.extend(created);
     }
     let zone_id = ZoneId::random();
-    let owner = OwnerKeys::generate(new.rsa).map_err(|_| ZoneError::State { what: "no owner key could be made" })?;
+    let owner =
+        OwnerKeys::generate(new.rsa).map_err(|_| ZoneError::State { what: "the owner key could not be generated" })?;
     let words = Words::generate();
     let keyfile = OwnerKeyFile::seal(&owner, &words, Some(passphrase)).map_err(|e| ZoneError::Sector(Text::of(&e)))?;
     let secret = ZoneSecrets::from(ZoneSecret::generate(1));
@@ -269,7 +270,7 @@ pub fn try_target<T>(
 
 /// Changes a target's credentials, once the new ones have opened it.
 pub fn set_credentials(zone: &mut Zone, id: TargetId, credentials: &Credentials) -> Result<(), ZoneError> {
-    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("the zone does not know it")))?;
+    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("it is unknown to the zone")))?;
     let url = Url::parse_or_path(&known.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
     let target = zoneward_targets::open(&url, Some(id), Some(credentials))?;
     let credentials = seal_credentials(zone.keys(), id, credentials);
@@ -280,7 +281,7 @@ pub fn set_credentials(zone: &mut Zone, id: TargetId, credentials: &Credentials)
 
 /// A target's credentials; `None` if it needs none.
 pub fn credentials_of(zone: &Zone, id: TargetId) -> Result<Option<Credentials>, ZoneError> {
-    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("the zone does not know it")))?;
+    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("it is unknown to the zone")))?;
     known.credentials.as_ref().map(|sealed| open_credentials(zone.keys(), id, sealed)).transpose()
 }
 
@@ -298,7 +299,7 @@ pub struct TargetEdit {
 
 /// Changes a target. A new URL or new credentials are tried first, and another target at that URL is refused.
 pub fn edit_target(zone: &mut Zone, id: TargetId, edit: TargetEdit) -> Result<(), ZoneError> {
-    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("the zone does not know it")))?;
+    let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget(t!("it is unknown to the zone")))?;
     let old = Url::parse_or_path(&known.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
     let credentials = match (&edit.credentials, &known.credentials) {
         (Some(given), _) => Some(given.clone()),

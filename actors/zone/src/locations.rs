@@ -74,7 +74,7 @@ impl Locations {
     /// Begins with the findings that a state directory remembers.
     pub fn load(home: &Path) -> Self {
         let read = HomeFile::<AllFindings>::of(&files::PLACES, home).load().map(Option::unwrap_or_default);
-        let all = or_default("read the places of targets", read.map_err(io::Error::from));
+        let all = or_default("read the locations of targets", read.map_err(io::Error::from));
         Self(Mutex::new(Cache { home: Some(home.to_owned()), saved: all.clone(), all, ..Cache::default() }))
     }
 
@@ -86,7 +86,7 @@ impl Locations {
             if stored.is_ok() {
                 self.0.lock().saved = all;
             }
-            dropped("write the places of targets", stored);
+            dropped("write the locations of targets", stored);
         }
     }
 
@@ -295,7 +295,7 @@ fn renewed(before: Option<&FoundLocation>, now: Option<FoundLocation>) -> Option
 
 fn addresses(host: &str) -> Vec<IpAddr> {
     let found = (host, 0).to_socket_addrs().map(|all| all.take(ADDRESSES_MAX).map(|a| a.ip()).collect());
-    or_default("look up the name of a target or a device", found)
+    or_default("resolve the name of a target or node", found)
 }
 
 /// The value, or the default after an error, which is logged.
@@ -315,7 +315,7 @@ fn system_text(path: impl AsRef<Path>) -> String {
     let mut bytes = Vec::new();
     match std::fs::File::open(path).and_then(|f| f.take(TABLE_LEN_MAX).read_to_end(&mut bytes)) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-        done => dropped("read a table of the system", done),
+        done => dropped("read a system table", done),
     }
     String::from_utf8_lossy(&bytes).trim().to_owned()
 }

@@ -268,13 +268,13 @@ impl Consensus {
         let zone = self.view().zone.clone();
         if theirs.zip(zone.as_ref()).is_some_and(|(theirs, zone)| theirs.overrules(zone)) {
             self.0.contacts.yield_to_reunion();
-            return RaftResponse::Failed(t!("its state is older than it was"));
+            return RaftResponse::Failed(t!("its state has reverted to an older version"));
         }
         let leads = self.has_own_term();
         let read = async {
             marks_of(storage, revision.saturating_sub(LOOK_BACK), storage.last_logged().await?.unwrap_or(0)).await
         };
-        let Some(mut applied) = read.await else { return RaftResponse::Failed(t!("its disk does not answer")) };
+        let Some(mut applied) = read.await else { return RaftResponse::Failed(t!("its disk does not respond")) };
         let logged = applied.split_off(&(revision + 1)).into_values().collect();
         let applied = match (&zone, applied.contains_key(&revision)) {
             (None, _) => Vec::new(),

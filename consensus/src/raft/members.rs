@@ -73,7 +73,7 @@ impl Consensus {
     fn must_be_listed(&self, node: NodeId) -> Result<(), ProposeError> {
         self.must_lead()?;
         let is_listed = self.0.storage.admission().lets_in(node);
-        if is_listed { Ok(()) } else { Err(ProposeError::Members(t!("the owner did not let the device {node} in"))) }
+        if is_listed { Ok(()) } else { Err(ProposeError::Members(t!("the owner has not approved the node {node}"))) }
     }
 
     /// Takes away a node's vote. It still receives the log.
@@ -95,7 +95,7 @@ impl Consensus {
     /// Lets another voter take over. It can win only with the whole log, so no command is taken meanwhile.
     async fn hand_lead_to(&self, node: NodeId) -> Result<(), ProposeError> {
         let peer = self.members_now().get_node(&node).cloned();
-        let peer = peer.ok_or_else(|| ProposeError::Members(t!("the device {node} is not a member")))?;
+        let peer = peer.ok_or_else(|| ProposeError::Members(t!("node {node} is not a member")))?;
         self.0.contacts.need_leader();
         let _all_places = self.0.places.acquire_many(PROPOSALS_MAX as u32).await;
         while self.metrics().lag.get(&node) != Some(&Some(0)) {
@@ -123,7 +123,7 @@ impl Consensus {
     /// Changes the address of a node. It must be the same node: another one under this id would vote twice.
     pub async fn set_peer(&self, node: NodeId, peer: Peer) -> Result<(), ProposeError> {
         if self.members_now().get_node(&node).is_none() {
-            return Err(ProposeError::Members(t!("the device {node} is not a member")));
+            return Err(ProposeError::Members(t!("node {node} is not a member")));
         }
         if planted(Bug::AddressNotRecorded) {
             return self.add_learner(node, peer).await;
@@ -140,7 +140,7 @@ impl Consensus {
     ) -> Result<(), ProposeError> {
         self.must_lead()?;
         let Ok(_one) = self.0.changing.try_lock() else {
-            return Err(ProposeError::Members(t!("another change is under way: try again when it is done")));
+            return Err(ProposeError::Members(t!("another change is in progress: try again when it is done")));
         };
         let mut members = self.members_now();
         if members.get_joint_config().len() > 1 {

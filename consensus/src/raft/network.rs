@@ -29,15 +29,15 @@ use crate::raft_types::{LogId, Peer, RaftTypes, Vote};
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    #[error("the device {0} cannot be reached: is it running, and is its address right?")]
+    #[error("cannot reach node {0}: is it running, and is its address correct?")]
     Unreachable(NodeId, #[source] io::Error),
-    #[error("the device {0} gave no answer in time")]
+    #[error("node {0} did not respond in time")]
     Timeout(NodeId),
     #[error(transparent)]
     Wire(#[from] RaftWireError),
-    #[error("the device {0} refuses: {1}")]
+    #[error("node {0} refused the request: {1}")]
     Refused(NodeId, Text),
-    #[error("the device {0} does not understand a message: do both devices run the same release?")]
+    #[error("node {0} cannot parse a message: do both nodes run the same release?")]
     NotUnderstood(NodeId),
 }
 
@@ -103,7 +103,7 @@ impl RaftLinks {
                 return Ok(answer);
             }
         }
-        Err(SendError::Refused(to, t!("its history is not known to be this one")))
+        Err(SendError::Refused(to, t!("its history has not been confirmed to match this node's")))
     }
 }
 
@@ -236,11 +236,11 @@ impl Link {
         tokio::spawn(
             async move { drop(timeout(TELL_WAIT, ask(peers.as_ref(), to, &peer, &RaftRequest::Forgot)).await) },
         );
-        Unreachable::new(&SendError::Refused(to, t!("it lacks entries that it has acknowledged")))
+        Unreachable::new(&SendError::Refused(to, t!("it is missing log entries that it had acknowledged")))
     }
 
     fn odd(&self) -> Unreachable {
-        Unreachable::new(&SendError::Refused(self.to, t!("it answered another request")))
+        Unreachable::new(&SendError::Refused(self.to, t!("it responded to a different request")))
     }
 }
 

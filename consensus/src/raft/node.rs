@@ -104,7 +104,7 @@ pub enum StartError {
     Store(#[from] StoreError),
     #[error("the consensus settings contradict each other: {0}")]
     Settings(Text),
-    #[error("the daemon stopped while it started: {0}")]
+    #[error("the daemon stopped during startup: {0}")]
     Stopped(Text),
 }
 
@@ -113,18 +113,21 @@ pub enum StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was done. The leader has to be asked.
-    #[error("this device does not lead the zone; {}", whom(.leader))]
+    #[error("this node is not the zone's leader; {}", whom(.leader))]
     NotLeader { leader: Option<NodeId> },
     /// The command may take effect now, later, or never.
-    #[error("the zone's majority gave no answer: look whether it took effect before trying again")]
+    #[error(
+        "no response from a quorum (a majority of the voting nodes): check whether the change took effect before \
+         trying again"
+    )]
     Unknown,
     /// Nothing was done.
-    #[error("more than {} commands are under way: try again in a moment", limits::PROPOSALS_MAX)]
+    #[error("more than {} commands are in progress: try again in a moment", limits::PROPOSALS_MAX)]
     Busy,
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// Nothing was done.
-    #[error("the members cannot be changed in this way: {0}")]
+    #[error("cannot make this membership change: {0}")]
     Members(Text),
     #[error("the daemon has stopped: {0}: start it again")]
     Stopped(Text),
@@ -469,7 +472,7 @@ pub(super) fn refused(e: ClientWriteError<NodeId, Peer>) -> ProposeError {
     match e {
         ClientWriteError::ForwardToLeader(_) => ProposeError::Unknown,
         ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => ProposeError::Members(t!(
-            "another change of members is not finished yet: does a majority of the devices answer?"
+            "another membership change has not finished yet: is a majority of the nodes reachable?"
         )),
         ClientWriteError::ChangeMembershipError(e) => ProposeError::Members(Text::of(&e)),
     }

@@ -16,7 +16,7 @@ impl Consensus {
         let votes = has_vote(&self.0.raft.metrics().borrow(), self.0.me);
         let leader = self.leader().filter(|id| votes && *id != self.0.me && self.0.contacts.hears_leader());
         let Some((leader, peer)) = leader.and_then(|id| self.known().remove_entry(&id)) else {
-            return RaftResponse::Refused(t!("this device cannot take the lead"));
+            return RaftResponse::Refused(t!("this node cannot become the leader"));
         };
         let peers = self.0.peers.clone();
         let wait = self.0.wait;
@@ -34,7 +34,7 @@ impl Consensus {
         let is_cut_off = is_silent && self.known().contains_key(&stranded) && self.forked_members().is_empty();
         let may_lead = self.leads_majority() && has_vote(&self.0.raft.metrics().borrow(), heir);
         if !is_cut_off || !may_lead || !self.0.contacts.may_yield() {
-            return RaftResponse::Refused(t!("this device keeps the lead"));
+            return RaftResponse::Refused(t!("this node remains the leader"));
         }
         tracing::info!(node = self.view().label(stranded), "the lead moves to a node that this one reaches");
         let leader = self.clone();

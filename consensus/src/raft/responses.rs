@@ -17,8 +17,8 @@ impl Consensus {
     pub async fn serve(&self, from: NodeId, request: &[u8]) -> Vec<u8> {
         let response = match wire::decode::<RaftRequest>(request) {
             Err(e) => RaftResponse::Refused(Text::of(&e)),
-            Ok(_) if !self.admits(from) => RaftResponse::Refused(t!("the device {from} does not belong to this zone")),
-            Ok(_) if self.has_forgotten() => RaftResponse::Failed(t!("its state is older than it was")),
+            Ok(_) if !self.admits(from) => RaftResponse::Refused(t!("node {from} does not belong to this zone")),
+            Ok(_) if self.has_forgotten() => RaftResponse::Failed(t!("its state has reverted to an older version")),
             Ok(request) => match self.refuse_old_history(from, &request) {
                 Some(refusal) => refusal,
                 None => self.answer(from, request).await,
@@ -74,7 +74,7 @@ impl Consensus {
             | RaftRequest::Compare(..)
             | RaftRequest::Verdict(..)
             | RaftRequest::Chunk(_)
-            | RaftRequest::Vote(_) => RaftResponse::Refused(t!("the device {from} speaks for another one")),
+            | RaftRequest::Vote(_) => RaftResponse::Refused(t!("node {from} sent a request in another node's name")),
             RaftRequest::Writing(vote) => {
                 self.0.contacts.writes(from);
                 if vote.is_committed() && vote.leader_id().node_id == self.0.me && Some(vote) == writing.vote {
@@ -86,7 +86,7 @@ impl Consensus {
                 }
                 RaftResponse::Noted
             }
-            RaftRequest::Hear if writing.is_stuck() => failed(&"its disk does not answer"),
+            RaftRequest::Hear if writing.is_stuck() => failed(&"its disk does not respond"),
             RaftRequest::Hear => {
                 self.0.contacts.need_leader();
                 RaftResponse::Heard(self.heard())
@@ -99,7 +99,7 @@ impl Consensus {
                 self.doubt_store();
                 RaftResponse::Noted
             }
-            RaftRequest::Lead | RaftRequest::Forgot => RaftResponse::Refused(t!("the device {from} does not lead")),
+            RaftRequest::Lead | RaftRequest::Forgot => RaftResponse::Refused(t!("node {from} is not the leader")),
             RaftRequest::ReadIndex => match self.wait(self.read_index()).await {
                 Ok(Ok(index)) => RaftResponse::ReadIndex(index),
                 Ok(Err(e)) => failed(&e),

@@ -106,9 +106,9 @@ impl Consensus {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ResyncError {
-    #[error("the state did not arrive whole")]
+    #[error("the received state is incomplete")]
     Cut,
-    #[error("the state that was offered is refused, because {0}")]
+    #[error("the offered state was rejected because {0}")]
     Forged(Forgery),
     #[error(transparent)]
     Store(StoreError),

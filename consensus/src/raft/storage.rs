@@ -285,7 +285,7 @@ impl RaftStorage {
         } else {
             let inner = Arc::clone(&self.0);
             let done = tokio::task::spawn_blocking(move || call(&inner)).await;
-            done.unwrap_or_else(|e| Err(StoreError::Damaged(t!("a call to the store did not end: {e}"))))
+            done.unwrap_or_else(|e| Err(StoreError::Damaged(t!("a call to the state database did not finish: {e}"))))
         };
         if let Err(e) = &done {
             self.0.failure.get_or_init(|| text(e));

@@ -67,7 +67,7 @@ impl Consensus {
             {
                 self.0.contacts.yield_to_reunion();
             }
-            return Some(RaftResponse::Failed(t!("it waits for `zoneward zone upgrade`")));
+            return Some(RaftResponse::Failed(t!("it is waiting for `zoneward zone upgrade`")));
         }
         if view.zone.is_some() || !is_old_history(request) {
             return None;

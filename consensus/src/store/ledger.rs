@@ -233,7 +233,7 @@ impl StoreLedger {
     /// Removes the end of the log, beginning with `from`.
     pub fn truncate(&mut self, from: LogId) -> Result<(), StoreError> {
         if self.head.applied.is_some_and(|applied| from.index <= applied.index) {
-            return Err(StoreError::Disorder(t!("the removal of entry {from}, which is applied")));
+            return Err(StoreError::Disorder(t!("the removal of entry {from}, which is already applied")));
         }
         let last = match from.index.checked_sub(1) {
             Some(index) => self.id_at(index)?,

@@ -91,7 +91,7 @@ impl Store {
             return Ok(());
         }
         let LoadedStore { head, mut state, .. } = tables::load(&ledger.db)?.unwrap_or_default();
-        let me = head.node.ok_or_else(|| StoreError::Damaged(t!("it belongs to no device")))?;
+        let me = head.node.ok_or_else(|| StoreError::Damaged(t!("it does not belong to any node")))?;
         let term = head.vote.map_or(0, |vote| vote.leader_id().term).max(term).saturating_add(1);
         let last = head.last;
         ledger.head = head;

@@ -200,6 +200,6 @@ fn with_id<K: FromStr + PartialEq, V: DeserializeOwned>(
     let record: Option<V> = read(key, value)?;
     match key.split_once('/').and_then(|(_, id)| id.parse::<K>().ok()) {
         Some(id) if record.as_ref().is_none_or(|record| id_of(record) == id) => Ok((id, record)),
-        _ => Err(t!("the record {key} holds another one")),
+        _ => Err(t!("the record {key} contains a different record")),
     }
 }

@@ -265,7 +265,7 @@ fn matches(begin: &Begin, meta: &SnapshotMeta, path: &Path) -> Result<(), StoreE
     if begin.applied == meta.last_log_id && begin.membership == meta.last_membership {
         return Ok(());
     }
-    Err(damaged(path, t!("it is of the moment {:?}, not of {:?}", begin.applied, meta.last_log_id)))
+    Err(damaged(path, t!("it is for log position {:?}, not {:?}", begin.applied, meta.last_log_id)))
 }
 
 /// Reads a snapshot and passes on each record's line. The records are known to be right only when this returns.
@@ -312,6 +312,6 @@ fn line(input: &mut impl BufRead, path: &Path) -> Result<Option<Vec<u8>>, StoreE
     match line.last() {
         None => Ok(None),
         Some(b'\n') => Ok(Some(line)),
-        Some(_) => Err(damaged(path, "its last line is cut")),
+        Some(_) => Err(damaged(path, "its last line is truncated")),
     }
 }

@@ -213,7 +213,7 @@ fn older(read: &ReadTransaction) -> StoreError {
     match schema {
         Some(n) if n < FIRST_SCHEMA => StoreError::Older(n),
         Some(n) => StoreError::Newer(n),
-        None => StoreError::Damaged(t!("its tables are of no known kind")),
+        None => StoreError::Damaged(t!("its tables have an unknown format")),
     }
 }
 
@@ -225,7 +225,7 @@ fn load_rows(read: &ReadTransaction, head: &StoreHeader) -> Result<State, StoreE
         loader.put(key, Some(value)).map_err(StoreError::Damaged)
     })?;
     if tally != head.rows {
-        return Err(StoreError::Damaged(t!("records are missing or old")));
+        return Err(StoreError::Damaged(t!("records are missing or outdated")));
     }
     let state = loader.finish().map_err(StoreError::Damaged)?;
     Ok(State { revision: head.revision(), next_seq: head.next_seq, last_time_ms: head.last_time_ms, ..state })
@@ -264,7 +264,7 @@ fn check_log(read: &ReadTransaction, head: &StoreHeader) -> Result<Membership, S
         }
     }
     if tally != head.log || last != head.last {
-        return Err(StoreError::Damaged(t!("entries of the log are missing or old")));
+        return Err(StoreError::Damaged(t!("log entries are missing or outdated")));
     }
     Ok(effective)
 }

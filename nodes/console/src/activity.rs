@@ -84,11 +84,11 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
     let busy = has_job || !(a.running.is_empty() && a.restoring.is_empty() && a.other_steps.is_empty());
     let first = match (a.running.len(), a.restoring.len()) {
         (0, 0) if has_job => say!(v, "A job is running"),
-        (0, 0) if busy => say!(v, "Copies are being looked after"),
+        (0, 0) if busy => say!(v, "Maintenance of the copies is running"),
         (0, 0) => say!(v, "Nothing is running"),
         (0, _) => say!(v, "Files are being restored"),
         (1, _) if a.running.iter().all(work::is_waiting) => say!(v, "A backup is waiting"),
-        (1, _) if a.running.iter().all(work::is_stalled) => say!(v, "A backup is not moving"),
+        (1, _) if a.running.iter().all(work::is_stalled) => say!(v, "A backup has stalled"),
         (1, _) => say!(v, "A backup is running"),
         (n, _) => say!(v, "{n} backups are running"),
     };
@@ -112,13 +112,13 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
         }
         section #days .days data-live { @if !a.past.is_empty() { (days::strip(v, &a.days, false)) } }
         section #past data-live {
-            h2 { (say!(v, "What happened")) }
+            h2 { (say!(v, "History")) }
             @if a.past.is_empty() {
-                p.hush { (say!(v, "Each backup, restore and repair gets a line here, for 400 days.")) }
+                p.hush { (say!(v, "Every backup, restore and repair is listed here for 400 days.")) }
             } @else {
                 table {
                     thead { tr {
-                        th scope="col" { (say!(v, "What")) }
+                        th scope="col" { (say!(v, "Event")) }
                         th.wide scope="col" { (say!(v, "Result")) }
                         th scope="col" { (say!(v, "When")) }
                     } }
@@ -139,26 +139,26 @@ fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
         @if let Some(s) = first("unreadable") {
             (say!(v, "A schedule cannot be read: ")) (english(v, s.why.clone().unwrap_or_default()))
         } @else if let Some(s) = first("waits") {
-            (say!(v, "The next backup was due {at}. It waits {why}.", at = when(s), why = waits_for(v, s)))
+            (say!(v, "The next backup was due {at}. It is waiting {why}.", at = when(s), why = waits_for(v, s)))
         } @else if first("begins").is_some() {
-            (say!(v, "The next backup begins now."))
+            (say!(v, "The next backup is about to start."))
         } @else if let Some(s) = first("next") {
-            (say!(v, "The next planned backup begins {at}.", at = when(s)))
+            (say!(v, "The next scheduled backup starts {at}.", at = when(s)))
         } @else {
-            (say!(v, "No backup is planned. ")) a href=(v.to("setup")) { (say!(v, "Set a time")) }
+            (say!(v, "No backup is scheduled. ")) a href=(v.to("setup")) { (say!(v, "Set a time")) }
         }
     }
 }
 
 fn waits_for(v: &Visit, s: &ScheduleView) -> String {
     match s.why.as_ref().map(Text::english).unwrap_or_default() {
-        "running" => say!(v, "for the one that is running"),
-        "maintenance" => say!(v, "for a rollback to end"),
-        "window" => say!(v, "for the hours in which it may run"),
+        "running" => say!(v, "for the current backup to finish"),
+        "maintenance" => say!(v, "for a rollback to finish"),
+        "window" => say!(v, "for its time window"),
         "sources" => say!(v, "for a folder to back up"),
         "pause" => say!(v, "for the end of the pause"),
-        "idle" => say!(v, "for the devices to be idle"),
-        _ => say!(v, "for a device that is on, reaches a target, and is neither on battery nor on a metered line"),
+        "idle" => say!(v, "for the nodes to be idle"),
+        _ => say!(v, "for a node that is online, can reach a target, and is not on battery or a metered connection"),
     }
 }
 
@@ -197,7 +197,7 @@ fn row(v: &Visit, line: &PastView) -> Markup {
                     say!(v, "{n} new or changed, {len}", n = n, len = bytes(*len))
                 }
                 (_, _, 0) => say!(v, "{n} could not be read", n = files(*unread)),
-                _ => say!(v, "{n} left out", n = v.many(*refused, "source", "sources")),
+                _ => say!(v, "{n} skipped", n = v.many(*refused, "source", "sources")),
             };
             let what =
                 html! { (say!(v, "Backup of ")) (work::names(v, sources.iter(), *others)) (on_devices(v, devices)) };
@@ -213,12 +213,12 @@ fn row(v: &Visit, line: &PastView) -> Markup {
         }
         ActivityEvent::Repair { target, target_name, copies } => {
             let what = named(say!(v, "Damage on @"), &[target_name]);
-            let note = say!(v, "{n} made again", n = v.many(*copies, "copy", "copies"));
+            let note = say!(v, "{n} recreated", n = v.many(*copies, "copy", "copies"));
             (what, html! { (note) }, state(StatusColor::Good, say!(v, "Repaired")), Some(format!("targets/{target}")))
         }
         ActivityEvent::Level { to, .. } => {
-            let what = html! { (say!(v, "Safety changed")) };
-            let result = state(StatusColor::of_level(*to), say!(v, "Level {to}"));
+            let what = html! { (say!(v, "Safety rating changed")) };
+            let result = state(StatusColor::of_level(*to), say!(v, "Rating {to}"));
             (what, html! { (v.shown(sentences::headline(Headline::Level(*to)))) }, result, None)
         }
         ActivityEvent::SignIn { browser } => {

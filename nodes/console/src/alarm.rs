@@ -61,9 +61,9 @@ fn page(v: &Visit, s: &AlarmedSource, search: &Search) -> Page {
     let waits = found.is_some_and(|found| found.reading.is_some());
     let (tone, first) = verdict(v, s, search);
     let second = html! { @match &s.alarm {
-        Some(alarm) => { (last_good(v, alarm)) (gap(v)) (say!(v, "The backup of {at} raised the alarm.", at = v.second(&alarm.since))) },
+        Some(alarm) => { (last_good(v, alarm)) (gap(v)) (say!(v, "The checkpoint from {at} raised the alarm.", at = v.second(&alarm.since))) },
         None if s.is_judged => (name(&s.name)),
-        None => (say!(v, "Ruined files are told from good ones only in folders.")),
+        None => (say!(v, "Encrypted or damaged files can be detected only in folder sources.")),
     } };
     let body = html! {
         (back(v, "", say!(v, "Overview")))
@@ -87,16 +87,16 @@ fn page(v: &Visit, s: &AlarmedSource, search: &Search) -> Page {
 fn verdict(v: &Visit, s: &AlarmedSource, search: &Search) -> (StatusColor, String) {
     match (search, &s.alarm) {
         (Some(Ok(found)), _) if found.reading.is_some() => {
-            (StatusColor::Plain, say!(v, "Looking for ruined files in @"))
+            (StatusColor::Plain, say!(v, "Scanning @ for encrypted or damaged files"))
         }
         (Some(Ok(found)), _) if found.ruined_count > 0 => {
             let files = v.many(found.ruined_count, "file in @ looks", "files in @ look");
-            (StatusColor::Bad, say!(v, "{files} ruined"))
+            (StatusColor::Bad, say!(v, "{files} encrypted or damaged"))
         }
         (Some(Ok(found)), _) if found.unjudged_count > 0 || found.more || !found.doubts.is_empty() => {
-            (StatusColor::Warn, say!(v, "Nothing was found to undo in @"))
+            (StatusColor::Warn, say!(v, "Found no damage to undo in @"))
         }
-        (Some(Ok(_)), _) => (StatusColor::Good, say!(v, "No file in @ looks ruined")),
+        (Some(Ok(_)), _) => (StatusColor::Good, say!(v, "No files in @ look encrypted or damaged")),
         (_, Some(alarm)) if alarm.cause == AlarmCause::Unrestored => (StatusColor::Warn, cause(v, alarm)),
         (_, Some(alarm)) => (StatusColor::Bad, cause(v, alarm)),
         (_, None) => (StatusColor::Plain, say!(v, "@ has no alarm")),
@@ -106,10 +106,10 @@ fn verdict(v: &Visit, s: &AlarmedSource, search: &Search) -> (StatusColor, Strin
 fn cause(v: &Visit, alarm: &AlarmView) -> String {
     match alarm.cause {
         AlarmCause::Ruined if alarm.answer == Some(AlarmVerdict::Undone) => {
-            say!(v, "@ had ruined files at this time")
+            say!(v, "@ had encrypted or damaged files at this time")
         }
         AlarmCause::Ruined => {
-            say!(v, "Files in @ look ruined, as by ransomware")
+            say!(v, "Files in @ look encrypted or damaged, possibly by ransomware")
         }
         AlarmCause::Changed => say!(v, "Most of @ changed at once"),
         AlarmCause::Unrestored => say!(v, "@ may be an older copy"),
@@ -118,9 +118,9 @@ fn cause(v: &Visit, alarm: &AlarmView) -> String {
 
 fn last_good(v: &Visit, alarm: &AlarmView) -> String {
     match (&alarm.last_good, alarm.checkpoint) {
-        (Some(good), _) => say!(v, "The last good time is {at}.", at = v.second(&good.at)),
-        (None, Some(_)) => say!(v, "The last good backup was deleted."),
-        (None, None) => say!(v, "That happened after the last backup."),
+        (Some(good), _) => say!(v, "The last known good state is from {at}.", at = v.second(&good.at)),
+        (None, Some(_)) => say!(v, "The last good checkpoint was deleted."),
+        (None, None) => say!(v, "This happened after the last backup."),
     }
 }
 
@@ -129,7 +129,7 @@ fn whole(v: &Visit, s: &AlarmedSource, is_second: bool) -> Markup {
     let Some(alarm) = &s.alarm else { return html! {} };
     let Some(good) = &alarm.last_good else {
         return html! { @if v.is_owner() { div.card {
-            p { (say!(v, "A target server or a locked bucket may still keep the deleted backups:")) }
+            p { (say!(v, "A target server or a locked bucket may still have the deleted checkpoints:")) }
             (command(v, "zoneward recover --kept"))
         } } };
     };
@@ -138,17 +138,17 @@ fn whole(v: &Visit, s: &AlarmedSource, is_second: bool) -> Markup {
     let open = if is_loaded { addresses::load(&s.id, &good.on) } else { format!("{files}&on={}", encoded(&good.on)) };
     html! {
         div.card {
-            h2 { @if is_second { (say!(v, "Or go back as a whole")) } @else { (say!(v, "If it was not you")) } }
+            h2 { @if is_second { (say!(v, "Or roll back everything")) } @else { (say!(v, "If it was not you")) } }
             p {
-                @if is_second { (say!(v, "Not every kind of ruin can be seen. ")) }
-                (named(say!(v, "The last good backup has all of @ as it was then, without later work."), &[&s.name]))
+                @if is_second { (say!(v, "Some kinds of damage cannot be detected. ")) }
+                (named(say!(v, "The last good checkpoint contains all of @ as it was then, without later changes."), &[&s.name]))
             }
             div.row {
-                a.button.quiet[is_second] href=(v.to(open)) { (say!(v, "Open the last good backup")) }
+                a.button.quiet[is_second] href=(v.to(open)) { (say!(v, "Open the last good checkpoint")) }
                 @if s.put_back_on.is_some() {
                     a.button.quiet href=(v.to(addresses::new_restore(&good.on, &s.name))) { (say!(v, "Restore the whole folder")) }
                 }
-                @if !is_second && !s.is_database { a.button.quiet href=(v.to(files + "&deleted")) { (say!(v, "See it as it is now")) } }
+                @if !is_second && !s.is_database { a.button.quiet href=(v.to(files + "&deleted")) { (say!(v, "View the current files")) } }
             }
             @if v.is_owner() { @if let Some(rollback) = &s.rollback_command {
                 details open[!is_second && !is_loaded && s.put_back_on.is_none()] { summary.hush { (say!(v, "In a terminal")) } (command(v, rollback)) }
@@ -164,12 +164,14 @@ fn own_doing(v: &Visit, s: &AlarmedSource) -> Markup {
     }
     html! { div.card {
         @if !v.is_owner() {
-            p { (say!(v, "Tell the person who set up the backups. Only they can undo it, or end the alarm.")) }
+            p { (say!(v, "Contact the person who set up the backups. Only they can undo the damage or clear the alarm.")) }
         } @else if s.is_open {
-            p { (say!(v, "Did you do this yourself, or is all in order again? Then end the alarm. Your files stay as they are, and the earlier backups do not go at once.")) }
+            p { (say!(v, "If you made these changes yourself, or the problem is fixed, clear the alarm. Your files \
+                 are not changed, and earlier checkpoints are not deleted immediately.")) }
             (parts::post(v, &address(&s.id), say!(v, "That was me"), true, &[("checkpoint", &s.newest_seq.to_string())]))
         } @else {
-            p { (say!(v, "Somebody has answered “That was me”. An intruder could do so too, so the warnings stay for 30 days. This command ends them with the passphrase:")) }
+            p { (say!(v, "Someone answered “That was me”. An intruder could do that too, so the warnings remain for \
+                 30 days. To clear them now, run this command and enter the passphrase:")) }
             (command(v, t!("zoneward undo {} --that-was-me", typed(&s.name))))
         }
     } }
@@ -177,12 +179,12 @@ fn own_doing(v: &Visit, s: &AlarmedSource) -> Markup {
 
 /// The way to the first page of a source's corrupted files, whatever its alarm says.
 pub fn search_button(v: &Visit, source: &str) -> Markup {
-    html! { a.button.quiet href=(v.to(address(source) + "?after=0")) { (say!(v, "Look for ruined files")) } }
+    html! { a.button.quiet href=(v.to(address(source) + "?after=0")) { (say!(v, "Scan for damaged files")) } }
 }
 
 /// The words of the link to an alarm's page.
 pub fn label(v: &Visit, is_of_corruption: bool) -> String {
-    if is_of_corruption { say!(v, "See the ruined files") } else { say!(v, "See what happened") }
+    if is_of_corruption { say!(v, "View affected files") } else { say!(v, "See what happened") }
 }
 
 /// An alarm in two sentences.
@@ -196,7 +198,7 @@ pub fn notices(v: &Visit, all: &[AlarmView]) -> Markup {
         // The source is repaired, so its page has no files.
         (Some(AlarmVerdict::Undone), Some(good)) => (
             format!("files?at={}&on={}", encoded(&alarm.name), encoded(&good.on)),
-            say!(v, "Open the last good backup"),
+            say!(v, "Open the last good checkpoint"),
         ),
         _ => (address(&alarm.source), label(v, alarm.cause == AlarmCause::Ruined)),
     };

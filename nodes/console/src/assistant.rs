@@ -88,19 +88,19 @@ fn warnings(v: &Visit, all: &[Text]) -> Markup {
 
 fn missing(v: &Visit) -> (String, String, Markup) {
     (
-        say!(v, "Not everything is back yet on @"),
-        say!(v, "A computer was lost. A list shows what is still missing."),
+        say!(v, "Some items are not yet restored on @"),
+        say!(v, "A computer was lost. Review the list of what is still missing."),
         button(v, "rest", say!(v, "See what is missing")),
     )
 }
 
 /// The field that opens the owner's keys.
 fn secret(v: &Visit, c: &Computer, retry: &FormRetry) -> Markup {
-    let fault = retry.fault(v, "secret", say!(v, "This does not open the backups."));
+    let fault = retry.fault(v, "secret", say!(v, "This does not unlock the backups."));
     if !c.has_passphrase {
-        return Field::new("secret", say!(v, "The 24 words")).fault(fault).lines("");
+        return Field::new("secret", say!(v, "The 24 recovery words")).fault(fault).lines("");
     }
-    let hint = say!(v, "The 24 words of the recovery kit work too.");
+    let hint = say!(v, "You can also enter the 24 recovery words from the recovery kit.");
     Field::new("secret", say!(v, "Passphrase")).hint(hint).fault(fault).input("password", "")
 }
 
@@ -108,11 +108,11 @@ fn secret(v: &Visit, c: &Computer, retry: &FormRetry) -> Markup {
 pub fn welcome(v: &Visit) -> Page {
     let title = say!(v, "Welcome to Zoneward");
     let body = html! {
-        (heading(&title, say!(v, "It backs up the computers of your household, and only you can read the backups.")))
+        (heading(&title, say!(v, "Zoneward backs up the computers in your household. Only you can read the backups.")))
         ul.choices {
-            (choice(&v.to("disk"), say!(v, "This is my first computer"), say!(v, "Begin on the one that is on most, and has the backup disk")))
-            (choice(&v.to("join"), say!(v, "Another one has Zoneward already"), say!(v, "Add this computer to it")))
-            (choice(&v.to("loss"), say!(v, "I have lost all my computers"), say!(v, "Get the files back with the printed recovery kit")))
+            (choice(&v.to("disk"), say!(v, "This is my first computer"), say!(v, "Start with the computer that is on most often and has the backup disk")))
+            (choice(&v.to("join"), say!(v, "Another computer already has Zoneward"), say!(v, "Add this computer to its zone")))
+            (choice(&v.to("loss"), say!(v, "I have lost all my computers"), say!(v, "Recover your files with the printed recovery kit")))
         }
     };
     page(title, body)
@@ -125,7 +125,7 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[Text]) -> Page {
         Computer { runs: false, .. } => (
             StatusColor::Bad,
             say!(v, "Zoneward is not running on @"),
-            say!(v, "No backup starts by itself. This command says why:"),
+            say!(v, "Automatic backups are not running. Run this command to see why:"),
             html! {},
         ),
         Computer { misses: true, .. } => {
@@ -135,41 +135,41 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[Text]) -> Page {
         Computer { has_kit: true, .. } => (
             StatusColor::Warn,
             say!(v, "The recovery kit is still on @"),
-            say!(v, "If all computers are lost, only the printed kit opens the backups."),
-            button(v, "kit", say!(v, "Print it")),
+            say!(v, "If you lose all your computers, only the printed kit can unlock the backups."),
+            button(v, "kit", say!(v, "Print the kit")),
         ),
         Computer { folders, .. } if folders.is_empty() => (
             StatusColor::Warn,
             say!(v, "Nothing on @ is backed up yet"),
-            say!(v, "Choose the folders that you would miss."),
+            say!(v, "Choose the folders that you want to back up."),
             button(v, "folders", say!(v, "Choose folders")),
         ),
         Computer { has_target: false, .. } => (
             StatusColor::Warn,
-            say!(v, "The backups of @ need a place"),
-            say!(v, "A USB disk, a NAS, or online storage."),
-            button(v, &console("targets/new"), say!(v, "Choose a place")),
+            say!(v, "@ has no backup target yet"),
+            say!(v, "Store backups on a USB disk, a NAS, or online storage."),
+            button(v, &console("targets/new"), say!(v, "Choose a target")),
         ),
         Computer { is_kit_outdated: true, .. } => (
             StatusColor::Warn,
-            say!(v, "The printed kit does not say where the backups of @ are"),
-            say!(v, "After a fire you need each place and its login. Print the kit again."),
-            button(v, "kit", say!(v, "Print it")),
+            say!(v, "The printed kit does not list the current backup targets of @"),
+            say!(v, "For disaster recovery you need the address and credentials of each target. Print the kit again."),
+            button(v, "kit", say!(v, "Print the kit")),
         ),
         Computer { is_nobody_told: true, .. } => (
             StatusColor::Warn,
-            say!(v, "@ is set up, except for warnings"),
-            say!(v, "Nobody is warned if its backups fail."),
-            button(v, &console("notices"), say!(v, "Set up warnings")),
+            say!(v, "@ is set up, except for alerts"),
+            say!(v, "No one is notified if its backups fail."),
+            button(v, &console("notices"), say!(v, "Set up alerts")),
         ),
         _ => (
             StatusColor::Good,
             say!(v, "@ is set up"),
-            say!(v, "Zoneward shows how the backups are doing, and gets files back."),
+            say!(v, "Open Zoneward to check the backup status and restore files."),
             button(v, &console(""), say!(v, "Open Zoneward")),
         ),
     };
-    let others = html! { @if c.others.is_empty() { (say!(v, "It uses the same backup disk")) } @else { (say!(v, "Already here: ")) (name(c.others.join(", "))) } };
+    let others = html! { @if c.others.is_empty() { (say!(v, "It uses the same backup disk")) } @else { (say!(v, "Already added: ")) (name(c.others.join(", "))) } };
     let body = html! {
         (hero(tone, if tone == StatusColor::Good { Icon::Tick } else { tone.icon() }, named(first, &[&c.name]), second, action))
         @if !c.runs { (command(v, "zoneward doctor")) }
@@ -177,19 +177,19 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[Text]) -> Page {
         ul.choices {
             @if c.misses && !c.runs { @let (first, ..) = missing(v); (choice(&v.to("rest"), say!(v, "See what is missing"), named(first, &[&c.name]))) }
             @if c.runs {
-                @if tone != StatusColor::Good { (choice(&v.to(console("")), say!(v, "Open Zoneward"), say!(v, "See how the backups are doing"))) }
+                @if tone != StatusColor::Good { (choice(&v.to(console("")), say!(v, "Open Zoneward"), say!(v, "View the backup status"))) }
                 (choice(&v.to("invite"), say!(v, "Add a computer"), others))
                 (choice(&v.to(console("people/new")), say!(v, "Add a person"), say!(v, "They see only their own files")))
-                (choice(&v.to(console("phones")), say!(v, "Let a phone in"), say!(v, "With a QR code")))
-                (choice(&v.to(console("notices")), say!(v, "Be warned of trouble"), say!(v, "By mail or on your phone")))
+                (choice(&v.to(console("phones")), say!(v, "Connect a phone"), say!(v, "Sign in with a QR code")))
+                (choice(&v.to(console("notices")), say!(v, "Get alerts about problems"), say!(v, "By email or push notification")))
             }
             (choice(&v.to("folders"), say!(v, "Folders"), say!(v, "What this computer backs up")))
-            (choice(&v.to("kit"), say!(v, "The recovery kit"), say!(v, "Test the paper, or print it again")))
-            (choice(&v.to("passphrase"), say!(v, "The passphrase"), say!(v, "Choose a new one, also if you forgot it")))
+            (choice(&v.to("kit"), say!(v, "The recovery kit"), say!(v, "Verify your printed kit, or print it again")))
+            (choice(&v.to("passphrase"), say!(v, "The passphrase"), say!(v, "Change it, even if you forgot the old one")))
         }
         div.row {
             (parts::post(v, "close", say!(v, "Close the assistant"), true, &[]))
-            span.hush { (say!(v, "It also closes after 30 minutes without use.")) }
+            span.hush { (say!(v, "It also closes after 30 minutes of inactivity.")) }
         }
     };
     page(say!(v, "Assistant"), body)
@@ -197,14 +197,14 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[Text]) -> Page {
 
 pub fn closed(v: &Visit) -> Page {
     let title = say!(v, "The assistant is closed");
-    page(&title, heading(&title, say!(v, "Backups go on without it. You may close this page.")))
+    page(&title, heading(&title, say!(v, "Backups continue in the background. You can close this page.")))
 }
 
 fn stranger(v: &Visit) -> Page {
-    let title = say!(v, "This page is not yours");
+    let title = say!(v, "You do not have access to this page");
     let second = say!(
         v,
-        "Only the person who started the assistant can use it. Open “Zoneward Assistant” from the menu of programs."
+        "Only the person who started the assistant can use it. Open “Zoneward Assistant” from the applications menu."
     );
     page(&title, heading(&title, second)).status(actix_web::http::StatusCode::FORBIDDEN)
 }

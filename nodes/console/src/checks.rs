@@ -38,7 +38,7 @@ pub async fn act(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
         "quick" => check_jobs::begin(&api, CheckDepth::Part(SAMPLE))?,
         "all" => check_jobs::begin(&api, CheckDepth::Everything)?,
         "stop" => check_jobs::stop(&api),
-        _ => return Err(Problem::value("/do", "choose one of those that the page offers")),
+        _ => return Err(Problem::value("/do", "choose one of the options on the page")),
     }
     Ok(v.redirect("checks"))
 }
@@ -46,7 +46,7 @@ pub async fn act(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 #[post("/checks/audits")]
 pub async fn set_audits(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     let seconds = |field: &str| {
-        fields.text(field).parse().map_err(|_| Problem::value(field, "choose one of those that the page offers"))
+        fields.text(field).parse().map_err(|_| Problem::value(field, "choose one of the options on the page"))
     };
     let saved = async {
         let every_s = seconds("every_seconds")?;
@@ -76,44 +76,47 @@ fn page(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Page {
                 (parts::running(v, "running", html! { (say!(v, "Reading the backups")) }, &progress, button("stop", say!(v, "Stop"), true)))
             } @else {
                 @if let Some(verdict) = c.last.as_ref().and_then(|last| last.verdict.as_ref()) { (details(v, verdict)) }
-                div.row { (button("quick", say!(v, "Check now"), false)) (button("all", say!(v, "Read everything"), true)) }
-                p.hush { (say!(v, "A check finds every piece, and reads a hundredth of the data. Reading everything takes as long as a whole restore, and online storage may charge for it.")) }
+                div.row { (button("quick", say!(v, "Check now"), false)) (button("all", say!(v, "Read all data"), true)) }
+                p.hush { (say!(v, "A check confirms that all data is present and reads 1% of it. Reading all data \
+                     takes as long as a full restore, and online storage providers may charge for it.")) }
             }
         }
         section #drills data-live { @if !c.drills.is_empty() {
-            h2 { (say!(v, "Drills")) a href=(v.to("schedule?new=drills")) { (say!(v, "Plan drills")) } }
-            p.hush { (say!(v, "A drill starts a private copy of a database or a machine from its newest backup, and tests it.")) }
+            h2 { (say!(v, "Drills")) a href=(v.to("schedule?new=drills")) { (say!(v, "Schedule drills")) } }
+            p.hush { (say!(v, "A drill starts a test instance of a database or virtual machine from its newest \
+                 checkpoint, and checks that it works.")) }
             @for source in &c.drills { (drill(v, source)) }
         } }
-        section #audits { h2 { (say!(v, "Checks that run by themselves")) } (audits(v, c, retry)) }
+        section #audits { h2 { (say!(v, "Automatic checks")) } (audits(v, c, retry)) }
     };
     retry.finish(Page::new(MenuEntry::Setup, say!(v, "Checks"), body).busy(running.is_some()))
 }
 
 fn top(v: &Visit, last: Option<&CheckJob>) -> Markup {
     let Some(last) = last else {
-        let second = say!(v, "Zoneward checks them by itself, and repairs what it can. You can also check now.");
-        return hero(StatusColor::Plain, Icon::Shield, say!(v, "Can the backups be read?"), second, html! {});
+        let second =
+            say!(v, "Zoneward checks them automatically and repairs what it can. You can also run a check now.");
+        return hero(StatusColor::Plain, Icon::Shield, say!(v, "Verify your backups"), second, html! {});
     };
     let (tone, first) = match &last.verdict {
-        None => (StatusColor::Plain, say!(v, "The backups are being checked")),
+        None => (StatusColor::Plain, say!(v, "Checking the backups")),
         Some(CheckJobVerdict::Checked(found)) if found.has_damage => {
             (StatusColor::Bad, say!(v, "The check found damage"))
         }
         Some(CheckJobVerdict::Checked(found)) if found.count > 0 => {
-            (StatusColor::Warn, say!(v, "The check left something open"))
+            (StatusColor::Warn, say!(v, "The check found unresolved issues"))
         }
         Some(CheckJobVerdict::Checked(_)) => (StatusColor::Good, say!(v, "The check found no damage")),
-        Some(CheckJobVerdict::Stopped) => (StatusColor::Plain, say!(v, "It was stopped before its end")),
-        Some(CheckJobVerdict::Failed(_)) => (StatusColor::Bad, say!(v, "It could not be carried out")),
+        Some(CheckJobVerdict::Stopped) => (StatusColor::Plain, say!(v, "The check was stopped before it finished")),
+        Some(CheckJobVerdict::Failed(_)) => (StatusColor::Bad, say!(v, "The check could not be run")),
     };
     let at = v.when(&last.started_ms);
     let second = match &last.verdict {
-        None => say!(v, "It began {at}. You may close this page."),
+        None => say!(v, "Started {at}. You can close this page."),
         Some(CheckJobVerdict::Checked(found)) => {
-            say!(v, "It began {at}, and read {n}.", n = bytes(found.bytes_read))
+            say!(v, "Started {at}. Read {n}.", n = bytes(found.bytes_read))
         }
-        Some(_) => say!(v, "It began {at}."),
+        Some(_) => say!(v, "Started {at}."),
     };
     hero(tone, tone.icon(), first, second, html! {})
 }
@@ -137,12 +140,12 @@ fn findings(v: &Visit, found: &CheckJobFindings) -> Markup {
             @for (target, what) in &found.named { p { @if let Some(target) = target { strong { (name(target)) } (say!(v, ": ")) } (english_sentence(v, what)) } }
             (more(found.count, found.named.len()))
             @for (path, has_other) in &found.files { p { (named(match has_other {
-                true => say!(v, "@ is affected. Another copy holds it whole."),
+                true => say!(v, "@ is affected, but another copy is intact."),
                 false => say!(v, "@ is affected, and has no other copy."),
             }, &[path])) } }
             (more(found.files_count, found.files.len()))
-            @if let Some(why) = &found.unrecorded { p { (say!(v, "The result could not be recorded, so check again later. ")) (english_sentence(v, why)) } }
-            @else if found.has_damage { p { a href=(v.to("recovery#repairs")) { (say!(v, "See the repairs")) } } }
+            @if let Some(why) = &found.unrecorded { p { (say!(v, "The result could not be saved. Run the check again later. ")) (english_sentence(v, why)) } }
+            @else if found.has_damage { p { a href=(v.to("recovery#repairs")) { (say!(v, "View repairs")) } } }
         },
     )
 }
@@ -155,13 +158,13 @@ fn drill(v: &Visit, s: &DrillableSource) -> Markup {
                 p { @match &s.last {
                     Some(last) if last.passed => (state(StatusColor::Good, say!(v, "Passed {at}", at = v.when(&last.time)))),
                     Some(last) => (state(StatusColor::Bad, say!(v, "Failed {at}", at = v.when(&last.time)))),
-                    None if s.is_stored => (state(StatusColor::Plain, say!(v, "Stored, not yet proven"))),
+                    None if s.is_stored => (state(StatusColor::Plain, say!(v, "Stored, not yet verified"))),
                     None => (state(StatusColor::Plain, say!(v, "No drill yet"))),
                 } }
             }
-            @if !s.is_here { p.hush { (say!(v, "The console of its computer can drill it.")) } }
+            @if !s.is_here { p.hush { (say!(v, "To run a drill, open the console on this source's node.")) } }
             @else if s.is_stored {
-                (parts::post(v, &addresses::new_job(&s.id), html! { (say!(v, "Drill now")) span.unseen { " " (name(&s.name)) } }, true, &[("action", "drill")]))
+                (parts::post(v, &addresses::new_job(&s.id), html! { (say!(v, "Run a drill now")) span.unseen { " " (name(&s.name)) } }, true, &[("action", "drill")]))
             }
         }
     }
@@ -177,14 +180,15 @@ fn audits(v: &Visit, c: &ChecksView, retry: &FormRetry) -> Markup {
         let options = days.iter().map(|days| ((days * DAY_S).to_string(), every(days * DAY_S))).collect();
         field.select(&with_stored(options, &set.to_string(), every(set)), &retry.value(name, set))
     };
-    let fault = retry.plain_fault("every_seconds", say!(v, "Samples must come at least as often as whole readings."));
+    let fault = retry.plain_fault("every_seconds", say!(v, "Samples must be read at least as often as all data."));
     html! {
         form.card method="post" action=(v.to("checks/audits")) {
             (retry.seen(&c.seen))
             (select(Field::new("every_seconds", say!(v, "Read samples")).fault(fault), "every_seconds", &[1, 7, 30], c.audits.every_s))
-            (select(Field::new("read", say!(v, "Read everything on disks and servers")), "read", &[7, 30, 180, 0], c.audits.read_s))
-            (select(Field::new("paid", say!(v, "Read everything in S3 buckets")), "paid", &[30, 180, 365, 0], c.audits.paid_read_s))
-            p { (say!(v, "The budget of a distant target stretches the times that you have not changed. The target's page shows the real ones.")) }
+            (select(Field::new("read", say!(v, "Read all data on disks and servers")), "read", &[7, 30, 180, 0], c.audits.read_s))
+            (select(Field::new("paid", say!(v, "Read all data in S3 buckets")), "paid", &[30, 180, 365, 0], c.audits.paid_read_s))
+            p { (say!(v, "A remote target's audit budget can lengthen the intervals that you have not changed. The \
+                 target's page shows the actual intervals.")) }
             (retry::save(v))
         }
     }

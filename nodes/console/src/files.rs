@@ -127,7 +127,7 @@ pub fn parted(path: &str) -> (&str, &str) {
 fn manner(v: &Visit, own: &SignedIn, fields: &Fields) -> Result<BrowseOptions, Problem> {
     let end_of = |day: String| day.parse::<jiff::civil::Date>()?.tomorrow()?.to_zoned(v.time_zone.clone());
     let end =
-        exact(fields, "day").map(end_of).transpose().map_err(|_| Problem::value("day", "a date as in 2026-12-18"))?;
+        exact(fields, "day").map(end_of).transpose().map_err(|_| Problem::value("day", "a date such as 2026-12-18"))?;
     let before_ms = end.map(|end| end.timestamp().as_millisecond().max(0).unsigned_abs());
     Ok(BrowseOptions {
         share: own.share(),
@@ -204,7 +204,7 @@ fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
     };
     let list = match (&f.on, f.reading) {
         (None, _) if f.backing_up && v.is_owner() => {
-            html! { p { a.button.quiet href=(v.to("activity")) { (say!(v, "Follow the backup")) } } }
+            html! { p { a.button.quiet href=(v.to("activity")) { (say!(v, "View backup progress")) } } }
         }
         (None, _) => html! { p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Overview")) } } },
         (_, Some(reading)) => being_read(v, reading),
@@ -212,7 +212,7 @@ fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
             let above = html! {
                 (super::alarm::notices(v, &f.alarms))
                 @if v.is_owner() { @if let Some(id) = &f.database {
-                    p { a.button href=(v.to(format!("sources/{id}/load"))) { (say!(v, "Bring back a table or a database")) } }
+                    p { a.button href=(v.to(format!("sources/{id}/load"))) { (say!(v, "Restore a table or database")) } }
                 } }
                 div.row.views { (moments(v, a, f)) (grid::other_view(v, a, f)) }
                 (continuous(v, a, f)) (closed(v, a, f, on.seq))
@@ -231,8 +231,8 @@ fn page(v: &Visit, a: &FilesQuery, f: &FilesView) -> Page {
 
 /// A search that is too long, or whose pattern has a mistake. The field keeps the text.
 fn unsearchable(v: &Visit, a: &FilesQuery, problem: &Problem) -> Page {
-    let first = say!(v, "This cannot be searched for");
-    let second = say!(v, "Type words of a name, or a pattern such as ");
+    let first = say!(v, "This search is not valid");
+    let second = say!(v, "Enter words from the file name, or a pattern such as ");
     let body = html! {
         (crate::widgets::parts::back(v, "files", say!(v, "All files")))
         (crate::widgets::parts::heading(&first, html! { (second) (name("*.jpg")) }))
@@ -246,7 +246,7 @@ fn heading(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let Some(on) = &f.on else {
         return html! {
             h1 { @if f.backing_up { (say!(v, "The first backup is running")) } @else { (say!(v, "Nothing is backed up yet")) } }
-            p { (say!(v, "Your files appear here as soon as a backup is stored.")) }
+            p { (say!(v, "Your files appear here as soon as a backup finishes.")) }
         };
     };
     let when = v.when(&on.started);
@@ -256,7 +256,7 @@ fn heading(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
             ("", "/") => (say!(v, "Your files")),
             ("", at) => (name(parted(at).1)),
             (q, _) => {
-                @if f.reading.is_some() { (say!(v, "Looking for “")) }
+                @if f.reading.is_some() { (say!(v, "Searching for “")) }
                 @else if f.more { (say!(v, "More than {hits} names match “")) }
                 @else if hits == 0 { (say!(v, "No name matches “")) }
                 @else { (v.many(hits, "name matches", "names match")) (say!(v, " “")) }
@@ -265,16 +265,17 @@ fn heading(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
         } }
         p { @match (a.deleted, f.later.is_none()) {
             _ if f.taken.iter().any(|taken| taken.moment) || (a.time.is_some() && f.reading.is_some()) => {
-                (say!(v, "At the moment of {time}.", time = v.second(a.time.as_ref().unwrap_or(&on.started))))
-                @if f.taken.iter().any(|taken| !taken.moment) { (say!(v, " Sources that are not continuous show their last backup before it.")) }
+                (say!(v, "Showing the recovery point from {time}.", time = v.second(a.time.as_ref().unwrap_or(&on.started))))
+                @if f.taken.iter().any(|taken| !taken.moment) { (say!(v, " Sources that are not continuous show their last checkpoint before that time.")) }
             },
-            _ if a.only_deleted => (say!(v, "Only the files that were deleted from this folder.")),
-            (true, _) if a.moments => (say!(v, "As last saved, with deleted files from all backups and from the moments between them.")),
-            _ if a.moments => (say!(v, "As last saved: the newest backup, made {when}, and the changes that were recorded since.")),
-            _ if f.too_early => (say!(v, "No backup is that old. This is the oldest one, made {when}.")),
-            (true, _) => (say!(v, "In the backup of {when}, with deleted files from all earlier backups.")),
-            (false, true) => (say!(v, "In the newest backup, made {when}.")),
-            (false, false) => (say!(v, "In the backup of {when}. There are newer ones.")),
+            _ if a.only_deleted => (say!(v, "Showing only files that were deleted from this folder.")),
+            (true, _) if a.moments => (say!(v, "Showing the latest saved state, plus deleted files from all checkpoints and recovery points.")),
+            _ if a.moments => (say!(v, "Showing the latest saved state: the newest checkpoint, created {when}, plus \
+                 the changes recorded since.")),
+            _ if f.too_early => (say!(v, "No checkpoint is that old. Showing the oldest one, created {when}.")),
+            (true, _) => (say!(v, "Showing the checkpoint from {when}, plus deleted files from all earlier checkpoints.")),
+            (false, true) => (say!(v, "Showing the newest checkpoint, created {when}.")),
+            (false, false) => (say!(v, "Showing the checkpoint from {when}. There are newer ones.")),
         } }
     }
 }
@@ -283,7 +284,7 @@ fn crumbs(v: &Visit, a: &FilesQuery) -> Markup {
     let above = std::iter::successors(Some(parted(&a.at).0), |at| Some(parted(at).0)).take_while(|at| *at != "/");
     let above: Vec<&str> = above.take(CRUMBS_MAX + 1).collect();
     html! {
-        nav.back.crumbs aria-label=(say!(v, "Folders above")) {
+        nav.back.crumbs aria-label=(say!(v, "Parent folders")) {
             a href=(v.to(a.folder("/").address())) { (say!(v, "All files")) }
             @if above.len() > CRUMBS_MAX { span { "…" } }
             @for at in above.iter().take(CRUMBS_MAX).rev() { a href=(v.to(a.folder(at).address())) { (name(parted(at).1)) } }
@@ -292,12 +293,12 @@ fn crumbs(v: &Visit, a: &FilesQuery) -> Markup {
 }
 
 fn search_field(v: &Visit, a: &FilesQuery) -> Markup {
-    let label = say!(v, "Find a file by its name");
+    let label = say!(v, "Search by file name");
     html! {
         form.find role="search" action=(v.to("files")) {
             input type="search" name="q" value=(a.q) aria-label=(label) placeholder=(label) maxlength="80" autocapitalize="none" spellcheck="false";
             @if let Some(on) = a.chosen() { input type="hidden" name="on" value=(on); }
-            button.quiet { (say!(v, "Find")) }
+            button.quiet { (say!(v, "Search")) }
         }
     }
 }
@@ -325,12 +326,12 @@ fn moments(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
                     @if a.q.is_empty() { input type="hidden" name="at" value=(a.at); } @else { input type="hidden" name="q" value=(a.q); }
                     @if a.deleted { input type="hidden" name="deleted"; }
                     input.small type="date" name="day" value=[day] required aria-label=(say!(v, "Day"));
-                    button.quiet.small { (say!(v, "Go to this day")) }
+                    button.quiet.small { (say!(v, "Go to date")) }
                 }
                 @if may_toggle && !a.is_in_image() { div.row {
                     @let is_folder = a.q.is_empty() && a.at != "/";
                     @if is_folder && a.deleted && !a.only_deleted { (link(FilesQuery { deleted: true, only_deleted: true, ..a.clone() }, say!(v, "Only deleted files"))) }
-                    @if a.only_deleted { (link(FilesQuery { only_deleted: false, ..a.clone() }, say!(v, "Show the others too"))) }
+                    @if a.only_deleted { (link(FilesQuery { only_deleted: false, ..a.clone() }, say!(v, "Show other files too"))) }
                     // Among hundreds of tiles, nobody finds the deleted ones.
                     @else { (link(FilesQuery { deleted: !a.deleted, only_deleted: is_folder && !f.items.is_empty() && grid::is_wanted(a, f), ..a.clone() }, toggle)) }
                 } }
@@ -345,8 +346,8 @@ fn continuous(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     html! {
         @for (id, source) in f.continuous.iter().take(CRUMBS_MAX) {
             p {
-                (name(source)) (say!(v, " is also recorded between backups. "))
-                a href=(v.to(addresses::moments(id) + &time)) { (say!(v, "Choose a moment")) }
+                (name(source)) (say!(v, " also has recovery points between checkpoints. "))
+                a href=(v.to(addresses::moments(id) + &time)) { (say!(v, "Choose a recovery point")) }
             }
         }
         (moment_warnings(v, &f.taken, &f.doubts))
@@ -357,8 +358,8 @@ fn closed(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64) -> Markup {
     html! {
         @if !f.owner_only.is_empty() && a.q.is_empty() {
             @let first = match f.items.is_empty() {
-                true => say!(v, "Only the owner’s key opens these names"),
-                false => say!(v, "Only the owner’s key opens these files"),
+                true => say!(v, "The owner’s key is required to view these file names"),
+                false => say!(v, "The owner’s key is required to open these files"),
             };
             (owner_only(v, first, restore_command(v, seq, &a.at)))
         } @else if !f.owner_only.is_empty() {
@@ -382,7 +383,8 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, command: Markup) -> Marku
         StatusColor::Warn,
         html! {
             p { strong { (first) } }
-            p { (say!(v, "The source is write-only, and the passphrase never goes through a browser. Type this on a device of the zone:")) }
+            p { (say!(v, "This source is write-only, so it needs the passphrase, which is never sent through a \
+                 browser. Run this on any node of the zone:")) }
             (command)
         },
     )
@@ -391,10 +393,10 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, command: Markup) -> Marku
 pub fn being_read(v: &Visit, reading: FileJobPending) -> Markup {
     html! {
         div.running {
-            span #reading { (say!(v, "The list of files is being read")) }
+            span #reading { (say!(v, "Loading the file list")) }
             span.number { @if let Some(percent) = reading.percent { (percent) " %" } }
             progress max="100" value=[reading.percent] aria-labelledby="reading" {}
-            span.hush { (say!(v, "Only the first look takes this long. This page updates by itself.")) }
+            span.hush { (say!(v, "This is slow only the first time. This page updates automatically.")) }
             div {}
         }
     }

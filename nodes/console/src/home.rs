@@ -72,7 +72,7 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
     let title = v.shown(sentences::headline(o.headline));
     let second = html! {
         (reason(v, o)) (gap(v))
-        a.nowrap href=(v.to("safety")) { (say!(v, "Risk level {level} of 7")) }
+        a.nowrap href=(v.to("safety")) { (say!(v, "Safety rating {level} of 7 (1 is best)")) }
     };
     let body = html! {
         (verdict(v, o.headline, second, action(v, o)))
@@ -97,10 +97,10 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
 fn search(v: &Visit) -> Markup {
     html! {
         form.find role="search" action=(v.to("files")) {
-            input name="q" type="search" required aria-label=(say!(v, "Find a file in all backups"))
-                placeholder=(say!(v, "Find a file, deleted ones too"));
+            input name="q" type="search" required aria-label=(say!(v, "Search all checkpoints for a file"))
+                placeholder=(say!(v, "Search files, including deleted ones"));
             input type="hidden" name="deleted" value="1";
-            button { (say!(v, "Find")) }
+            button { (say!(v, "Search")) }
         }
     }
 }
@@ -109,8 +109,8 @@ fn search(v: &Visit) -> Markup {
 /// alarms.
 fn family_page(v: &Visit, o: &OverviewView) -> Page {
     let second = match o.headline {
-        Headline::Level(..=2) => say!(v, "There is nothing for you to do."),
-        _ => say!(v, "Tell the person who set up the backups."),
+        Headline::Level(..=2) => say!(v, "No action is needed."),
+        _ => say!(v, "Contact the person who set up the backups."),
     };
     let body = html! {
         (verdict(v, o.headline, second, html! {}))
@@ -122,7 +122,7 @@ fn family_page(v: &Visit, o: &OverviewView) -> Page {
         @if v.role == PersonRole::Member {
             section #sources data-live {
                 h2 { (say!(v, "Your folders")) }
-                @if o.sources.is_empty() { p.card { (say!(v, "No folder of yours is backed up. Ask the owner to add one.")) } }
+                @if o.sources.is_empty() { p.card { (say!(v, "None of your folders are backed up. Ask the owner to add one.")) } }
                 @else { (table(v, &o.sources)) }
             }
         }
@@ -158,11 +158,11 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
         @if o.empty && !o.running.is_empty() {
             (gap(v)) (say!(v, "The first backup is running."))
         } @else if o.empty && !o.can_back_up {
-            (gap(v)) (say!(v, "A backup needs a folder to read and a place to go."))
+            (gap(v)) (say!(v, "To run backups, you need a source folder and a target."))
         } @else if o.no_sources {
-            (gap(v)) (say!(v, "Earlier backups can still be restored."))
+            (gap(v)) (say!(v, "Earlier checkpoints can still be restored."))
         } @else if !o.empty && !o.on_trust.is_empty() {
-            (gap(v)) (say!(v, "You said that this is somewhere else: "))
+            (gap(v)) (say!(v, "Marked as off-site by you (not verified): "))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
             (say!(v, "."))
         }
@@ -172,11 +172,11 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
 /// The daemon has neither the 24 words nor a person's consent, so the buttons are the assistant's.
 fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
     html! {
-        h2 { (say!(v, "Not back yet")) }
+        h2 { (say!(v, "Not yet restored")) }
         div.card.stack {
             ul.stack { @for row in rows { li { (sentence(v, plain_language::said(&row.trouble).0, row.subject.name())) @if let Some(button) = to_do::button(v, row, true) { div { (button) } } } } }
-            p.hush { (say!(v, "The assistant in the menu of programs has this list with a button for each row.")) }
-            div { a.button.quiet href=(v.to("safety")) { (say!(v, "See the command for each")) } }
+            p.hush { (say!(v, "To restore each item with a button, open the assistant from the applications menu.")) }
+            div { a.button.quiet href=(v.to("safety")) { (say!(v, "Show the commands")) } }
         }
     }
 }
@@ -201,8 +201,8 @@ fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
         (alarm::notices(v, &o.alarms))
         @for trouble in o.to_do.iter().filter(|t| !is_told(t)) { (to_do::short(v, trouble, o.may_put_off)) }
         @if o.more_to_do > 0 {
-            @let more = v.many(o.more_to_do as u64, "more thing", "more things");
-            p.hush { a href=(v.to("safety")) { (say!(v, "{more} to look at")) } }
+            @let more = v.many(o.more_to_do as u64, "more issue", "more issues");
+            p.hush { a href=(v.to("safety")) { (say!(v, "{more} to review")) } }
         }
     }
 }
@@ -212,7 +212,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
     let b = &o.backlog;
     let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
     let (waiting, note) = match (b.files, b.unmeasured) {
-        _ if o.no_sources => (say!(v, "Every change"), say!(v, "no folder is chosen")),
+        _ if o.no_sources => (say!(v, "All changes"), say!(v, "no folders are selected")),
         (0, _) if b.never_stored > 0 => (v.many(b.never_stored, "folder", "folders"), say!(v, "never backed up")),
         (0, 0) if b.since.is_none() => (say!(v, "None overdue"), String::new()),
         (0, 0) => (say!(v, "None overdue"), say!(v, "only changes since {since}")),
@@ -231,13 +231,13 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
                 (Some(paid), _) => {
                     @let left = if paid.days < 0 { say!(v, "Expired") } else { v.many(paid.days.unsigned_abs(), "day", "days") };
                     @let note = html! { (name(&paid.target)) (say!(v, ", until {day}", day = v.day(&paid.until))) };
-                    (figure(say!(v, "Paid for"), left, note))
+                    (figure(say!(v, "Paid time left"), left, note))
                 }
                 (None, Some(room)) => {
                     @let note = html! { (say!(v, "free on ")) (name(&room.target)) (say!(v, ", the fullest target")) };
-                    (figure(say!(v, "Room for backups"), bytes(room.free_bytes), note))
+                    (figure(say!(v, "Backup space"), bytes(room.free_bytes), note))
                 }
-                (None, None) => (figure(say!(v, "Room for backups"), unknown(), say!(v, "no target reports its free room"))),
+                (None, None) => (figure(say!(v, "Backup space"), unknown(), say!(v, "no target reports its free space"))),
             }
         }
     }
@@ -245,7 +245,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
 
 fn sources(v: &Visit, all: &[SourceView]) -> Markup {
     html! {
-        h2 { (say!(v, "Things to back up")) a href=(v.to("setup")) { (say!(v, "Change")) } }
+        h2 { (say!(v, "Backup sources")) a href=(v.to("setup")) { (say!(v, "Change")) } }
         (table(v, all))
         @if all.len() > SOURCES_MAX {
             p.hush { a href=(v.to("setup")) { (say!(v, "All {n} sources", n = all.len())) } }

@@ -41,7 +41,7 @@ pub async fn begin(api: Data<Api>, v: Visit, source: Path<String>, fields: Field
             JobAction::Takeover { with, apply, checkpoint: given("checkpoint"), newest: fields.has("newest") }
         }
         "rejoin" => JobAction::Rejoin { apply },
-        _ => return Err(Problem::value("/action", "choose one of those that the page offers")),
+        _ => return Err(Problem::value("/action", "choose one of the options on the page")),
     };
     Ok(v.redirect(format!("jobs/{}", jobs::begin(&api, Caller::Browser, &source, action).await?.id)))
 }
@@ -60,21 +60,21 @@ pub async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
 fn title(v: &Visit, action: &JobAction) -> String {
     match action {
         JobAction::Drill {} => say!(v, "Drill"),
-        JobAction::Start { .. } => say!(v, "Private copy"),
-        JobAction::Load { .. } => say!(v, "Bringing data back"),
+        JobAction::Start { .. } => say!(v, "Test instance"),
+        JobAction::Load { .. } => say!(v, "Data restore"),
         JobAction::Undo { .. } => say!(v, "Undo"),
         JobAction::AddMirror { .. } => say!(v, "New mirror"),
-        JobAction::RemoveMirror {} => say!(v, "End of the mirror"),
+        JobAction::RemoveMirror {} => say!(v, "Mirror removal"),
         JobAction::Switch { .. } => say!(v, "Switch"),
         JobAction::Takeover { .. } => say!(v, "Takeover"),
-        JobAction::Rejoin { .. } => say!(v, "Following again"),
+        JobAction::Rejoin { .. } => say!(v, "Mirror resync"),
     }
 }
 
 /// The first line, and the sentence under it.
 fn verdict(v: &Visit, job: &JobView) -> (StatusColor, Markup, String) {
     let title = title(v, &job.request);
-    let began = say!(v, "It began {at}.", at = v.when(&job.started));
+    let began = say!(v, "Started {at}.", at = v.when(&job.started));
     let time = job.result.as_of.as_ref().map(|at| v.when(at)).unwrap_or_default();
     let own = |text| named(text, &[&job.name]);
     let made = |text| named(text, &[&job.result.names.join(", ")]);
@@ -82,58 +82,70 @@ fn verdict(v: &Visit, job: &JobView) -> (StatusColor, Markup, String) {
     let good = |first, second| (StatusColor::Good, first, second);
     match (job.state, &job.request) {
         (JobState::Running, _) => {
-            (StatusColor::Plain, plain(say!(v, "{title}: under way")), say!(v, "{began} You may close this page."))
+            (StatusColor::Plain, plain(say!(v, "{title}: in progress")), say!(v, "{began} You can close this page."))
         }
-        (JobState::Stopped, _) => (StatusColor::Plain, plain(say!(v, "{title}: stopped before its end")), began),
+        (JobState::Stopped, _) => (StatusColor::Plain, plain(say!(v, "{title}: stopped before it finished")), began),
         (JobState::Failed, _) => (StatusColor::Bad, plain(say!(v, "{title}: failed")), began),
         (JobState::Ready, _) => good(
-            own(say!(v, "A private copy of @ runs")),
-            say!(v, "It has the data of {time}. It is removed when you end it, or after a day."),
+            own(say!(v, "A test instance of @ is running")),
+            say!(v, "It has the data from {time}. It is removed when you stop it, or after one day."),
         ),
-        (_, JobAction::Drill {}) => good(own(say!(v, "@ passed its drill")), say!(v, "Its backup of {time} starts.")),
-        (_, JobAction::Start { .. }) => (StatusColor::Plain, plain(say!(v, "The private copy is removed")), began),
+        (_, JobAction::Drill {}) => {
+            good(own(say!(v, "@ passed its drill")), say!(v, "Its checkpoint from {time} started successfully."))
+        }
+        (_, JobAction::Start { .. }) => (StatusColor::Plain, plain(say!(v, "The test instance was removed")), began),
         (_, JobAction::Load { table, .. }) => good(
             match table {
                 Some(table) => {
-                    named(say!(v, "@ is back, in the new database @"), &[table, &job.result.names.join(", ")])
+                    named(say!(v, "Restored @ to the new database @"), &[table, &job.result.names.join(", ")])
                 }
-                None => made(say!(v, "The data is back, in @")),
+                None => made(say!(v, "Restored the data to @")),
             },
-            say!(v, "It has the rows of {time}. No other database was changed, so copy from there what you need."),
+            say!(
+                v,
+                "It contains the rows as of {time}. No other database was changed, so copy what you need from \
+                 this one."
+            ),
         ),
         (_, JobAction::Undo { to }) => undone::verdict(v, job, to.as_deref()),
-        (_, JobAction::AddMirror { .. }) => {
-            good(made(say!(v, "@ is a mirror now")), say!(v, "It fills in the background, and follows each backup."))
+        (_, JobAction::AddMirror { .. }) => good(
+            made(say!(v, "@ is now a mirror")),
+            say!(v, "The initial sync runs in the background. The mirror is then updated after each backup."),
+        ),
+        (_, JobAction::RemoveMirror {}) => {
+            good(made(say!(v, "@ is no longer a mirror")), say!(v, "Its files are kept."))
         }
-        (_, JobAction::RemoveMirror {}) => good(made(say!(v, "@ is no mirror any more")), say!(v, "Its files stay.")),
         (_, JobAction::Switch { to, .. }) => good(
             named(say!(v, "@ is live on @"), &[&job.result.names.join(", "), to]),
-            say!(v, "Work there from now on. The folder on this device is its mirror."),
+            say!(v, "Work there from now on. The folder on this node is now its mirror."),
         ),
         (_, JobAction::Takeover { apply: false, .. }) => (
             StatusColor::Warn,
             if job.result.suspect.is_empty() {
-                plain(say!(v, "Take over with the files of {time}?"))
+                plain(say!(v, "Take over with the files from {time}?"))
             } else {
-                plain(say!(v, "The newest files are suspect. Which ones do you want?"))
+                plain(say!(v, "The newest files may be damaged. Which version do you want to use?"))
             },
-            say!(v, "Nothing has moved yet. Later work stays on the other device. Make sure that it is off."),
+            say!(
+                v,
+                "The takeover has not started yet. Later changes remain on the other node. Make sure that node is off."
+            ),
         ),
         (_, JobAction::Takeover { .. }) => {
-            good(made(say!(v, "@ is live on this device")), say!(v, "It has the files of {time}."))
+            good(made(say!(v, "@ is live on this node")), say!(v, "It has the files from {time}."))
         }
         (_, JobAction::Rejoin { apply: false }) => (
             StatusColor::Warn,
-            plain(say!(v, "Follow the live folder again?")),
+            plain(say!(v, "Make this folder a mirror of the live folder again?")),
             say!(
                 v,
-                "Changed on this device: {files}. Such files are put aside, and nothing is merged.",
+                "Changed on this node: {files}. Changed files are moved aside, not merged.",
                 files = v.many(job.result.count, "file", "files")
             ),
         ),
         (_, JobAction::Rejoin { .. }) => good(
-            plain(say!(v, "This device's folder is a mirror again")),
-            say!(v, "Put aside: {files}.", files = v.many(job.result.count, "file", "files")),
+            plain(say!(v, "The folder on this node is a mirror again")),
+            say!(v, "Moved aside: {files}.", files = v.many(job.result.count, "file", "files")),
         ),
     }
 }
@@ -163,11 +175,12 @@ fn takeover_buttons(v: &Visit, job: &JobView, with: &[String], chosen: Option<(&
     }
     html! {
         @if let Some(good) = &job.result.last_good { div.card {
-            p { (say!(v, "The last good backup was made {at}. It lacks all later work.", at = v.when(&good.at))) }
+            p { (say!(v, "The last good checkpoint was created {at}. It does not include later changes.", at = v.when(&good.at))) }
             (confirm(say!(v, "Take over with the last good files"), false, Some(("checkpoint", &good.on))))
         } }
         div.card {
-            p { (say!(v, "The newest files have the later work, and the suspect changes too. Ruin can be undone afterwards.")) }
+            p { (say!(v, "The newest files include your later work, but also the suspicious changes. You can undo \
+                 the damage afterwards.")) }
             (confirm(say!(v, "Take over with the newest files"), true, Some(("newest", "on"))))
         }
     }
@@ -184,7 +197,7 @@ fn next(v: &Visit, job: &JobView) -> Markup {
             html! { @for source in &job.result.suspect { (link(alarm::address(source), alarm::label(v, false))) } }
         }
         (JobState::Done, JobAction::Rejoin { apply: false }) => {
-            let label = say!(v, "Put them aside, and follow");
+            let label = say!(v, "Move them aside and resync");
             parts::post(v, &addresses::new_job(&job.source), label, false, &[("action", "rejoin"), ("apply", "on")])
         }
         (JobState::Failed, JobAction::Load { on: Some(on), .. }) => {
@@ -218,15 +231,17 @@ fn page(v: &Visit, job: &JobView) -> Page {
                 JobState::Running => {
                     @for step in &job.steps { p { (english_sentence(v, step)) } }
                     @if let JobAction::Load { .. } = job.request {
-                        p.hush { (say!(v, "If this device crashes meanwhile, the new database stays half loaded, and the overview says so.")) }
+                        p.hush { (say!(v, "If this node crashes during the restore, the new database is left partly \
+                             loaded, and the Overview page reports it.")) }
                     }
                     @let progress = ByteProgress { done: job.bytes, total: job.total_bytes, bytes_per_second: 0, seconds_left: None };
                     (parts::running(v, "running", name(&job.name), &progress, end(say!(v, "Stop"))))
                 },
                 JobState::Ready => {
-                    p { (say!(v, "Only this device reaches it. The live server is not touched. To look into the copy:")) }
+                    p { (say!(v, "The test instance is reachable only from this node. The live server is not \
+                         affected. To connect to the instance:")) }
                     @for socket in &job.result.names { (command(v, Text::plain(client(&job.name, socket)))) }
-                    (end(say!(v, "End and remove the copy")))
+                    (end(say!(v, "Stop and remove the instance")))
                 },
                 _ => (next(v, job)),
             }

@@ -36,7 +36,7 @@ const HEADERS: &str = include_str!("widgets/assets/headers.txt");
 
 fn not_allowed() -> Problem {
     let failure =
-        Failure::new(table::ROLE_TOO_LOW, "your sign-in does not allow this").help("ask an owner of the backups");
+        Failure::new(table::ROLE_TOO_LOW, "your account is not allowed to do this").help("ask an owner of the backups");
     Problem::from(failure)
 }
 
@@ -51,8 +51,10 @@ pub fn is_own_form(req: &HttpRequest) -> bool {
 
 pub fn foreign_form() -> Problem {
     let failure = Failure::new(table::FOREIGN_FORM, "this form was not sent from the console")
-        .why("the browser did not say that it came from this address, so nothing was done")
-        .help("open the console and do it there. A proxy must pass on Sec-Fetch-Site, or else Origin and Host");
+        .why("the browser did not confirm that the request came from this address, so nothing was done")
+        .help(
+            "open the console and try again from there. A proxy must forward Sec-Fetch-Site, or else Origin and Host",
+        );
     Problem::from(failure)
 }
 

@@ -95,9 +95,9 @@ fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
         view.covered.iter().map(|span| TimeSpan { from_ms: span.from.ms(), until_ms: span.until.ms() }).collect();
     let time = (!asked.time.is_empty()).then(|| parse_at(&asked.time, v.now_ms, &v.time_zone)).transpose();
     let d = TimelineDrawing { v, asked, view, spans, chosen: time.clone().unwrap_or_default() };
-    let title = say!(v, "Go back in time");
+    let title = say!(v, "Restore to a point in time");
     let hint = html! {
-        (say!(v, "Click the line, or type a time such as “yesterday 18:00” or “2h ago”. The time zone is "))
+        (say!(v, "Click the timeline, or enter a time such as “yesterday 18:00” or “2h ago”. The time zone is "))
         (name(format!("UTC{}", v.zoned(v.now_ms).strftime("%:z")))) (say!(v, "."))
     };
     // Each look asks the targets, so the page is live only until it has its answer.
@@ -129,12 +129,12 @@ impl TimelineDrawing<'_> {
         let gaps = self.spans.len().saturating_sub(1) as u64;
         let ends = self.spans.first().zip(self.spans.last());
         match ends.map(|(first, last)| (v.when(&first.from_ms), v.when(&last.until_ms))) {
-            None if self.view.reading.is_some() => say!(v, "The targets are being asked. This page updates by itself."),
-            None => say!(v, "No moment is recorded yet. Continuous protection begins after a backup."),
-            Some((from, until)) if gaps == 0 => say!(v, "Every moment from {from} until {until} can be restored."),
+            None if self.view.reading.is_some() => say!(v, "Querying the targets. This page updates automatically."),
+            None => say!(v, "There are no recovery points yet. Continuous protection starts after a backup."),
+            Some((from, until)) if gaps == 0 => say!(v, "You can restore to any time from {from} to {until}."),
             Some((from, until)) => say!(
                 v,
-                "Every moment from {from} until {until} can be restored, except for {gaps}.",
+                "You can restore to any time from {from} to {until}, except for {gaps}.",
                 gaps = v.many(gaps, "gap", "gaps")
             ),
         }
@@ -197,7 +197,7 @@ impl TimelineDrawing<'_> {
                     }
                 }
                 p.hush { (v.moment(&start)) span { @if end < v.now_ms { (v.moment(&end)) } @else { (say!(v, "Now")) } } }
-                nav.row aria-label=(say!(v, "Length of the line")) { @for (range, label) in ranges {
+                nav.row aria-label=(say!(v, "Timeline range")) { @for (range, label) in ranges {
                     a.button.quiet.small href=(self.to(self.chosen, range)) aria-current=[(range == self.asked.range).then_some("true")] { (label) }
                 } }
             }
@@ -216,9 +216,9 @@ impl TimelineDrawing<'_> {
             return callout(
                 StatusColor::Warn,
                 html! {
-                    p { strong { (say!(v, "{when} is not covered")) } }
-                    @if let Some(ms) = before { p { (say!(v, "The nearest time before: ")) (self.link(ms)) } }
-                    @if let Some(ms) = after { p { (say!(v, "The nearest time after: ")) (self.link(ms)) } }
+                    p { strong { (say!(v, "{when} has no recovery point")) } }
+                    @if let Some(ms) = before { p { (say!(v, "Nearest earlier recovery point: ")) (self.link(ms)) } }
+                    @if let Some(ms) = after { p { (say!(v, "Nearest later recovery point: ")) (self.link(ms)) } }
                 },
             );
         }
@@ -228,16 +228,16 @@ impl TimelineDrawing<'_> {
             if is_suspect { StatusColor::Warn } else { StatusColor::Good },
             html! {
                 p { strong { (say!(v, "{when} can be restored")) } }
-                @if is_suspect { p { (say!(v, "It lies after the last good time.")) } }
+                @if is_suspect { p { (say!(v, "This time is after the last known good state.")) } }
                 @if self.view.kind == "folder" {
                     div.row {
                         a.button href=(v.to(format!("files?at={}&on={}", encoded(source), encoded(&time)))) { (say!(v, "Choose files")) }
                         a.button.quiet href=(v.to(addresses::new_restore(&time, source))) { (say!(v, "Restore the whole folder")) }
                     }
                 } @else if v.is_owner() {
-                    p { a.button href=(v.to(addresses::load(&self.view.id, &time))) { (say!(v, "Bring back a table or a database")) } }
+                    p { a.button href=(v.to(addresses::load(&self.view.id, &time))) { (say!(v, "Restore a table or database")) } }
                 } @else {
-                    p { (say!(v, "This command starts a private copy of the server as it was then:")) }
+                    p { (say!(v, "This command starts a test instance of the server as it was at that time:")) }
                     (command(v, t!("zoneward start latest:{} /var/tmp/copy --at {time}", typed(source))))
                 }
             },
@@ -249,7 +249,7 @@ impl TimelineDrawing<'_> {
         let older = self.spans.len().saturating_sub(ROWS_MAX);
         let length = |from: u64, until: u64| v.span(until.saturating_sub(from).div_ceil(1000));
         html! {
-            h2 { (say!(v, "Covered times")) }
+            h2 { (say!(v, "Restorable time ranges")) }
             table {
                 thead { tr { th scope="col" { (say!(v, "From")) } th scope="col" { (say!(v, "Until")) } } }
                 tbody { @for (n, span) in self.spans.iter().enumerate().skip(older).rev() {
@@ -260,7 +260,7 @@ impl TimelineDrawing<'_> {
                 } }
             }
             @if older > 0 {
-                p.hush { (say!(v, "This command lists the older ones too:")) }
+                p.hush { (say!(v, "This command also lists older time ranges:")) }
                 (command(v, t!("zoneward versions {}", typed(&self.view.name))))
             }
         }

@@ -40,7 +40,7 @@ pub fn notes(v: &Visit, holds: &WorkHolds, page: &str) -> Markup {
     html! { @for issue in &holds.troubles { (callout(StatusColor::Plain, html! {
         @if let HealthIssueKind::TransfersPaused { until_ms } = &issue.kind {
             p { strong { (say!(v, "Transfers are paused.")) } }
-            p { (say!(v, "Backups, copies and checks go on by themselves {at}.", at = v.when(until_ms))) }
+            p { (say!(v, "Backups, copying and checks resume automatically {at}.", at = v.when(until_ms))) }
             (post(v, "resume", say!(v, "Resume now"), true, &[("back", page)]))
         } @else {
             p { (sentence(v, sentences::text(issue), issue.subject.name())) }

@@ -9,7 +9,7 @@ use zoneward_ops::health::issues::{HealthIssue, HealthIssueArea, HealthIssueKind
 /// `None`: the usual sentence is plain.
 pub fn cause(cause: &RatingCause) -> Option<Text> {
     Some(match cause {
-        RatingCause::OlderDamaged { .. } => t!("some older backups are damaged"),
+        RatingCause::OlderDamaged { .. } => t!("some older checkpoints are damaged"),
         RatingCause::FewNodes { .. } => {
             t!("backups stop while one of the computers is off")
         }
@@ -20,7 +20,7 @@ pub fn cause(cause: &RatingCause) -> Option<Text> {
             t!("too few computers are on: {node} is off or not connected")
         }
         RatingCause::UpgradeNeeded { .. } => t!("the update is not finished"),
-        RatingCause::Electing => t!("the computers are finding each other"),
+        RatingCause::Electing => t!("the computers are connecting to each other"),
         RatingCause::NoDaemon => t!("Zoneward is not running on this computer"),
         _ => return None,
     })
@@ -30,11 +30,11 @@ pub fn cause(cause: &RatingCause) -> Option<Text> {
 fn advice(next: &NextStep) -> Option<Text> {
     Some(match next {
         NextStep::StartNode { .. } | NextStep::StartVoter { .. } | NextStep::StartWitness { .. } => {
-            t!("switch it on, and check its network")
+            t!("turn it on and check its network connection")
         }
         NextStep::InviteNode => t!("add another computer"),
-        NextStep::NamePlace { .. } => t!("say where that target is kept"),
-        NextStep::AttachTarget { .. } => t!("plug it in, or check its network"),
+        NextStep::NamePlace { .. } => t!("set the location of that target"),
+        NextStep::AttachTarget { .. } => t!("plug it in, or check its network connection"),
         NextStep::StartDaemon
         | NextStep::UpgradeZone
         | NextStep::ReplaceTarget { .. }
@@ -58,12 +58,12 @@ pub fn said(trouble: &HealthIssue) -> (Text, Option<Text>) {
     }
     let HealthIssueKind::Level(cause) = &trouble.kind else { return (what, advice) };
     let advice = match cause.next() {
-        NextStep::MakeCopies => t!("Zoneward makes the copies by itself"),
+        NextStep::MakeCopies => t!("Zoneward creates the copies automatically"),
         NextStep::StoreAgain => {
-            t!("Zoneward backs the source up again by itself")
+            t!("Zoneward backs up the source again automatically")
         }
         NextStep::LookAtCopies => {
-            t!("Zoneward reads a part of every copy by itself")
+            t!("Zoneward automatically checks a sample of every copy")
         }
         _ => return (what, advice),
     };
@@ -80,7 +80,7 @@ pub fn trouble(t: &HealthIssue) -> (Text, Option<Text>) {
             return (cause(c).unwrap_or(usual.0), plain.or(usual.1));
         }
         HealthIssueKind::BackupCut {} | HealthIssueKind::Backlog { .. } => {
-            let what = t!("some changes are in no backup yet");
+            let what = t!("some changes are not backed up yet");
             let advice = if t.hindered_by.is_none() { Some(t!("back up now")) } else { usual.1 };
             return (what, advice);
         }
@@ -113,31 +113,31 @@ pub fn trouble(t: &HealthIssue) -> (Text, Option<Text>) {
         }
         HealthIssueKind::HomeFull { .. } => {
             let what = t!("the disk of this computer is nearly full");
-            return (what, Some(t!("make room on it")));
+            return (what, Some(t!("free up space on it")));
         }
         HealthIssueKind::TargetUnusable { .. } | HealthIssueKind::TargetFails { .. } => {
-            let what = t!("no backup can be stored on {name}");
-            return (what, Some(t!("check that it is plugged in and switched on")));
+            let what = t!("backups cannot be stored on {name}");
+            return (what, Some(t!("check that it is plugged in and turned on")));
         }
         HealthIssueKind::TargetRolledBack { .. } => {
             t!("{name} may have lost some backups")
         }
         HealthIssueKind::TargetExpires { .. } => {
-            t!("{name} takes backups only for a limited time")
+            t!("{name} accepts backups only for a limited time")
         }
         HealthIssueKind::DeletingWaits { device, .. } => {
-            let what = t!("old backups are not deleted while {device} is off");
-            return (what, Some(t!("switch it on")));
+            let what = t!("old checkpoints are not deleted while {device} is off");
+            return (what, Some(t!("turn it on")));
         }
         HealthIssueKind::TransfersPaused { .. } => {
             t!("backups are paused for more than a day")
         }
-        HealthIssueKind::StateLarge { .. } => t!("there are too many old backups"),
+        HealthIssueKind::StateLarge { .. } => t!("there are too many old checkpoints"),
         HealthIssueKind::TokenExpires { label, .. } => {
-            t!("the access of the program {label} runs out")
+            t!("the access token of the program {label} is expiring")
         }
         HealthIssueKind::PruneDue { .. } | HealthIssueKind::PruneCut {} | HealthIssueKind::PruneWaits { .. } => {
-            t!("old backups take room that could be freed")
+            t!("old checkpoints use space that could be freed")
         }
         HealthIssueKind::UpgradeBlocked { .. } => {
             t!("another computer needs the update too")
@@ -146,29 +146,29 @@ pub fn trouble(t: &HealthIssue) -> (Text, Option<Text>) {
         HealthIssueKind::RecoveryUnfinished {}
         | HealthIssueKind::Rollback { .. }
         | HealthIssueKind::RollbackUnreported {} => {
-            t!("somebody began to bring older files back, and has not finished")
+            t!("someone started restoring older files and has not finished")
         }
         HealthIssueKind::RosterMissing {}
         | HealthIssueKind::RemovalUnconfirmed { .. }
         | HealthIssueKind::WipeUnconfirmed { .. }
         | HealthIssueKind::HandoversMany {}
         | HealthIssueKind::VotersUnconfirmed {} => {
-            t!("the list of computers waits for the owner's approval")
+            t!("the list of computers is waiting for the owner's approval")
         }
         kind => match kind.area() {
             HealthIssueArea::Target if !name.is_empty() => {
-                t!("the backups on {name} need a look")
+                t!("the backups on {name} need attention")
             }
             HealthIssueArea::Source if !name.is_empty() => {
-                t!("the backup of {name} needs a look")
+                t!("the backup of {name} needs attention")
             }
             HealthIssueArea::Devices => {
-                t!("the computers do not work together as they should")
+                t!("the computers are not working together correctly")
             }
             HealthIssueArea::Clock => t!("the dates of the backups may be wrong"),
-            HealthIssueArea::Service => t!("backups may not start by themselves"),
-            HealthIssueArea::Notices => t!("warnings may not reach you"),
-            _ => t!("Zoneward needs a look"),
+            HealthIssueArea::Service => t!("backups may not start automatically"),
+            HealthIssueArea::Notices => t!("alerts may not reach you"),
+            _ => t!("Zoneward needs attention"),
         },
     };
     (what, Some(ask()))

@@ -60,17 +60,17 @@ fn summary(v: &Visit, r: &RecoveryView) -> (StatusColor, String, String) {
     let is_lost =
         causes(r).any(|cause| !matches!(cause, RatingCause::CopiesDamaged { .. } | RatingCause::CopiesMissing { .. }));
     let (tone, first) = match (is_damaged(r), r.kit) {
-        _ if is_lost => (StatusColor::Bad, say!(v, "Some stored data has no whole copy left")),
+        _ if is_lost => (StatusColor::Bad, say!(v, "Some stored data has no intact copy left")),
         (true, _) if r.repairs.is_empty() => (StatusColor::Warn, say!(v, "Some copies are damaged")),
         (true, _) => (StatusColor::Warn, say!(v, "Damaged copies are being replaced")),
         _ if r.targets.is_empty() => (StatusColor::Plain, say!(v, "There is nothing to recover yet")),
-        (_, Some("on_device")) => (StatusColor::Warn, say!(v, "The recovery kit is still on this device")),
+        (_, Some("on_device")) => (StatusColor::Warn, say!(v, "The recovery kit is still on this node")),
         (_, Some(_)) => (StatusColor::Warn, say!(v, "Check your recovery kit")),
         (_, None) => (StatusColor::Good, say!(v, "Nothing needs repair")),
     };
     let second = match is_damaged(r) {
-        true => say!(v, "Zoneward repairs what it can by itself."),
-        false => say!(v, "If all devices are lost, you need the printed recovery kit and a target that is left."),
+        true => say!(v, "Zoneward automatically repairs what it can."),
+        false => say!(v, "If all nodes are lost, you need the printed recovery kit and one surviving target."),
     };
     (tone, first, second)
 }
@@ -80,19 +80,19 @@ fn repairs(v: &Visit, r: &RecoveryView) -> Markup {
         h2 { (say!(v, "Repairs")) }
         @for trouble in &r.damage { @match &trouble.trouble.kind {
             HealthIssueKind::Level(RatingCause::CopiesDamaged { copies, targets }) => (callout(StatusColor::Warn, html! {
-                p { (say!(v, "Damaged or gone: {n} on ", n = v.many(*copies, "copy", "copies"))) strong { (name(targets.join(", "))) } }
+                p { (say!(v, "Damaged or missing: {n} on ", n = v.many(*copies, "copy", "copies"))) strong { (name(targets.join(", "))) } }
                 p.hush { (say!(v, "They are rebuilt from a good copy as soon as a target is available.")) }
             })),
             _ => (to_do::full(v, trouble)),
         } }
         @for step in &r.repairs { (work::step(v, step)) }
         @if !is_damaged(r) { div.card {
-            p { (state(StatusColor::Good, say!(v, "No copy is known to be damaged."))) }
+            p { (state(StatusColor::Good, say!(v, "No damaged copies have been found."))) }
             @match &r.all_read {
-                Some(at) => p { (state(StatusColor::Good, say!(v, "Every stored byte has been read back and found whole since {day}.", day = v.day(at)))) },
+                Some(at) => p { (state(StatusColor::Good, say!(v, "All stored data has been verified as intact since {day}.", day = v.day(at)))) },
                 None if r.targets.is_empty() => {},
                 None => {
-                    p { (state(StatusColor::Plain, say!(v, "Not every stored byte has been read back yet."))) }
+                    p { (state(StatusColor::Plain, say!(v, "Some stored data has not been verified yet."))) }
                 },
             }
             @if !r.targets.is_empty() { p { a href=(v.to("checks")) { (say!(v, "Check the backups")) } } }
@@ -104,7 +104,8 @@ fn kit(v: &Visit, r: &RecoveryView) -> Markup {
     let on_device = html! { (say!(v, "On ")) (name(&r.device)) };
     let what = say!(
         v,
-        "Its 24 words open your backups when all devices are gone. Nobody can replace them. This page never shows them."
+        "Its 24 recovery words unlock your backups if all nodes are lost. No one can recover lost words for you. \
+         This page never shows them."
     );
     let assistant = by_assistant(v, &r.device, &say!(v, "The recovery kit"));
     html! {
@@ -117,27 +118,28 @@ fn kit(v: &Visit, r: &RecoveryView) -> Markup {
                 p { (say!(v, "Or in a terminal:")) }
                 ol.steps {
                     li {
-                        p { (on_device) (say!(v, ", this command names the kit’s file:")) }
+                        p { (on_device) (say!(v, ", this command shows the path of the kit file:")) }
                         (command(v, "zoneward status"))
                     }
-                    li { (say!(v, "Open the file in a browser, and print all its sheets.")) }
-                    li { (say!(v, "Delete the file. This page notices that by itself.")) }
+                    li { (say!(v, "Open the file in a browser and print all its pages.")) }
+                    li { (say!(v, "Delete the file. This page then updates automatically.")) }
                 }
             })),
             Some(flaw) => (callout(StatusColor::Warn, html! {
                 p { strong { @if flaw == "outdated" {
-                    (say!(v, "Your targets have changed since it was printed"))
+                    (say!(v, "Your targets have changed since the kit was printed"))
                 } @else {
                     (say!(v, "Make sure that your printed kit works"))
                 } } }
                 p { (what) }
                 (assistant)
-                p { (say!(v, "Or type this there. Both ask for the words, and write the kit again with today’s targets:")) }
+                p { (say!(v, "Or run this command there. Both ways ask for the recovery words and create an updated \
+                     kit with your current targets:")) }
                 (command(v, PRINT_AGAIN))
             })),
             None => div.card {
                 p { (what) }
-                p.hush { (say!(v, "To test the paper, or to print it again:")) }
+                p.hush { (say!(v, "To verify your printed kit, or to print it again:")) }
                 (assistant)
                 (command(v, PRINT_AGAIN))
             },
@@ -147,28 +149,30 @@ fn kit(v: &Visit, r: &RecoveryView) -> Markup {
 
 fn loss(v: &Visit, r: &RecoveryView) -> Markup {
     html! {
-        h2 { (say!(v, "After a loss")) }
+        h2 { (say!(v, "What to do after data loss")) }
         div.card { dl.facts {
-            dt { (say!(v, "A file is gone")) }
+            dt { (say!(v, "A file is missing")) }
             dd { a href=(v.to("files")) { (say!(v, "Find it under Files")) } }
             dt { (say!(v, "Ransomware has encrypted files")) }
             dd {
-                p { (say!(v, "Undo it: each encrypted file gets its newest good version, and later work stays. This lists the files, and changes nothing:")) }
+                p { (say!(v, "Undo the damage: each encrypted file is restored to its newest good version, and later \
+                     work is kept. This command only lists the files and changes nothing:")) }
                 (command(v, "zoneward undo"))
             }
             dt { (say!(v, "A table or a database is damaged")) }
             dd { a href=(v.to("files")) { (say!(v, "Open its server under Files")) } }
-            dt { (say!(v, "A disk with your files is gone")) }
+            dt { (say!(v, "A disk with your files failed or was lost")) }
             dd { a href=(v.to("files")) { (say!(v, "Restore its folders to another disk")) } }
-            dt { (say!(v, "A device is gone")) }
-            dd { a href=(v.to("devices/new")) { (say!(v, "Add a new one to replace it")) } }
-            dt { (say!(v, "A backup disk is gone")) }
+            dt { (say!(v, "A node failed or was lost")) }
+            dd { a href=(v.to("devices/new")) { (say!(v, "Add a new node to replace it")) } }
+            dt { (say!(v, "A backup disk failed or was lost")) }
             dd { a href=(v.to("targets/new")) { (say!(v, "Add a new target")) } }
         } }
         @if !r.targets.is_empty() {
             div.card {
-                h3 { (say!(v, "All devices are gone")) }
-                p { (say!(v, "Install Zoneward on any Linux computer, and begin with a target that is left. You are asked for the 24 words.")) }
+                h3 { (say!(v, "All nodes are lost")) }
+                p { (say!(v, "Install Zoneward on any Linux computer and recover from a surviving target. You will \
+                     be asked for the 24 recovery words.")) }
                 (sheet::starts(v, r))
                 p { a href=(v.to("recovery/sheet")) { (say!(v, "Print the steps")) } }
             }
@@ -179,15 +183,17 @@ fn loss(v: &Visit, r: &RecoveryView) -> Markup {
 fn rollback(v: &Visit, r: &RecoveryView) -> Markup {
     html! {
         @if let Some(seq) = r.last_checkpoint {
-            h2 { (say!(v, "Going back to a moment")) }
+            h2 { (say!(v, "Roll back to an earlier checkpoint")) }
             @for trouble in &r.rollbacks { (to_do::full(v, trouble)) }
             @if r.rollbacks.is_empty() {
                 div.card {
-                    p { (say!(v, "After a bad mistake, a device can put all its files back as they were at an earlier backup. The present files are kept, so it can be undone.")) }
+                    p { (say!(v, "After a serious mistake, you can roll back all of a node's files to an earlier \
+                         checkpoint. The current files are kept, so you can undo the rollback.")) }
                     ol.steps {
-                        li { p { (say!(v, "Find the number of the last good backup.")) } (command(v, "zoneward checkpoints")) }
+                        li { p { (say!(v, "Find the number of the last good checkpoint.")) } (command(v, "zoneward checkpoints")) }
                         li {
-                            p { (say!(v, "Put that number in place of {seq} to see what would go back. This changes nothing, and names the next command.")) }
+                            p { (say!(v, "Replace {seq} with that number to preview the rollback. This changes \
+                                 nothing, and prints the command to run next.")) }
                             (command(v, t!("zoneward rollback {seq}")))
                         }
                     }

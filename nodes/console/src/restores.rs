@@ -69,7 +69,7 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
     let action = match r.state {
         // Only its own device stops or repeats it.
         _ if r.elsewhere.is_some() => html! {},
-        "incomplete" if r.failed > 0 => again(say!(v, "Try the failed ones again")),
+        "incomplete" if r.failed > 0 => again(say!(v, "Retry failed files")),
         "failed" => again(say!(v, "Try again")),
         "stopped" => again(say!(v, "Restore the rest")),
         _ => html! {},
@@ -87,20 +87,22 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
 
 fn summary(v: &Visit, r: &RestoreView) -> (StatusColor, String, Markup) {
     let files = |n| v.many(n, "file", "files");
-    let may_close = say!(v, "You may close this page. The restore goes on, even after a restart.");
+    let may_close = say!(v, "You can close this page. The restore continues, even after a restart.");
     let (tone, first, second) = match r.state {
-        _ if r.stopping => {
-            (StatusColor::Plain, say!(v, "The restore is stopping"), say!(v, "On a slow line that takes a moment."))
-        }
-        "waiting" => (StatusColor::Plain, say!(v, "The restore begins soon"), may_close),
+        _ if r.stopping => (
+            StatusColor::Plain,
+            say!(v, "The restore is stopping"),
+            say!(v, "This can take a while on a slow connection."),
+        ),
+        "waiting" => (StatusColor::Plain, say!(v, "The restore will start soon"), may_close),
         "running" => (StatusColor::Plain, say!(v, "Your files are being restored"), may_close),
         "done" if r.in_place => {
-            (StatusColor::Good, say!(v, "Your files are back"), say!(v, "They lie in their old place."))
+            (StatusColor::Good, say!(v, "Your files were restored"), say!(v, "They are in their original location."))
         }
         "done" => {
             let files = files(r.total_files.unwrap_or(r.files + r.kept));
             let size = bytes(r.total_bytes);
-            (StatusColor::Good, say!(v, "Your files are back"), say!(v, "{files}, {size}, in the folder below."))
+            (StatusColor::Good, say!(v, "Your files were restored"), say!(v, "{files}, {size}, in the folder below."))
         }
         "incomplete" if r.failed == 0 => (
             StatusColor::Warn,
@@ -110,28 +112,29 @@ fn summary(v: &Visit, r: &RestoreView) -> (StatusColor, String, Markup) {
         "incomplete" => {
             let why = match (r.unreachable, r.damaged) {
                 (1.., _) => {
-                    say!(v, "A target was away. Connect it, and try again.")
+                    say!(v, "A target was unreachable. Connect it and try again.")
                 }
                 (_, 1..) => say!(
                     v,
-                    "Some stored data is damaged or missing. If a target is away, connect it and try again. An older version may be whole."
+                    "Some stored data is damaged or missing. If a target is offline, connect it and try again. An \
+                     older version may be intact."
                 ),
                 _ => say!(v, "The reasons are listed below."),
             };
             // A failed path may be a whole folder or source, so only the files that came back are counted.
             match r.files + r.kept {
-                0 => (StatusColor::Bad, say!(v, "The files did not come back"), why),
+                0 => (StatusColor::Bad, say!(v, "The files could not be restored"), why),
                 n => (
                     StatusColor::Bad,
-                    say!(v, "Some files did not come back"),
-                    say!(v, "{back} came back. {why}", back = files(n)),
+                    say!(v, "Some files could not be restored"),
+                    say!(v, "Restored {back}. {why}", back = files(n)),
                 ),
             }
         }
         "stopped" => (
             StatusColor::Warn,
             say!(v, "The restore was stopped"),
-            say!(v, "The files that it finished stay in the folder."),
+            say!(v, "Files that were already restored remain in the folder."),
         ),
         _ => {
             return (StatusColor::Bad, say!(v, "The restore failed"), english(v, r.why.clone().unwrap_or_default()));
@@ -173,11 +176,11 @@ fn paths(v: &Visit, all: &[String]) -> Markup {
 fn facts(v: &Visit, r: &RestoreView) -> Markup {
     html! {
         div.card { dl.facts {
-            dt { (say!(v, "Into the folder")) } dd { strong { (name(&r.to)) } (on_devices(v, std::slice::from_ref(&r.device))) }
-            dt { (say!(v, "Chosen")) } dd { (paths(v, &r.paths)) }
+            dt { (say!(v, "Destination folder")) } dd { strong { (name(&r.to)) } (on_devices(v, std::slice::from_ref(&r.device))) }
+            dt { (say!(v, "Selection")) } dd { (paths(v, &r.paths)) }
             @if let Some(at) = r.taken.iter().filter(|taken| taken.moment).map(|taken| &taken.at).max() {
-                dt { (say!(v, "From the moment")) } dd { (zoneward_ops::i18n::capital(&v.second(at))) }
-            } @else if let Some(started) = &r.checkpoint_started { dt { (say!(v, "From the backup of")) } dd { (v.moment(started)) } }
+                dt { (say!(v, "From recovery point")) } dd { (zoneward_ops::i18n::capital(&v.second(at))) }
+            } @else if let Some(started) = &r.checkpoint_started { dt { (say!(v, "From checkpoint")) } dd { (v.moment(started)) } }
             dt { (say!(v, "Requested")) } dd { (v.moment(&r.asked)) }
             @if let Some(ended) = &r.ended { dt { (say!(v, "Ended")) } dd { (v.moment(ended)) } }
         } }
@@ -191,16 +194,16 @@ fn notes(v: &Visit, r: &RestoreView) -> Markup {
         @if r.warnings + r.withheld + r.put_aside_count > 0 {
             (callout(StatusColor::Warn, html! {
                 @if r.warnings > 0 {
-                    p { (say!(v, "An owner or an attribute could not be set for {n}. The content is whole.", n = files(r.warnings))) }
+                    p { (say!(v, "The owner or an attribute could not be set for {n}. The contents are intact.", n = files(r.warnings))) }
                 }
                 @if r.withheld > 0 {
-                    p { (say!(v, "Special rights were taken from {n} of another device.", n = files(r.withheld))) }
+                    p { (say!(v, "Special permissions were removed from {n} that came from another node.", n = files(r.withheld))) }
                 }
                 @if let Some(first) = r.put_aside.first() {
                     @if r.in_place {
-                        p { (say!(v, "What lay there is kept ({n}): see ", n = files(r.put_aside_count))) (name(&first.kept)) }
+                        p { (say!(v, "The replaced files were kept ({n}): see ", n = files(r.put_aside_count))) (name(&first.kept)) }
                     } @else {
-                        p { (say!(v, "{n} stood in the way. Nothing is lost: see ", n = files(r.put_aside_count))) (name(&first.kept)) }
+                        p { (say!(v, "Moved aside {n} with a conflicting path. Nothing was lost: see ", n = files(r.put_aside_count))) (name(&first.kept)) }
                     }
                 }
             }))

@@ -55,8 +55,8 @@ fn page(v: &Visit, s: &Safety) -> Page {
 
 fn ladder(v: &Visit, which: RatingKind, current: u8) -> Markup {
     let (title, letter) = match which {
-        RatingKind::Reliability => (say!(v, "Reliability: what a loss would cost"), 'R'),
-        RatingKind::Availability => (say!(v, "Availability: what works now"), 'A'),
+        RatingKind::Reliability => (say!(v, "Safety rating: what you could lose"), 'R'),
+        RatingKind::Availability => (say!(v, "Availability rating: what works now"), 'A'),
     };
     // One device is at availability 3 for ever, and that is no warning.
     let tone = if which == RatingKind::Availability && current == 3 {
@@ -74,7 +74,7 @@ fn ladder(v: &Visit, which: RatingKind, current: u8) -> Markup {
                         span translate="no" { (letter) (number) }
                         span {
                             (capital(&v.shown(rung.name)))
-                            @if number == current { (say!(v, " · now")) }
+                            @if number == current { (say!(v, " · current")) }
                             span.hush { (capital(&v.shown(rung.consequence))) }
                         }
                     }

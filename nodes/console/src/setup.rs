@@ -89,51 +89,53 @@ fn page(v: &Visit, setup: &Setup) -> Page {
     let lacks_only_notices = setup.is_nobody_told && troubled.is_empty() && !sources.is_empty() && !targets.is_empty();
     let first = match (troubled.as_slice(), sources.is_empty(), targets.is_empty()) {
         (_, true, _) => html! { (say!(v, "Choose what to back up")) },
-        (_, _, true) => html! { (say!(v, "Backups need a place")) },
+        (_, _, true) => html! { (say!(v, "Add a target to store your backups")) },
         ([], ..) if setup.store.as_ref().is_some_and(is_troubled) => {
-            html! { (say!(v, "The zone's own store needs a look")) }
+            html! { (say!(v, "The zone's own store needs attention")) }
         }
         ([], ..) if setup.is_nobody_told => {
-            html! { (say!(v, "Nobody is warned if backups fail")) }
+            html! { (say!(v, "No one is notified if backups fail")) }
         }
         ([], ..) => html! { (say!(v, "Everything is set up")) },
-        ([one], ..) => named(say!(v, "@ needs a look"), &[&one.name]),
-        (all, ..) => html! { (say!(v, "{n} things need a look", n = all.len())) },
+        ([one], ..) => named(say!(v, "@ needs attention"), &[&one.name]),
+        (all, ..) => html! { (say!(v, "{n} items need attention", n = all.len())) },
     };
-    let second = say!(v, "Devices read the sources, and keep encrypted copies on the targets.");
-    let no_source =
-        say!(v, "A source is a folder that is backed up: your documents, your photos, a whole user folder.");
-    let no_target = say!(v, "Backups need a place: a USB disk, a NAS, or online storage.");
+    let second = say!(v, "Nodes (your computers) read the sources and store encrypted copies on the targets.");
+    let no_source = say!(
+        v,
+        "A source is a folder that you back up, such as your documents, your photos, or a whole home directory."
+    );
+    let no_target = say!(v, "A target stores your backups: a USB disk, a NAS, or online storage.");
     let one_device =
-        say!(v, "This is the only device. With three, backups go on while any one of them is off or broken.");
+        say!(v, "This is the only node. With three nodes, backups continue while any one of them is off or broken.");
     let body = html! {
         (heading(first, second))
         div #untold data-live {
             @if lacks_only_notices {
-                a.button href=(v.to("notices")) { (say!(v, "Set up warnings")) }
+                a.button href=(v.to("notices")) { (say!(v, "Set up alerts")) }
             }
         }
         (list(v, "sources", [say!(v, "Sources"), say!(v, "Add a source")], sources.is_empty().then_some(no_source), sources))
         (list(v, "targets", [say!(v, "Targets"), say!(v, "Add a target")], targets.is_empty().then_some(no_target), targets))
-        (list(v, "devices", [say!(v, "Devices"), say!(v, "Add a device")], (devices.len() < 2).then_some(one_device), devices))
+        (list(v, "devices", [say!(v, "Nodes"), say!(v, "Add a node")], (devices.len() < 2).then_some(one_device), devices))
         (store::section(v, setup))
         (store::friends(v, setup))
         (schedule::list(v, setup))
         section #care data-live {
-            h2 { (say!(v, "Looking after the backups")) }
+            h2 { (say!(v, "Backup maintenance")) }
             ul.choices {
-                (choice(&v.to("rules"), say!(v, "Old backups"), retention::summary(v, setup.rules.as_ref())))
-                (choice(&v.to("notices"), say!(v, "Warnings"), say!(v, "Hear of trouble by mail or on your phone")))
-                (choice(&v.to("checks"), say!(v, "Checks"), say!(v, "Make sure that the backups can be read")))
+                (choice(&v.to("rules"), say!(v, "Retention policy"), retention::summary(v, setup.rules.as_ref())))
+                (choice(&v.to("notices"), say!(v, "Alerts"), say!(v, "Set up alerts by email or push notification")))
+                (choice(&v.to("checks"), say!(v, "Checks"), say!(v, "Verify that your backups can be read")))
                 (choice(&v.to("speed"), say!(v, "Speed limit"), speed::summary(v, &setup.limits)))
             }
         }
         section #browsers data-live {
             h2 { (say!(v, "Signing in")) }
             @if !setup.browsers.is_empty() { p { (say!(v, "Signed in: ")) (name(setup.browsers.join(" · "))) } }
-            p { a href=(v.to("browsers")) { (say!(v, "Browsers that are signed in, and the password")) } }
-            p { a href=(v.to("phones")) { (say!(v, "Let a phone in")) } }
-            p { a href=(v.to("people")) { (say!(v, "People with their own sign-in, and who did what")) } }
+            p { a href=(v.to("browsers")) { (say!(v, "Signed-in browsers and password")) } }
+            p { a href=(v.to("phones")) { (say!(v, "Connect a phone")) } }
+            p { a href=(v.to("people")) { (say!(v, "User accounts and their activity")) } }
         }
     };
     Page::new(MenuEntry::Setup, say!(v, "Setup"), body)
@@ -178,7 +180,7 @@ fn targets(v: &Visit, setup: &Setup) -> Vec<Row> {
     let row = |t: &zoneward_http::api::views::TargetView| Row {
         page: format!("targets/{}", t.id),
         name: t.name.clone(),
-        note: html! { (target::place(v, t)) " · " (say!(v, "holds {n}", n = bytes(t.used_bytes))) },
+        note: html! { (target::place(v, t)) " · " (say!(v, "stores {n}", n = bytes(t.used_bytes))) },
         standing: states::target(v, setup, t),
     };
     setup.targets.iter().map(row).collect()
@@ -187,7 +189,7 @@ fn targets(v: &Visit, setup: &Setup) -> Vec<Row> {
 fn devices(v: &Visit, setup: &Setup) -> Vec<Row> {
     let row = |n: &zoneward_http::api::views::NodeView| {
         let sources = v.many(device::sources(setup, n).count() as u64, "source", "sources");
-        let note = html! { @if n.this { (say!(v, "This device")) " · " } (sources) };
+        let note = html! { @if n.this { (say!(v, "This node")) " · " } (sources) };
         Row { page: format!("devices/{}", n.id), name: n.name.clone(), note, standing: states::device(v, setup, n) }
     };
     setup.nodes.iter().map(row).collect()

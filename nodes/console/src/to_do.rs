@@ -34,7 +34,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
                 return add_target();
             }
             NextStep::Backup | NextStep::FillTarget | NextStep::StoreAgain => return Some(Cure::BackUp),
-            NextStep::InviteNode => return open("devices/new", say!(v, "Add a device")),
+            NextStep::InviteNode => return open("devices/new", say!(v, "Add a node")),
             NextStep::Restore { .. } | NextStep::SaveWhatIsLeft { .. } | NextStep::SaveAllThatIsLeft => {
                 return open("files", say!(v, "Restore files"));
             }
@@ -49,7 +49,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
         HealthIssueKind::TargetFull { .. } => return add_target(),
         HealthIssueKind::TargetMended { .. } => return open("checks", say!(v, "Check now")),
         HealthIssueKind::NobodyTold {} | HealthIssueKind::NoticeUndelivered { .. } => {
-            return open("notices", say!(v, "Set up warnings"));
+            return open("notices", say!(v, "Set up alerts"));
         }
         HealthIssueKind::NoSchedule { .. } | HealthIssueKind::SourceUnscheduled { .. } => {
             return open("setup#schedules", say!(v, "Set a time"));
@@ -74,9 +74,9 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
         _ => {}
     }
     let (folder, label) = match t.subject {
-        Subject::Source(_) => ("sources", say!(v, "Open the source")),
-        Subject::Device(_) => ("devices", say!(v, "Open the device")),
-        Subject::Target(_) => ("targets", say!(v, "Open the target")),
+        Subject::Source(_) => ("sources", say!(v, "View the source")),
+        Subject::Device(_) => ("devices", say!(v, "View the node")),
+        Subject::Target(_) => ("targets", say!(v, "View the target")),
         Subject::Zone => return None,
     };
     // Commands repair the rest, such as a wrong clock.
@@ -103,7 +103,7 @@ pub fn reason(v: &Visit, cause: Option<&RatingCause>) -> Markup {
     match cause {
         Some(cause) => sentence(v, level_text::cause(cause), ""),
         None => {
-            html! { (say!(v, "Some data is in danger, or goes without a backup.")) }
+            html! { (say!(v, "Some data is at risk or is not being backed up.")) }
         }
     }
 }
@@ -154,7 +154,7 @@ pub fn commands(v: &Visit, t: &HealthIssue) -> Option<Markup> {
     }
     let colon = say!(v, ":");
     let device = t.device.as_deref();
-    let lead = html! { @if let Some(device) = device { p.hush { (named(say!(v, "Type this on @:"), &[device])) } } };
+    let lead = html! { @if let Some(device) = device { p.hush { (named(say!(v, "Run this on @:"), &[device])) } } };
     Some(match (all.as_slice(), ways) {
         _ if t.hindered_by.is_some() => return None,
         ([], _) => return None,

@@ -141,7 +141,9 @@ impl Api {
             return Ok(reports);
         }
         let api = self.clone();
-        actix_web::web::block(move || api.reports_within(age)).await.map_err(|_| Problem::internal("the daemon stops"))
+        actix_web::web::block(move || api.reports_within(age))
+            .await
+            .map_err(|_| Problem::internal("the daemon is shutting down"))
     }
 
     fn kept_reports(&self, age: Duration) -> Option<NodeReports> {

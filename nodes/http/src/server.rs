@@ -47,7 +47,7 @@ pub(crate) fn start(
         Ok(handle) => Ok(RunningServer(handle, Some(thread))),
         Err(_) => match thread.join() {
             Ok(Err(e)) => Err(e),
-            _ => Err(io::Error::other(t!("the server ended at once"))),
+            _ => Err(io::Error::other(t!("the server exited immediately after starting"))),
         },
     }
 }

@@ -36,8 +36,8 @@ use crate::errors::{Failure, table};
 /// The failure of a backup of all sources in a zone that has none.
 pub fn no_source() -> Failure {
     Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
-        .why("the zone knows no source yet")
-        .help("name one: zoneward backup PATH")
+        .why("no sources are configured yet")
+        .help("specify a path: zoneward backup PATH")
         .conflict("the zone has no source yet")
 }
 
@@ -49,7 +49,7 @@ pub fn all_sources(state: &State) -> Vec<SourceId> {
 /// Refuses to read this device's sources while a rollback has changed only a part of them.
 pub fn refuse_in_maintenance(state: &State, me: NodeId) -> Result<(), Failure> {
     let Some((node, maintenance)) = state.in_maintenance().find(|(node, _)| *node == me) else { return Ok(()) };
-    Err(in_maintenance(t!("{}: {} is under way", node_name(state, node), maintenance.reason)))
+    Err(in_maintenance(t!("{}: {} is in progress", node_name(state, node), maintenance.reason)))
 }
 
 /// The name of a node, or its id if the state lacks it.
@@ -64,7 +64,7 @@ fn node_name(state: &State, id: NodeId) -> String {
 pub fn being_made(state: &State, checkpoint: &Checkpoint) -> Text {
     let devices = state.devices_in(checkpoint);
     let on = if devices.is_empty() { Text::default() } else { t!(" on {}", Text::join(devices.iter(), ", ")) };
-    t!("backup {} is being made{on}", checkpoint.seq)
+    t!("checkpoint {} is being created{on}", checkpoint.seq)
 }
 
 /// The failure of a command whose daemon went away.
@@ -73,7 +73,7 @@ pub fn daemon_stopped() -> Failure {
 }
 
 fn removed() -> Failure {
-    let what = "the sources were removed meanwhile";
+    let what = "the sources were removed in the meantime";
     Failure::new(table::CHECKPOINT_GIVEN_UP, what).conflict(what)
 }
 

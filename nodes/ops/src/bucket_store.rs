@@ -59,7 +59,7 @@ fn known(state: &State) -> Result<&BucketStore, Failure> {
 }
 
 pub fn no_store() -> Failure {
-    refused("the zone has no store").help("zoneward store init makes one")
+    refused("the zone has no store").help("zoneward store init creates one")
 }
 
 fn change(cx: &OpContext, change: StoreChange) -> Result<Arc<State>, Failure> {
@@ -75,8 +75,8 @@ pub fn garage_lack(device: String) -> Option<HealthIssue> {
 fn require_garage() -> Result<(), Failure> {
     let Err(unfit) = GarageProgram::find() else { return Ok(()) };
     let what = match &unfit.found {
-        None => t!("the store needs the program garage, release {TESTED}"),
-        Some(found) => t!("the store needs garage {TESTED}, and this device has release {found}"),
+        None => t!("the store requires the garage program, version {TESTED}"),
+        Some(found) => t!("the store requires garage {TESTED}, but this node has version {found}"),
     };
     Err(garage_issue(String::new(), unfit)
         .commands()
@@ -88,7 +88,7 @@ fn require_garage() -> Result<(), Failure> {
 fn not_whole(issue: &HealthIssue, me: &str) -> Failure {
     let is_lost = matches!(issue.kind, HealthIssueKind::StoreObjectsLost { .. });
     let kind = if is_lost { table::STORE_NOT_WHOLE.with_exit(exit::DAMAGE) } else { table::STORE_NOT_WHOLE };
-    let failure = Failure::new(kind, "the store is not whole").why(sentences::text(issue));
+    let failure = Failure::new(kind, "the store is incomplete").why(sentences::text(issue));
     sentences::commands(issue, me).into_iter().take(1).fold(failure, Failure::help)
 }
 
@@ -96,7 +96,7 @@ pub fn init(cx: &OpContext, copies: u8) -> Result<OpOutcome<()>, Failure> {
     let state = cx.confirmed_state()?;
     let command = Command::Store { change: StoreChange::Init { copies } };
     if state.bucket_store().is_some() {
-        return Err(refused("the zone has a store already").help("zoneward store ls shows it"));
+        return Err(refused("the zone already has a store").help("zoneward store ls shows it"));
     }
     cx.propose(command)?;
     Ok(OpOutcome::new(()))
@@ -134,7 +134,8 @@ fn wait(
     let mut unhindered = Instant::now();
     loop {
         let reports = cx.reports().ok_or_else(|| {
-            Failure::new(table::NO_DAEMON, "the store works only while the daemon runs").help("start it: zoneward up")
+            Failure::new(table::NO_DAEMON, "the store is available only while the daemon is running")
+                .help("start it: zoneward up")
         })?;
         let state = cx.newest_state();
         let store = known(&state)?;
@@ -167,13 +168,13 @@ fn wait(
         if said.elapsed() > SAY_EVERY {
             let checked = found.counted.len();
             let all = store.staying().count();
-            (watch.say)(t!("devices checked: {checked} of {all}; blocks to fetch: {}", count(blocks)));
+            (watch.say)(t!("nodes checked: {checked} of {all}; blocks to fetch: {}", count(blocks)));
             said = Instant::now();
         }
         std::thread::sleep(LOOK);
         if watch.stop.load(Ordering::Relaxed) {
             return Err(Failure::new(table::INTERRUPTED, "interrupted")
-                .help("the daemons go on; zoneward store ls shows how far they are"));
+                .help("the daemons continue in the background; zoneward store ls shows their progress"));
         }
     }
 }

@@ -108,9 +108,12 @@ impl<'a> OpContext<'a> {
             {
                 Ok(())
             }
-            Caller::Token(_) => Err(Failure::new(table::SETUP_TOKEN_NEEDED, "the token may not set up this device")
-                .why("no scope alone opens a device's folders, or lets it call a new server")
-                .help("on this device: zoneward token create --setup, with the scope that the request needs")),
+            Caller::Token(_) => Err(Failure::new(
+                table::SETUP_TOKEN_NEEDED,
+                "the token is not allowed to set up this node",
+            )
+            .why("a scope alone does not let a token access a node's folders or connect the node to a new server")
+            .help("on this node: zoneward token create --setup, with the scope that the request needs")),
         }
     }
 

@@ -69,7 +69,7 @@ impl Lang {
         let code = text.split(['-', '_', '.', '@']).next().unwrap_or_default();
         Self::ALL.iter().copied().find(|lang| lang.code().eq_ignore_ascii_case(code)).ok_or_else(|| {
             let tags = Text::join(Self::ALL.iter().map(|lang| lang.tag()), ", ");
-            t!("{text:?} is not a language that this release speaks: {tags}")
+            t!("this release does not support the language {text:?}. Available: {tags}")
         })
     }
 

@@ -84,7 +84,7 @@ impl From<MirrorError> for Failure {
             MirrorError::Incomplete(ref report) if report.unreachable_count > 0 => table::DATA_UNREACHABLE,
             MirrorError::Incomplete(_) | MirrorError::Unexpected | MirrorError::Io { .. } => table::MIRROR_FAILED,
         };
-        Failure::new(kind, chain(&e)).help("the folder is as it was; mend the cause, then: zoneward mirror update")
+        Failure::new(kind, chain(&e)).help("the folder is unchanged; fix the cause, then: zoneward mirror update")
     }
 }
 
@@ -112,10 +112,10 @@ fn known(state: &State, id: SourceId) -> Result<&Source, Failure> {
 /// The mirror of a source on this device. The failure says what the device has instead.
 fn own_mirror<'s>(state: &State, source: &'s Source, me: NodeId) -> Result<&'s MirrorFolder, Failure> {
     source.mirror_on(me).ok_or_else(|| match source.mirrors.folders.get(&me) {
-        _ if source.is_live_on(me) => refused(t!("{} is live on this device", show_path(&source.path))),
-        Some(folder) => refused(t!("another device has taken over from {}", show_path(&folder.path)))
+        _ if source.is_live_on(me) => refused(t!("{} is live on this node", show_path(&source.path))),
+        Some(folder) => refused(t!("another node has taken over from {}", show_path(&folder.path)))
             .help(t!("zoneward mirror rejoin {}", word(&folder.path))),
-        None => refused(t!("this device has no mirror of {}", show_path(&source.path)))
+        None => refused(t!("this node has no mirror of {}", show_path(&source.path)))
             .help(t!("zoneward mirror add {} --to DIR", word(&state.full_name(source)))),
     })
 }

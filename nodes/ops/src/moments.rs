@@ -22,7 +22,7 @@ pub use zoneward_restore::planning::point_in_time::RestoreTime;
 
 /// The state that a checkpoint's name means, alone or with a time.
 pub fn when(state: &State, checkpoint: &str, at_ms: Option<u64>) -> Result<RestoreTime, Failure> {
-    const ONLY_LATEST: &str = "a time chooses the backup itself, so it goes only with latest";
+    const ONLY_LATEST: &str = "a time already determines the checkpoint, so it can be used only with latest";
     match (checkpoint, at_ms) {
         ("latest", Some(ms)) => Ok(RestoreTime::At(ms)),
         ("latest", None) if state.has_moments() => Ok(RestoreTime::Newest),
@@ -90,31 +90,33 @@ impl TakenView {
     pub fn text(&self, when: RestoreTime) -> Text {
         let Self { source, local, checkpoint, .. } = self;
         match (self.moment, when) {
-            (true, _) if self.is_emptied => t!(
-                "{source} is taken at {local}, after most files of backup {checkpoint} were deleted or moved. For an earlier moment, add --at TIME"
-            ),
-            (true, RestoreTime::Newest) => {
-                t!("{source} is taken at its newest moment, {local}. For an earlier one, add --at TIME")
+            (true, _) if self.is_emptied => {
+                t!("using {source} as of {local}, after most files of checkpoint {checkpoint} were deleted or moved. \
+                 For an earlier recovery point, add --at TIME")
             }
-            (true, _) => t!("{source} is taken as it was at {local}"),
-            (false, _) => t!("{source} is taken from backup {checkpoint}, as it was at {local}"),
+            (true, RestoreTime::Newest) => {
+                t!("using the newest recovery point of {source}, {local}. For an earlier one, add --at TIME")
+            }
+            (true, _) => t!("using {source} as it was at {local}"),
+            (false, _) => t!("using {source} from checkpoint {checkpoint}, as it was at {local}"),
         }
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = Text> {
         let source = &self.source;
-        let late = self.late.iter().map(|path| t!("this moment lacks the last change of {path}"));
+        let late = self.late.iter().map(|path| t!("this recovery point does not include the last change to {path}"));
         let mut all = Vec::new();
         if self.is_stray {
-            let stray = t!("this moment of {source} is from its former device. Another one had taken over by then");
+            let stray = t!("this recovery point of {source} is from its previous node. Another node had already \
+                 taken over by then");
             all.push(stray);
         }
         if self.ruined > 0 {
             all.push(t!(
-                "this moment of {source} has files that look ruined, as by ransomware: {}",
+                "this recovery point of {source} has files that look encrypted or damaged, possibly by ransomware: {}",
                 count(self.ruined)
             ));
-            all.push(t!("to get their good versions: zoneward undo {}", typed(source)));
+            all.push(t!("to restore the last good versions: zoneward undo {}", typed(source)));
         }
         all.into_iter().chain(late)
     }

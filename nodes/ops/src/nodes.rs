@@ -72,18 +72,18 @@ fn refuse_given_up(cx: &OpContext, node: NodeId) -> Result<(), Failure> {
     if !cx.has_given_up(node)? {
         return Ok(());
     }
-    let what = t!("{} was given up, and the zone never listens to it again", broken.name);
+    let what = t!("{} was abandoned, and the zone will never accept it again", broken.name);
     Err(Failure::new(table::NODE_GIVEN_UP, what.clone())
-        .help("let it join again with an empty home: zoneward node invite, then zoneward node replace OLD NEW")
+        .help("join it again with an empty state directory: zoneward node invite, then zoneward node replace OLD NEW")
         .conflict(what))
 }
 
 /// Refuses a change that makes sense only for a node that holds work.
 pub fn refuse_witness(state: &State, node: NodeId) -> Result<(), Failure> {
     if state.nodes.get(&node).is_some_and(|n| n.standing == MemberState::Witness) {
-        let what = "a witness holds no work";
+        let what = "a witness does not run any work";
         return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, what)
-            .help("zoneward node remove takes it out")
+            .help("zoneward node remove removes it from the zone")
             .conflict(what));
     }
     Ok(())

@@ -116,7 +116,7 @@ impl CheckedRestore {
         each: &mut DryRunSink<'_>,
     ) -> Result<DryRunReport, Failure> {
         if let Some((_, source)) = self.to().and_then(destination::obstacle) {
-            let what = "make the directory to restore to";
+            let what = "create the restore destination";
             let why = match source.kind() {
                 std::io::ErrorKind::PermissionDenied => ExtractError::NotPermitted { what, source },
                 _ => ExtractError::Io { what, source },
@@ -165,7 +165,7 @@ impl CheckedRestore {
 /// The warning for a source of which a backup is only a part.
 pub fn only_part(name: &str, rest: RemainingFiles) -> Text {
     let files = plural(rest.files, "file", "files");
-    t!("this backup holds only a part of {name}: it lacks {files} with {}", bytes(rest.bytes))
+    t!("this checkpoint contains only part of {name}: it is missing {files} ({})", bytes(rest.bytes))
 }
 
 /// The exit code of a restore that ran to its end.
@@ -207,7 +207,7 @@ fn buckets(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<V
         return Ok(Vec::new());
     }
     if count < names.len() {
-        return Err(Failure::new(table::WORKLOAD_UNFIT, "buckets and folders need a restore each"));
+        return Err(Failure::new(table::WORKLOAD_UNFIT, "buckets and folders must be restored separately"));
     }
     let mut all = in_place::choose(zone, checkpoint, names).buckets;
     all.retain(|held| names.iter().any(|name| within(name, &held.name) || within(&held.name, name)));
@@ -225,9 +225,9 @@ fn check_devices(
     let paths = selection.paths();
     let choice = in_place::choose(zone, checkpoint, paths);
     if !choice.colliding.is_empty() {
-        return Err(Failure::new(table::DEVICE_NEEDED, "the files of several devices would go to one place")
+        return Err(Failure::new(table::DEVICE_NEEDED, "files from several nodes would be restored to the same path")
             .why(listed(choice.colliding.iter().map(|h| &h.name)))
-            .help("name the paths of one device, or restore with --to DIR; nothing was changed"));
+            .help("specify paths from only one node, or restore with --to DIR; nothing was changed"));
     }
     // A source that cannot go back in place is an error if it was named, and a warning if everything was asked for.
     let wants_everything = paths.iter().all(|path| path == b"/");
@@ -237,9 +237,9 @@ fn check_devices(
         let is_remote =
             |held: &HeldSource| zone.state().source_ever(held.source).is_some_and(|source| source.is_remote());
         let text = if choice.workloads.iter().all(is_remote) {
-            t!("Zoneward never writes to these. Restore them with --to DIR: {names}")
+            t!("Zoneward never writes to these sources. Restore them with --to DIR: {names}")
         } else {
-            t!("these are no folders, and need zoneward restore with --into or --to: {names}")
+            t!("these are not folders, and need zoneward restore with --into or --to: {names}")
         };
         if choice.workloads.iter().any(is_named) {
             return Err(Failure::new(table::WORKLOAD_UNFIT, text));
@@ -262,10 +262,10 @@ fn check_devices(
     }
     let left = listed(choice.left.iter().map(|h| &h.name));
     if choice.taken.is_empty() {
-        return Err(Failure::new(table::DEVICE_NEEDED, "the backup holds no source of this device")
-            .help(t!("restore with --to DIR, or name the sources to bring here: {left}")));
+        return Err(Failure::new(table::DEVICE_NEEDED, "the checkpoint contains no sources from this node")
+            .help(t!("restore with --to DIR, or specify the sources to restore on this node: {left}")));
     }
-    voice.say(&t!("sources of other devices are restored in place only if you name them: {left}"));
+    voice.say(&t!("sources of other nodes are restored in place only if you specify them: {left}"));
     Ok(())
 }
 
@@ -273,14 +273,14 @@ fn check_devices(
 fn not_restored(e: ZoneError) -> Failure {
     match e {
         ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, Text::of(&e))
-            .help("mount it, or confirm that this is right: --allow-other-disk; nothing was changed"),
+            .help("mount it, or confirm that this is intended: --allow-other-disk; nothing was changed"),
         e => e.into(),
     }
 }
 
 pub(crate) fn only_by_itself(bucket: &HeldSource) -> Text {
     t!(
-        "a bucket is restored in place only by itself: zoneward restore latest {} --in-place",
+        "a bucket must be restored in place separately: zoneward restore latest {} --in-place",
         next_commands::path(&bucket.name)
     )
 }

@@ -69,7 +69,7 @@ pub fn set(cx: &OpContext, request: SetSchedule) -> Result<OpOutcome<Option<Sche
     let steps: Vec<Text> = foreign
         .map(|(id, s)| {
             t!(
-                "{} drills only what is allowed there: zoneward source allow {}",
+                "{} runs drills only for sources that are allowed on it: zoneward source allow {}",
                 state.label(id),
                 crate::i18n::next_commands::path(&s.path)
             )
@@ -113,7 +113,7 @@ fn tell(cx: &OpContext, state: &State, name: &str, old: &Schedule) {
 
 fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Failure> {
     state.policy.schedules.get(name).ok_or_else(|| {
-        Failure::new(table::NO_SUCH_SCHEDULE, t!("no schedule is called {name:?}"))
+        Failure::new(table::NO_SUCH_SCHEDULE, t!("there is no schedule named {name:?}"))
             .help("zoneward schedule ls lists them")
             .missing("no schedule has this name")
     })
@@ -167,7 +167,7 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
     let drill = request.drills.unwrap_or(old.drill.is_some()).then_some(DrillSchedule { node });
     let can_drill = |id| drill.is_some() && state.nodes.get(&id).is_some_and(|n| n.standing != MemberState::Witness);
     if request.drill_node.flatten().is_some_and(|id| !can_drill(id)) {
-        let what = "only a schedule of drills names a device, and that must be no witness";
+        let what = "only a drill schedule can specify a node, and that node must not be a witness";
         return Err(Failure::new(table::WORKLOAD_UNFIT, what).at("/drill/node", what));
     }
     let schedule = Schedule {
@@ -183,7 +183,7 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
         ..old
     };
     if let Some(source) = schedule.sources.iter().filter_map(|id| state.sources.get(id)).find(|s| !schedule.covers(s)) {
-        let what = t!("a schedule of this kind can do nothing with {}", show_path(&source.path));
+        let what = t!("this type of schedule does not apply to {}", show_path(&source.path));
         return Err(Failure::new(table::WORKLOAD_UNFIT, &what).at("/sources", what));
     }
     if !calendar::meets_window(&schedule, now_ms()) {
@@ -191,9 +191,9 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
         let window = window.map_or_else(String::new, show_window);
         return Err(Failure::new(
             table::SCHEDULE_OUTSIDE_WINDOW,
-            t!("the cron line {cron:?} never falls into {window}"),
+            t!("the cron expression {cron:?} never matches a time within {window}"),
         )
-        .why("the schedule may begin only between these hours")
+        .why("the schedule can start only within this time window")
         .help("change --cron or --window; --window any removes the window")
         .at("/window", "the time of /cron never falls in this window"));
     }
@@ -203,9 +203,9 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
 fn check_cron(cron: &str, time_zone: Option<&str>) -> Result<(), Failure> {
     let unusable = |field: &str, why: Text| {
         let line = time_zone.map_or_else(String::new, |z| format!(" in {z}"));
-        Failure::new(table::BAD_CRON, t!("the cron line {cron:?}{line} cannot be used"))
+        Failure::new(table::BAD_CRON, t!("the cron expression {cron:?}{line} cannot be used"))
             .why(why.clone())
-            .help("minute hour day month weekday, for example '30 2 * * *' for half past two each night")
+            .help("the format is minute hour day month weekday, for example '30 2 * * *' for 02:30 every night")
             .at(field, why)
     };
     calendar::parse(cron, None).map_err(|why| unusable("/cron", why))?;
@@ -215,7 +215,7 @@ fn check_cron(cron: &str, time_zone: Option<&str>) -> Result<(), Failure> {
 
 /// Parses the window in a field of a request.
 fn window_at(text: &str, field: &str) -> Result<DailyWindow, Failure> {
-    parse_window(text).map_err(|e| e.at(field, "a window of the day, as in 22:00-06:00"))
+    parse_window(text).map_err(|e| e.at(field, "a daily time window, such as 22:00-06:00"))
 }
 
 /// Warns of the sources that a schedule had and has no longer.
@@ -226,9 +226,9 @@ fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<Text> {
     for source in state.sources.values().filter(|x| has(old, x) && !new.is_some_and(|new| has(new, x))) {
         let path = show_path(&state.full_name(source));
         if !state.policy.schedules.values().any(|s| s.backs_up(source)) {
-            warnings.push(t!("{path} has left schedule {name}, and no other one backs it up"));
+            warnings.push(t!("{path} was removed from schedule {name}, and no other schedule backs it up"));
         } else if new.is_some() {
-            warnings.push(t!("{path} has left schedule {name}"));
+            warnings.push(t!("{path} was removed from schedule {name}"));
         }
     }
     warnings

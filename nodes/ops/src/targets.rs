@@ -32,7 +32,7 @@ pub(crate) fn known(state: &State, id: TargetId) -> Result<&TargetRecord, Failur
 }
 
 fn unknown(name: &str) -> Failure {
-    Failure::new(table::NO_SUCH_TARGET, t!("no target is called {name:?}"))
+    Failure::new(table::NO_SUCH_TARGET, t!("there is no target named {name:?}"))
         .help("zoneward target ls lists them")
         .missing("no target has this id")
 }

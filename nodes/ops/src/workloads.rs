@@ -80,16 +80,20 @@ pub(crate) fn restore_workload<T>(
     let done = work(&WorkloadRestore { zone, stored, held, read: &watch.read, progress: &watch.files });
     done.map(|(value, warnings)| OpOutcome::with_warnings(value, warnings)).map_err(|e| match e {
         WorkloadRestoreError::Unfit { what, help } => Failure { help: help.map(Into::into), ..unfit(what) },
-        WorkloadRestoreError::NotHeld => {
-            Failure::new(table::NO_SUCH_PATH, t!("backup {} holds no {name}", checkpoint.map_or(0, |c| c.seq)))
-                .help("zoneward checkpoints lists them")
-        }
+        WorkloadRestoreError::NotHeld => Failure::new(
+            table::NO_SUCH_PATH,
+            t!("checkpoint {} does not contain {name}", checkpoint.map_or(0, |c| c.seq)),
+        )
+        .help("zoneward checkpoints lists them"),
         WorkloadRestoreError::NoServer(server) => {
-            Failure::new(table::NO_SUCH_SOURCE, t!("{server} is no source of this device"))
-                .help("--into names a server by its source. To add one: zoneward source add KIND://NAME --from ADDRESS")
+            Failure::new(table::NO_SUCH_SOURCE, t!("{server} is not a source on this node")).help(
+                "--into takes the source name of a server. To add one: zoneward source add KIND://NAME --from \
+                     ADDRESS",
+            )
         }
         WorkloadRestoreError::Rejected(e) => Failure::from(e).help(
-            "if the dump is the cause, zoneward start runs a copy of all that loads, and --to gives the dump as files",
+            "if the dump is the cause, zoneward start runs a test instance with everything that can be loaded, and \
+             --to restores the dump as files",
         ),
         WorkloadRestoreError::Zone(e) => e.into(),
     })
@@ -125,7 +129,7 @@ pub fn load_warning(zone: &Zone, checkpoint: CheckpointId, stored: &str) -> Opti
     if !is_foreign {
         return None;
     }
-    Some("this device does not back that server up. Any code in its backup now runs in the live server")
+    Some("this node does not back up that server. Any code in its backup now runs in the live server")
 }
 
 /// Loads databases into the server of a source of this device, volumes into its Docker, a machine into its libvirt, or
@@ -201,8 +205,8 @@ pub fn to_drill(cx: &OpContext, named: Vec<SourceId>) -> Result<Vec<SourceId>, F
         }
     }
     if all.is_empty() {
-        return Err(unfit("this device has no database or machine to drill")
-            .help("name that of another device: zoneward check --drill SOURCE"));
+        return Err(unfit("this node has no database or virtual machine to run a drill for")
+            .help("specify one from another node: zoneward check --drill SOURCE"));
     }
     Ok(all)
 }
@@ -217,7 +221,7 @@ pub fn drill(
     let state = cx.newest_state();
     let source = state.sources.get(&id).ok_or_else(|| no_source(&id.to_string()))?;
     if source.has_images() && !source.takes_drills() {
-        return Err(unfit("a disk has no drill")
+        return Err(unfit("drills are not available for disks")
             .help("zoneward check --read-data reads all of it, and zoneward start serves it"));
     }
     let none = || Failure::new(table::NO_SUCH_PATH, t!("{} has no backup yet", show_path(&source.path)));
@@ -228,7 +232,7 @@ pub fn drill(
     // A drill matters most when devices are lost, so it needs no majority.
     let mut warnings = Vec::new();
     if let Err(failure) = cx.propose(drill::record(checkpoint, source, &finding)) {
-        warnings.push(t!("the drill is not recorded: {}", failure.what));
+        warnings.push(t!("the drill result was not recorded: {}", failure.what));
     }
     Ok(OpOutcome::with_warnings((checkpoint.seq, finding), warnings))
 }
@@ -266,7 +270,7 @@ pub fn proof_lines(state: &State) -> Vec<Text> {
     for source in state.sources.values().filter(|s| s.takes_drills()) {
         let name = show_path(&source.path);
         if let Some(ms) = source.drill.as_ref().and_then(|last| last.proven_ms) {
-            lines.push(t!("{name} was last proven by a drill on {}", local_time(ms)));
+            lines.push(t!("{name} was last verified by a drill on {}", local_time(ms)));
         }
         lines.extend(proof_advice(state, source));
     }
@@ -281,11 +285,11 @@ pub fn proof_advice(state: &State, source: &Source) -> Vec<Text> {
     let is_proven = source.drill.as_ref().is_some_and(|last| last.proven_ms.is_some());
     if source.takes_drills() && !is_proven && drill::newest_of(state, source).is_some() {
         let words = if source.write_only { format!("{word} --with-owner-key") } else { word.clone() };
-        lines.push(t!("{name} is stored, not yet proven: zoneward check --drill {words}"));
+        lines.push(t!("{name} is backed up, but not yet verified by a drill: zoneward check --drill {words}"));
     }
     let is_undecided = source.drills.is_on.is_none();
     if is_undecided && state.may_drill_unasked(source) {
-        lines.push(t!("to have {name} drilled each week: zoneward source set {word} --auto-drill"));
+        lines.push(t!("to run a drill for {name} every week: zoneward source set {word} --auto-drill"));
     }
     lines
 }

@@ -107,7 +107,7 @@ fn fence_converter(user: Option<u32>, program: &Path) -> Result<()> {
 
 fn require(is_confined: bool) -> Result<()> {
     if !is_confined {
-        return Err(t!("this kernel cannot confine a decoder, unless the daemon runs as root").into());
+        return Err(t!("this kernel cannot sandbox the image decoder unless the daemon runs as root").into());
     }
     Ok(())
 }

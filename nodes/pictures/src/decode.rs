@@ -27,7 +27,7 @@ pub fn decode(input: &mut dyn Read, size: PictureSize) -> Result<Raster> {
         Some(PictureFormat::Png) => png,
         Some(PictureFormat::Gif) => gif,
         Some(PictureFormat::Webp) => webp,
-        _ => return Err(t!("this file is no picture").into()),
+        _ => return Err(t!("this file is not an image").into()),
     };
     input.read_to_end(&mut bytes)?;
     of_whole_file(&bytes, size.side())
@@ -108,7 +108,7 @@ fn jpeg_pixels(mut decoder: Jpeg<'_>, side: u16) -> Result<Raster> {
             let light = |ink: u8, black: u8| (u16::from(!ink) * u16::from(!black) / 255) as u8;
             bytes = bytes.chunks_exact(4).flat_map(|inks| [0, 1, 2].map(|n| light(inks[n], inks[3]))).collect();
         }
-        _ => return Err(t!("a lossless JPEG of this depth has no preview").into()),
+        _ => return Err(t!("cannot preview a lossless JPEG with this bit depth").into()),
     }
     Raster::shrunk(&bytes, (width.into(), height.into()), side)
 }

@@ -6,18 +6,20 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Print the zone's settings as TOML, without secrets. With the owner's key, it has those of other devices too
+    /// Print the zone's settings as TOML, without secrets. With the owner's key, the settings of other nodes are
+    /// included
     Export,
-    /// Show what applying a file would change. Exits with 14 if that is anything. Changes nothing
+    /// Show what applying a file would change. Exits with status 14 if there are differences. Changes nothing
     Diff(ConfigArgs),
-    /// Give the zone the settings of a file, and allow its paths and commands on this device
+    /// Apply the settings in a file to the zone, and allow its paths and commands on this node
     Apply {
         #[command(flatten)]
         args: ConfigArgs,
-        /// Create the zone first if this home has none
+        /// Create the zone first if the state directory has none
         #[arg(long)]
         init: bool,
-        /// Confirm as the owner (asks for the passphrase). Needed for a shorter grace. Shorter rules then count at once
+        /// Confirm as the owner (asks for the passphrase). Required to shorten the grace period. A shorter retention
+        /// policy then takes effect immediately
         #[arg(long)]
         owner: bool,
     },
@@ -27,9 +29,9 @@ pub enum ConfigCommand {
 
 #[derive(Debug, Args)]
 pub struct ConfigArgs {
-    /// Settings file, or env:VARIABLE with its text (docs/config.md)
+    /// Settings file, or env:VARIABLE with its contents (docs/config.md)
     pub file: PathBuf,
-    /// Also remove what the file does not name, and reset the settings that it leaves out. Backups stay
+    /// Also remove what the file does not list, and reset the settings that it omits. Checkpoints are kept
     #[arg(long)]
     pub remove: bool,
 }

@@ -7,7 +7,8 @@ use zoneward_ops::notifications::channels::{ChatService, MailTls};
 
 #[derive(Debug, Args)]
 pub struct NotifyArgs {
-    /// Data folder of a target server. The channels are then the server's, and tell of accounts that fall silent
+    /// Data folder of a target server. Manages that server's channels instead, which report accounts that stop storing
+    /// data
     #[arg(long, global = true, value_name = "DIR", help_heading = "Global options")]
     pub data: Option<PathBuf>,
     #[command(subcommand)]
@@ -16,17 +17,17 @@ pub struct NotifyArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
-    /// Add a channel, and send a test through it. Its notices are in the language of this command
+    /// Add a notification channel, and send a test message. Notifications use the language that this command runs in
     #[command(subcommand)]
     Add(Box<NotifyAdd>),
-    /// List the channels, and whether their notices arrive
+    /// List notification channels and their delivery status
     Ls,
-    /// Remove a channel
+    /// Remove a notification channel
     Remove {
         /// Name of the channel
         name: String,
     },
-    /// Send a test from this device, and show the answers
+    /// Send a test notification from this node, and show the responses
     Test {
         /// Name of a channel [default: all]
         name: Option<String>,
@@ -35,21 +36,22 @@ pub enum NotifyCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyAdd {
-    /// Send mail through an SMTP server
+    /// Send email through an SMTP server
     Mail(MailArgs),
-    /// Publish to an ntfy topic, as https://ntfy.example/family
+    /// Publish to an ntfy topic, such as https://ntfy.example/family
     Ntfy {
         #[command(flatten)]
         web: WebArgs,
-        /// File whose first line is the access token, if the topic needs one. Or set ZONEWARD_NOTIFY_SECRET
+        /// Read the access token from the first line of this file, if the topic needs one. Or set
+        /// ZONEWARD_NOTIFY_SECRET
         #[arg(long, value_name = "FILE")]
         token_file: Option<PathBuf>,
     },
-    /// Send to a Gotify server, as https://gotify.example
+    /// Send to a Gotify server, such as https://gotify.example
     Gotify {
         #[command(flatten)]
         web: WebArgs,
-        /// File whose first line is the application's token. Without it, ZONEWARD_NOTIFY_SECRET is used, or you are asked
+        /// Read the application token from the first line of this file [default: ZONEWARD_NOTIFY_SECRET, or prompt]
         #[arg(long, value_name = "FILE")]
         token_file: Option<PathBuf>,
     },
@@ -57,30 +59,30 @@ pub enum NotifyAdd {
     Webhook {
         #[command(flatten)]
         web: WebArgs,
-        /// File whose first line is the key of the signature. Without it, ZONEWARD_NOTIFY_SECRET is used, or a new key is
-        /// shown once
+        /// Read the signing key from the first line of this file [default: ZONEWARD_NOTIFY_SECRET, or a new key that is
+        /// shown once]
         #[arg(long, value_name = "FILE")]
         secret_file: Option<PathBuf>,
     },
-    /// Call a URL each day, so that a monitor elsewhere notices when all devices are dead
+    /// Call a URL daily, so that an external monitor detects when all nodes are down
     Ping(WebArgs),
-    /// Send to a group robot of WeCom
+    /// Send to a WeCom group bot
     Wecom(RobotArgs),
-    /// Send to a group robot of DingTalk
+    /// Send to a DingTalk group bot
     Dingtalk(SecuredRobotArgs),
-    /// Send to a group robot of Feishu or Lark
+    /// Send to a Feishu or Lark group bot
     Feishu(SecuredRobotArgs),
-    /// Send to an incoming webhook of Slack
+    /// Send to a Slack incoming webhook
     Slack(RobotArgs),
-    /// Send to a webhook of Discord
+    /// Send to a Discord webhook
     Discord(RobotArgs),
     /// Send to a Telegram chat, as a bot
     Telegram(TelegramArgs),
-    /// Run a program on this device, with the notice as JSON on its standard input
+    /// Run a program on this node, with the notification as JSON on its standard input
     Command {
         /// Path of the program
         program: PathBuf,
-        /// Its arguments, after --
+        /// Arguments for the program, after --
         #[arg(last = true, value_name = "ARG")]
         args: Vec<String>,
         #[command(flatten)]
@@ -90,35 +92,35 @@ pub enum NotifyAdd {
 
 #[derive(Debug, Args)]
 pub struct ChannelArgs {
-    /// Name of the channel. It replaces a channel of that name [default: its kind]
+    /// Name of the channel. An existing channel with this name is replaced [default: the channel type]
     #[arg(long)]
     pub name: Option<String>,
-    /// Add it without a test, for example while its server is down
+    /// Add the channel without testing it, for example while its server is down
     #[arg(long)]
     pub no_test: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct MailArgs {
-    /// Addresses of the readers
+    /// Recipient addresses
     #[arg(required = true, value_name = "ADDRESS")]
     pub to: Vec<String>,
     /// The SMTP server [default port: 587]
     #[arg(long, value_name = "HOST[:PORT]")]
     pub server: String,
-    /// User on that server
+    /// User name on the SMTP server
     #[arg(long)]
     pub user: Option<String>,
-    /// File whose first line is the user's password. Without it, ZONEWARD_NOTIFY_SECRET is used, or you are asked
+    /// Read the user's password from the first line of this file [default: ZONEWARD_NOTIFY_SECRET, or prompt]
     #[arg(long, value_name = "FILE", requires = "user")]
     pub password_file: Option<PathBuf>,
-    /// Address of the sender [default: the user if that is an address, else the first reader]
+    /// Sender address [default: the user name if it is an address, otherwise the first recipient]
     #[arg(long, value_name = "ADDRESS")]
     pub from: Option<String>,
     /// Encryption [default: implicit on port 465, else starttls]
     #[arg(long, value_name = "KIND")]
     pub tls: Option<TlsMode>,
-    /// PEM file with a certificate authority to trust besides the system's
+    /// PEM file with a CA certificate to trust in addition to the system's
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
     #[command(flatten)]
@@ -130,10 +132,10 @@ pub struct WebArgs {
     /// The URL
     #[arg(required_unless_present = "url_file")]
     pub url: Option<String>,
-    /// File whose first line is the URL, if that is a secret
+    /// Read the URL from the first line of this file, if it is secret
     #[arg(long, value_name = "FILE", conflicts_with = "url")]
     pub url_file: Option<PathBuf>,
-    /// PEM file with a certificate authority to trust besides the system's
+    /// PEM file with a CA certificate to trust in addition to the system's
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
     #[command(flatten)]
@@ -142,13 +144,13 @@ pub struct WebArgs {
 
 #[derive(Debug, Args)]
 pub struct RobotArgs {
-    /// Taken only to be refused without being repeated
+    /// Always rejected. It is parsed only so that the error does not echo the URL
     #[arg(hide = true)]
     pub url: Option<String>,
-    /// File whose first line is the robot's URL. Without it, ZONEWARD_NOTIFY_SECRET is used, or you are asked
+    /// Read the bot's URL from the first line of this file [default: ZONEWARD_NOTIFY_SECRET, or prompt]
     #[arg(long, value_name = "FILE")]
     pub url_file: Option<PathBuf>,
-    /// PEM file with a certificate authority to trust besides the system's
+    /// PEM file with a CA certificate to trust in addition to the system's
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
     #[command(flatten)]
@@ -159,26 +161,26 @@ pub struct RobotArgs {
 pub struct SecuredRobotArgs {
     #[command(flatten)]
     pub robot: RobotArgs,
-    /// File whose first line is the robot's signing secret, if it asks for signatures
+    /// Read the signing secret from the first line of this file, if the bot requires signatures
     #[arg(long, value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
-    /// Word to begin each message with, if the robot asks for one. Each message holds the word Zoneward anyway
+    /// Keyword to start each message with, if the bot requires one. Every message already contains the word Zoneward
     #[arg(long, value_name = "WORD")]
     pub keyword: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct TelegramArgs {
-    /// Number of the chat, or @NAME of a channel
+    /// Numeric chat id, or @NAME of a channel
     #[arg(long, value_name = "ID", allow_negative_numbers = true)]
     pub chat: String,
-    /// File whose first line is the bot's token. Without it, ZONEWARD_NOTIFY_SECRET is used, or you are asked
+    /// Read the bot's token from the first line of this file [default: ZONEWARD_NOTIFY_SECRET, or prompt]
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// Server of the Bot API
+    /// Bot API server
     #[arg(long, value_name = "URL", default_value = ChatService::TELEGRAM)]
     pub server: String,
-    /// PEM file with a certificate authority to trust besides the system's
+    /// PEM file with a CA certificate to trust in addition to the system's
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
     #[command(flatten)]
@@ -191,7 +193,7 @@ pub enum TlsMode {
     Implicit,
     /// STARTTLS, usually on port 587. A server without it is refused
     Starttls,
-    /// No encryption: only to a server on this device, and without a password
+    /// No encryption: only to a server on this node, and without a password
     None,
 }
 

@@ -9,55 +9,55 @@ use super::EXPERTS;
 
 #[derive(Debug, Args)]
 pub struct CheckpointsArgs {
-    /// Show only the newest N
+    /// Show only the newest N checkpoints
     #[arg(long, value_name = "N")]
     pub last: Option<usize>,
-    /// Show only backups that hold this source
+    /// Show only checkpoints that contain this source
     #[arg(long, value_name = "PATH")]
     pub source: Option<PathBuf>,
-    /// Show only backups with this tag
+    /// Show only checkpoints with this tag
     #[arg(long, value_name = "TAG")]
     pub tag: Option<String>,
-    /// Show the forgotten backups that `undelete` can still bring back
+    /// Show forgotten checkpoints that `undelete` can still bring back
     #[arg(long)]
     pub forgotten: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct AtArg {
-    /// Go back to this time, as in '2026-12-17 21:04:30', 'yesterday 18:00' or '2h ago'. A date means the end of that
-    /// day. A source that is not continuous gives its last backup before it
+    /// Use the state at this point in time, such as '2026-12-17 21:04:30', 'yesterday 18:00' or '2h ago'. A date means
+    /// the end of that day. For a source that is not continuous, the last checkpoint before that time is used
     #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::time_input::parse)]
     pub at: Option<u64>,
 }
 
 #[derive(Debug, Args)]
 pub struct MomentsArg {
-    /// Include the moments of continuous sources, also in a pipe and with --json
+    /// Include the recovery points of continuous sources, even in a pipe or with --json
     #[arg(long)]
     pub moments: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct LsArgs {
-    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it. A path alone is in
-    /// the newest backup
+    /// Checkpoint: latest, a number, an id or an id prefix. CP:PATH selects a path in it. A path alone refers to the
+    /// newest checkpoint
     #[arg(default_value = "latest")]
     pub checkpoint: OsString,
     /// Absolute path to list, with everything below it [default: everything]
     pub path: Option<PathBuf>,
     #[command(flatten)]
     pub time: AtArg,
-    /// Show mode, owner, size and time too
+    /// Also show mode, owner, size and time
     #[arg(short, long)]
     pub long: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct FindArgs {
-    /// Pattern for a name, as in '*.jpg'. With a / in it, it is for the whole path
+    /// File name pattern, such as '*.jpg'. A pattern that contains / is matched against the full path
     pub pattern: String,
-    /// Backup to search [default: all]
+    /// Checkpoint to search [default: all]
     #[arg(long, value_name = "CP", conflicts_with = "moments", value_parser = super::values::lower)]
     pub checkpoint: Option<String>,
     #[command(flatten)]
@@ -68,16 +68,16 @@ pub struct FindArgs {
 pub struct VersionsArgs {
     /// Path of the file. It need not exist any more
     pub path: PathBuf,
-    /// List each version that a moment of a continuous source has, also in a pipe and with --json
+    /// List every version in the recovery points of a continuous source, even in a pipe or with --json
     #[arg(long)]
     pub moments: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct DiffArgs {
-    /// First backup: latest, its number, its id, the beginning of its id, or a time. CP:PATH names a path in it
+    /// First checkpoint: latest, a number, an id, an id prefix or a time. CP:PATH selects a path in it
     pub from: OsString,
-    /// Second backup, named in the same way. Two different paths are compared with each other
+    /// Second checkpoint, in the same form. If the two paths differ, they are compared with each other
     pub to: OsString,
     /// Absolute path to compare, with everything below it [default: everything]
     pub path: Option<PathBuf>,
@@ -87,8 +87,8 @@ pub struct DiffArgs {
 
 #[derive(Debug, Args)]
 pub struct CatArgs {
-    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it. A path alone is in
-    /// the newest backup
+    /// Checkpoint: latest, a number, an id or an id prefix. CP:PATH selects a path in it. A path alone refers to the
+    /// newest checkpoint
     pub checkpoint: OsString,
     /// Absolute path of the file, unless it is given as CP:PATH
     pub path: Option<PathBuf>,
@@ -99,66 +99,67 @@ pub struct CatArgs {
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("destination").args(["to", "in_place", "into"])))]
 pub struct RestoreArgs {
-    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it. A file alone comes from
-    /// the newest backup that has it, and goes back to its place unless --to is given
+    /// Checkpoint: latest, a number, an id or an id prefix. CP:PATH selects a path in it. A file alone is restored from
+    /// the newest checkpoint that contains it, to its original path unless --to is given
     #[arg(value_name = "CHECKPOINT|FILE")]
     pub checkpoint: OsString,
     /// Absolute paths to restore, with everything below them [default: everything]
     pub paths: Vec<PathBuf>,
-    /// Restore into this folder. Each file gets its full original path there; with CP:PATH, only the part below PATH
+    /// Restore into this folder. Each file keeps its full original path below it; with CP:PATH, only the part below
+    /// PATH
     #[arg(long, value_name = "DIR", conflicts_with = "in_place")]
     pub to: Option<PathBuf>,
-    /// Restore to the original paths. Files that are already right are left alone
+    /// Restore to the original paths. Files that already match are skipped
     #[arg(long)]
     pub in_place: bool,
-    /// Show for each path what would happen. Changes nothing
+    /// Show what would happen to each path. Changes nothing
     #[arg(short = 'n', long)]
     pub dry_run: bool,
     #[command(flatten)]
     pub time: AtArg,
-    /// Restore only what matches this pattern (repeatable)
+    /// Restore only paths that match this pattern (repeatable)
     #[arg(long, value_name = "GLOB")]
     pub include: Vec<String>,
-    /// Leave out what matches this pattern (repeatable)
+    /// Exclude paths that match this pattern (repeatable)
     #[arg(long, value_name = "GLOB")]
     pub exclude: Vec<String>,
-    /// Load a stored server, database, volume or machine into a new one, as in postgres://main/shop_old or vm://web2. Or
-    /// write a stored disk onto a device or file: one that holds data needs --overwrite always
+    /// Restore a server, database, volume or virtual machine into a new one, such as postgres://main/shop_old or
+    /// vm://web2. Or write a disk to a block device or file: if that contains data, --overwrite always is required
     #[arg(long, value_name = "DESTINATION", conflicts_with_all = ["include", "exclude", "delete", "owners_by_name", "numeric_owners", "verify", "dry_run"], value_parser = super::values::source)]
     pub into: Option<String>,
     /// Keep only this table or collection in the new database
     #[arg(long, value_name = "TABLE", requires = "into", conflicts_with_all = ["to", "in_place"])]
     pub table: Option<String>,
-    /// Condition for replacing a file that is there [default: its content differs]
+    /// When to overwrite an existing file [default: if its content differs]
     #[arg(long, value_name = "WHEN")]
     pub overwrite: Option<OverwriteWhen>,
-    /// Put aside what is in the restored folders but not in the backup
+    /// Move aside files in the restored folders that are not in the checkpoint
     #[arg(long)]
     pub delete: bool,
-    /// Restore to the system's disk what was on another disk, although that one is not mounted. Without this, the
-    /// restore is refused
+    /// Restore to the system disk even if the files came from another disk that is not mounted. By default this is
+    /// refused
     #[arg(long, help_heading = EXPERTS, requires = "in_place")]
     pub allow_other_disk: bool,
-    /// Keep set-uid bits, capabilities and device files in the files of other devices too
+    /// Keep set-uid bits, capabilities and device files, even in files from other nodes
     #[arg(long, help_heading = EXPERTS)]
     pub as_stored: bool,
-    /// Match all users and groups by name, also those of services and containers [default: only personal accounts]
+    /// Match all users and groups by name, including those of services and containers [default: only personal accounts]
     #[arg(long)]
     pub owners_by_name: bool,
-    /// Keep the stored numbers of all users and groups
+    /// Keep the stored numeric ids of all users and groups
     #[arg(long, conflicts_with = "owners_by_name")]
     pub numeric_owners: bool,
-    /// Read the restored files again and compare them
+    /// Verify the restored files by reading them again
     #[arg(long)]
     pub verify: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct StartArgs {
-    /// Backup and source, as in latest:postgres://main
+    /// Checkpoint and source, such as latest:postgres://main
     #[arg(value_name = "CP:SOURCE")]
     pub stored: OsString,
-    /// New or empty folder for the copy. It stays afterwards
+    /// New or empty folder for the test instance. It is kept afterwards
     pub dir: PathBuf,
     #[command(flatten)]
     pub time: AtArg,
@@ -167,7 +168,7 @@ pub struct StartArgs {
 /// When a restore replaces a file that is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum OverwriteWhen {
-    /// If the content differs. The old file is not kept. Use this on a full disk
+    /// If the content differs, without keeping the old file. Use this when the disk is full
     Always,
     /// If the size or time differs. The content is not compared
     IfChanged,
@@ -181,15 +182,14 @@ pub enum OverwriteWhen {
 pub struct MountArgs {
     /// Empty folder to mount on
     pub dir: PathBuf,
-    /// Show only this backup, directly in the folder: latest, its number, its id or the beginning of its id [default:
-    /// all]
+    /// Mount only this checkpoint, at the top of the folder: latest, a number, an id or an id prefix [default: all]
     #[arg(long, value_name = "CP", value_parser = super::values::lower)]
     pub checkpoint: Option<String>,
     #[command(flatten)]
     pub time: AtArg,
     #[command(flatten)]
     pub with: MomentsArg,
-    /// Let other users of this device in. Each sees what modes and ACLs allow
+    /// Allow other users of this node to access the mount. File modes and ACLs apply
     #[arg(long)]
     pub allow_other: bool,
 }
@@ -200,17 +200,17 @@ const NOT_WITH_KEPT: [&str; 9] =
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Target of the lost zone: a path, file:///path, s3://host/bucket/folder, … Leave it out to continue an
-    /// interrupted recovery
+    /// Target of the lost zone: a path, file:///path, s3://host/bucket/folder, … Omit it to resume an interrupted
+    /// recovery
     #[arg(long, value_name = "URL")]
     pub target: Option<String>,
-    /// JSON file with the target's credentials. It must be readable by you only (docs/targets.md)
+    /// JSON file with the target's credentials. It must be readable only by you (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
-    /// Only show what can be recovered: the zone, its devices and sources, and how long it takes. Nothing is written
+    /// Only show what can be recovered: the zone, its nodes and sources, and how long it would take. Nothing is written
     #[arg(long, requires = "target", conflicts_with_all = ["to", "in_place", "state_only", "only", "finish"])]
     pub list: bool,
-    /// Restore the files to their original paths. Files that are already right are left alone
+    /// Restore the files to their original paths. Files that already match are skipped
     #[arg(long)]
     pub in_place: bool,
     /// Restore the files into this folder
@@ -219,72 +219,74 @@ pub struct RecoverArgs {
     /// Absolute path to restore in this run, with everything below it (repeatable). Use this for what you need first
     #[arg(long, value_name = "PATH")]
     pub only: Vec<PathBuf>,
-    /// Bring back what `zoneward status` lists as not back yet: applications, databases, machines, mirrors, buckets and
-    /// people. A person is asked once, a script is not [default: all that this device can bring back]
+    /// Restore what `zoneward status` lists as not yet restored: applications, databases, machines, mirrors, buckets
+    /// and people. Asks once for confirmation, except in scripts [default: everything that this node can restore]
     #[arg(long, value_name = "NAME", num_args = 0.., conflicts_with_all = ["target", "to", "in_place", "state_only", "only", "finish", "checkpoint"], value_parser = super::values::source)]
     pub rest: Option<Vec<String>>,
-    /// End the recovery, so that backups run again. Use this when the files are back where they belong
+    /// Finish the recovery, so that backups resume. Use this once the files are restored to their proper paths
     #[arg(long, conflicts_with_all = ["target", "to", "in_place", "state_only", "only"])]
     pub finish: bool,
-    /// File with the owner's key, or with the text from the third sheet of the recovery kit. Use it if no target has a
-    /// whole key file [default: the target's]
+    /// File with the owner's key, or with the text from the third sheet of the recovery kit. Use it if no target has an
+    /// intact key file [default: the key file on the target]
     #[arg(long, help_heading = EXPERTS, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// Zone to recover: the beginning of its folder's name in zones/. Use it if your keys open several zones on the
-    /// target
+    /// Zone to recover: a prefix of its folder name in zones/. Use it if your keys unlock several zones on the target
     #[arg(long, value_name = "ALIAS", value_parser = super::values::lower)]
     pub zone: Option<String>,
-    /// Name of this device [default: the one given with --as, else its host name]
+    /// Name of this node [default: the name given with --as, otherwise the host name]
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
-    /// Lost device whose sources this one takes. Needed if several devices had the same path
-    #[arg(long = "as", value_name = "DEVICE")]
+    /// Lost node whose sources this node takes over. Required if several nodes had the same path
+    #[arg(long = "as", value_name = "NODE")]
     pub replaces: Option<String>,
-    /// Newest head code that you noted from the details of `zoneward status`. An older state or another history is refused
+    /// Code of the newest head record, as you noted it from the details of `zoneward status`. An older state or a
+    /// different history is rejected
     #[arg(long, help_heading = EXPERTS, value_name = "CODE", value_parser = super::values::lower)]
     pub head: Option<String>,
-    /// Take the state that this target shows, whatever other targets show
+    /// Use the zone metadata on this target, regardless of what other targets have
     #[arg(long, help_heading = EXPERTS)]
     pub only_this_target: bool,
-    /// Leave out the backups that a device made without the others. Use this if a thief had such a device
+    /// Skip offline backups, which a node made while it could not reach the others. Use this if such a node was stolen
     #[arg(long, help_heading = EXPERTS)]
     pub no_side: bool,
-    /// Bring back only the zone's state. Use this to look around before you restore files
+    /// Recover only the zone metadata. Use this to browse before you restore files
     #[arg(long, help_heading = EXPERTS, conflicts_with_all = ["to", "in_place"])]
     pub state_only: bool,
-    /// Take the files straight from the sectors, and make no home. Use this if the zone's system data is destroyed
+    /// Extract the files directly from the sectors, without creating a state directory. Use this if the zone metadata
+    /// is destroyed
     #[arg(long, help_heading = EXPERTS, requires_all = ["target", "to"], conflicts_with_all = ["in_place", "state_only", "list", "only", "checkpoint", "head"])]
     pub salvage: bool,
-    /// List the deleted backups that a target server or a locked bucket still keeps, or restore one with --to. Neither
-    /// the target nor this home is changed
+    /// List deleted checkpoints that a target server or a locked bucket still retains, or restore one with --to.
+    /// Neither the target nor the state directory is changed
     #[arg(long, help_heading = EXPERTS, conflicts_with_all = NOT_WITH_KEPT)]
     pub kept: bool,
-    /// With --kept: take the target as it was at this time, as in 'yesterday 18:00' or '2h ago'
+    /// With --kept: read the target as it was at this time, such as 'yesterday 18:00' or '2h ago'
     #[arg(long, value_name = "TIME", requires = "kept", conflicts_with_all = NOT_WITH_KEPT, value_parser = zoneward_ops::text::time_input::parse)]
     pub at: Option<u64>,
-    /// Backup to restore: latest, its number, its id or the beginning of its id
+    /// Checkpoint to restore: latest, a number, an id or an id prefix
     #[arg(long, value_name = "CP", default_value = "latest", value_parser = super::values::lower)]
     pub checkpoint: String,
-    /// Read the restored files again and compare them
+    /// Verify the restored files by reading them again
     #[arg(long)]
     pub verify: bool,
-    /// Keep set-uid bits, capabilities and device files in the files of other devices too
+    /// Keep set-uid bits, capabilities and device files, even in files from other nodes
     #[arg(long, help_heading = EXPERTS)]
     pub as_stored: bool,
-    /// Match all users and groups by name, also those of services and containers [default: only personal accounts]
+    /// Match all users and groups by name, including those of services and containers [default: only personal accounts]
     #[arg(long)]
     pub owners_by_name: bool,
-    /// Keep the stored numbers of all users and groups
+    /// Keep the stored numeric ids of all users and groups
     #[arg(long, conflicts_with = "owners_by_name")]
     pub numeric_owners: bool,
-    /// Address of the page that shows the progress, on this device only. It is served if the output is a terminal. Use off
-    /// to turn it off [default: 127.0.0.1:7440, or any free port]
+    /// Local address to serve the progress page on. It is served if the output is a terminal. Use off to disable it
+    /// [default: 127.0.0.1:7440, or any free port]
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_API")]
     pub api: Option<String>,
-    /// Take these off the list of what is not back yet. Their backups stay
+    /// Remove these from the list of items not yet restored. Their checkpoints are kept
     #[arg(long, value_name = "NAME", num_args = 1.., conflicts_with_all = ["target", "to", "in_place", "state_only", "only", "finish", "checkpoint", "rest"], value_parser = super::values::source)]
     pub give_up: Vec<String>,
-    /// Bring the rest back after the files, without the question. This runs the commands that the lost device had allowed
+    /// After the files, restore everything else without confirmation. This runs the commands that were allowed on the
+    /// lost node
     #[arg(long, conflicts_with_all = ["to", "state_only", "only", "list", "finish", "give_up"])]
     pub yes: bool,
 }

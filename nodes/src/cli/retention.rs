@@ -6,64 +6,66 @@ use zoneward_backup::repack::MAX_WASTE;
 /// Rules that keep checkpoints. Each is a reason to keep one.
 #[derive(Clone, Debug, Default, Args)]
 pub struct KeepArgs {
-    /// Keep the newest N backups of each source
+    /// Keep the newest N checkpoints of each source
     #[arg(short = 'l', long, value_name = "N")]
     pub keep_last: Option<u32>,
-    /// Keep the newest backup of each of the last N hours that have one
+    /// For the last N hours that have a checkpoint, keep the newest of each hour
     #[arg(short = 'H', long, value_name = "N")]
     pub keep_hourly: Option<u32>,
-    /// Keep the newest backup of each of the last N days that have one
+    /// For the last N days that have a checkpoint, keep the newest of each day
     #[arg(short = 'd', long, value_name = "N")]
     pub keep_daily: Option<u32>,
-    /// Keep the newest backup of each of the last N weeks that have one
+    /// For the last N weeks that have a checkpoint, keep the newest of each week
     #[arg(short = 'w', long, value_name = "N")]
     pub keep_weekly: Option<u32>,
-    /// Keep the newest backup of each of the last N months that have one
+    /// For the last N months that have a checkpoint, keep the newest of each month
     #[arg(short = 'm', long, value_name = "N")]
     pub keep_monthly: Option<u32>,
-    /// Keep the newest backup of each of the last N years that have one
+    /// For the last N years that have a checkpoint, keep the newest of each year
     #[arg(short = 'y', long, value_name = "N")]
     pub keep_yearly: Option<u32>,
-    /// Keep all backups younger than this, counted from the newest: 30d, 12h, …
+    /// Keep all checkpoints within this duration of the newest one: 30d, 12h, …
     #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time)]
     pub keep_within: Option<u32>,
-    /// Keep all backups with this tag (repeatable)
+    /// Keep all checkpoints with this tag (repeatable)
     #[arg(long, value_name = "TAG")]
     pub keep_tag: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
-    /// Backups to forget: numbers, ranges such as 7..90, ids or beginnings of ids [default: all that no rule keeps]
+    /// Checkpoints to forget: numbers, ranges such as 7..90, ids or id prefixes [default: all that the retention policy
+    /// does not keep]
     #[arg(conflicts_with = "KeepArgs", value_parser = super::values::lower)]
     pub checkpoints: Vec<String>,
-    /// Forget them. Without this, they are only shown
+    /// Forget the checkpoints. Without this, they are only listed
     #[arg(long)]
     pub apply: bool,
     #[command(flatten)]
     pub keep: KeepArgs,
-    /// Forget the older half of each source's backups, to make room. Tags that the zone's rules keep still count
+    /// Forget the older half of each source's checkpoints, to free space. Checkpoints that the retention policy keeps
+    /// by tag are still kept
     #[arg(long, conflicts_with_all = ["KeepArgs", "checkpoints"])]
     pub older_half: bool,
-    /// Confirm as the owner (asks for the passphrase). Needed to delete much at once, or the last verified backup of a
-    /// source
+    /// Confirm as the owner (asks for the passphrase). Required to delete a large amount at once, or the last verified
+    /// checkpoint of a source
     #[arg(long, requires = "apply")]
     pub owner: bool,
-    /// Skip the time in which `undelete` can bring them back. Asks for the owner's passphrase
+    /// Skip the grace period, during which `undelete` can bring them back. Asks for the owner's passphrase
     #[arg(long, requires = "apply")]
     pub now: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct UndeleteArgs {
-    /// Backups to bring back: numbers, ranges such as 7..90, ids or beginnings of ids
+    /// Checkpoints to undelete: numbers, ranges such as 7..90, ids or id prefixes
     #[arg(required = true, value_parser = super::values::lower)]
     pub checkpoints: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct TagArgs {
-    /// Backups: latest, numbers, ids or beginnings of ids
+    /// Checkpoints: latest, numbers, ids or id prefixes
     #[arg(required = true, value_parser = super::values::lower)]
     pub checkpoints: Vec<String>,
     /// Tag to add (repeatable)
@@ -76,28 +78,30 @@ pub struct TagArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum RetentionCommand {
-    /// Show the rules and what they keep now
+    /// Show the retention policy and what it currently keeps
     Show,
-    /// Set the rules. They replace the old ones. After each backup, the zone forgets the backups that no rule keeps
+    /// Set the retention policy, replacing the old one. After each backup, the zone forgets the checkpoints that the
+    /// policy does not keep
     Set {
         #[command(flatten)]
         keep: KeepArgs,
-        /// Time for which every moment of a continuous source is kept. It changes no other rule [initially: 7d]
+        /// How long to keep every recovery point of a continuous source. The rest of the policy is unchanged
+        /// [initially: 7d]
         #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time)]
         keep_moments: Option<u32>,
-        /// With auto, the zone frees the room of forgotten backups by itself. That needs this release on every device
+        /// With auto, prune the data of forgotten checkpoints automatically. Requires this release on every node
         /// [initially: off]
         #[arg(long, value_name = "auto|off")]
         prune: Option<PruningArg>,
-        /// Time in which `undelete` can bring back forgotten backups [initially: 7d]
+        /// Grace period during which `undelete` can bring back forgotten checkpoints [initially: 7d]
         #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time)]
         grace: Option<u32>,
-        /// Confirm as the owner (asks for the passphrase). Needed to make that time shorter. Without the passphrase,
-        /// former rules that keep more still count for 30 days
+        /// Confirm as the owner (asks for the passphrase). Required to shorten the grace period. Without the
+        /// passphrase, a previous policy that keeps more still applies for 30 days
         #[arg(long)]
         owner: bool,
     },
-    /// Remove the rules. All backups are kept then
+    /// Remove the retention policy. All checkpoints are then kept
     Clear,
 }
 
@@ -117,16 +121,17 @@ pub enum RetentionArg {
 
 #[derive(Debug, Args)]
 pub struct PruneArgs {
-    /// Unneeded data that may stay, in percent of what is kept. With more of it, less has to be written again
+    /// Unused data to tolerate, in percent of the data that is kept. A higher value means less repacking
     #[arg(long, value_name = "PERCENT", default_value_t = MAX_WASTE, value_parser = zoneward_ops::text::units::parse_whole_percent::<0>)]
     pub max_waste: u8,
-    /// Free the space. Without this, it is only shown
+    /// Free the space. Without this, only show what would be freed
     #[arg(long)]
     pub apply: bool,
-    /// Confirm as the owner (asks for the passphrase). Needed to delete more than 30 % of all bytes
+    /// Confirm as the owner (asks for the passphrase). Required to delete more than 30 % of all data
     #[arg(long, requires = "apply")]
     pub owner: bool,
-    /// Free sectors that nothing refers to instead (asks for the passphrase). --apply marks them, and deletes them when you repeat it after the grace period
+    /// Instead, delete unreferenced sectors (asks for the passphrase). --apply marks them, and deletes them when you
+    /// run it again after the grace period
     #[arg(long, conflicts_with = "max_waste")]
     pub unreferenced: bool,
     /// Keep the sectors that --unreferenced has marked for deletion

@@ -4,21 +4,20 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct RollbackArgs {
-    /// Backup to go back to: latest, its number, its id or the beginning of its id [default: show the state of the
-    /// rollback]
+    /// Checkpoint to roll back to: latest, a number, an id or an id prefix [default: show the rollback status]
     #[arg(conflicts_with_all = ["undo", "release", "status"], value_parser = super::values::lower)]
     pub checkpoint: Option<String>,
-    /// Do it. Without this, it is only shown. If no backup is named, this continues an interrupted rollback
+    /// Perform the rollback. Without this, only show what would change. If no checkpoint is given, resume an
+    /// interrupted rollback
     #[arg(long)]
     pub apply: bool,
-    /// Bring back what the rollback replaced
+    /// Undo the rollback, restoring the files that it replaced
     #[arg(long, conflicts_with_all = ["release", "status"])]
     pub undo: bool,
-    /// Delete the files that were kept because the rollback, or --undo, replaced them. Without --apply, they are only
-    /// shown
+    /// Delete the saved files that the rollback or --undo replaced. Without --apply, they are only listed
     #[arg(long, conflicts_with = "status")]
     pub release: bool,
-    /// Show the state of the rollback
+    /// Show the rollback status
     #[arg(long, conflicts_with = "apply")]
     pub status: bool,
 }

@@ -11,61 +11,63 @@ pub enum SourceCommand {
     Ls,
     /// Add a source. The next backup includes it
     Add {
-        /// Path of the source, DEVICE:PATH, or KIND://NAME. KIND is smb, sftp, rclone, stream, docker, disk, vm, postgres,
-        /// mariadb, mysql, mongodb, redis or valkey
+        /// Path of the source, NODE:PATH, or KIND://NAME. KIND is smb, sftp, rclone, stream, docker, disk, vm,
+        /// postgres, mariadb, mysql, mongodb, redis or valkey
         #[arg(required_unless_present = "preset")]
         path: Option<PathBuf>,
-        /// Add the usual folders of a system instead, each with its priority. Known sources stay as they are
+        /// Instead, add the standard folders of a system, each with its priority. Existing sources are unchanged
         #[arg(long, value_name = "SYSTEM", conflicts_with_all = ["path", "priority"])]
         preset: Option<Preset>,
         #[command(flatten)]
         settings: SourceArgs,
     },
-    /// Change the settings of a source. Settings that you do not name stay as they are
+    /// Change the settings of a source. Settings that you omit are unchanged
     Set {
-        /// Path, DEVICE:PATH or id of the source
+        /// Path, NODE:PATH or id of the source
         path: PathBuf,
         #[command(flatten)]
         settings: SourceArgs,
     },
-    /// Store the old backups of restic, BorgBackup or rsnapshot with their dates. Each must be a folder, so mount or extract them first
+    /// Import old backups from restic, BorgBackup or rsnapshot, keeping their dates. Each must be a folder, so mount or
+    /// extract them first
     Import(ImportArgs),
-    /// Let the zone back up a path of this device, and run the commands of its source. Needed if another device set them
+    /// Allow the zone to back up a path on this node, and to run its source's commands. Required if they were set from
+    /// another node
     Allow {
-        /// Path, DEVICE:PATH or id of the source, or a folder in which other devices may add sources
+        /// Path, NODE:PATH or id of the source, or a folder in which other nodes may add sources
         source: OsString,
     },
-    /// Take back the permission to back up a path of this device. Its stored data stays
+    /// Revoke the permission to back up a path on this node. Its stored data is kept
     Disallow {
-        /// An allowed path, as `source ls` shows it
+        /// An allowed path, as shown by `source ls`
         path: OsString,
     },
-    /// Delete the zone's keys for older data of a write-only source. Only the owner can read it then
+    /// Delete the zone's keys for older data of a write-only source. After that, only the owner can read the data
     ForgetKeys {
-        /// Path, DEVICE:PATH or id of the source
+        /// Path, NODE:PATH or id of the source
         source: OsString,
     },
-    /// Stop backing up a source. Its stored data stays
+    /// Stop backing up a source. Its stored data is kept
     Remove {
-        /// Path, DEVICE:PATH or id of the source
+        /// Path, NODE:PATH or id of the source
         source: OsString,
     },
 }
 
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// Path under which they are kept, as in /old/laptop. It need not exist, and must be no source
+    /// Path to store the imported backups under, such as /old/laptop. It need not exist, and must not be a source
     pub name: PathBuf,
-    /// One folder for each old backup. DIR@TIME gives its date
+    /// One folder for each old backup. Use DIR@TIME to specify its date
     #[arg(required = true, value_name = "DIR")]
     pub folders: Vec<PathBuf>,
-    /// Take each date from the folder's path, or from the time of the folder by which the paths differ
+    /// Take each date from the folder's path, or from the timestamp of the folder at which the paths differ
     #[arg(long, value_name = "FROM", default_value = "path")]
     pub dates: DatesArg,
-    /// Accept a mount of BorgBackup, which hides the ACLs of files
+    /// Accept a BorgBackup mount, even though it hides the ACLs of files
     #[arg(long)]
     pub without_acls: bool,
-    /// Store them. Without this, only the folders and their dates are shown
+    /// Perform the import. Without this, only the folders and their dates are shown
     #[arg(long)]
     pub apply: bool,
     #[command(flatten)]
@@ -85,36 +87,39 @@ pub enum Preset {
 
 #[derive(Debug, Default, Args)]
 pub struct SourceArgs {
-    /// Priority from -50 to 50. Sources with a higher one are backed up first [default: unchanged; 0 for a new source]
+    /// Priority from -50 to 50. Sources with a higher priority are backed up first [default: unchanged; 0 for a new
+    /// source]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = super::between::<i32>(-50, 50))]
     pub priority: Option<i32>,
-    /// Number of copies, from 1 to 3 [default: unchanged; by priority for a new source]
+    /// Number of copies, from 1 to 3 [default: unchanged; based on priority for a new source]
     #[arg(long, value_name = "N", value_parser = super::between::<u8>(1, 3))]
     pub copies: Option<u8>,
-    /// Target that may hold the source (repeatable). Older choices are removed. `all` allows each one [initially: all]
+    /// Target that may store the source (repeatable). Replaces the previous list. `all` allows every target [initially:
+    /// all]
     #[arg(long, value_name = "NAME")]
     pub target: Vec<String>,
     #[command(flatten)]
     pub rules: RuleArgs,
-    /// Treat the source as a mount that all devices share. Any of them may back it up
+    /// Treat the source as a mount that all nodes share. Any of them may back it up
     #[arg(long, conflicts_with = "node")]
     pub shared: bool,
-    /// Device that can read the source (repeatable) [default: unchanged; this device for a new source]
+    /// Node that can read the source (repeatable) [default: unchanged; this node for a new source]
     #[arg(long, value_name = "NODE")]
     pub node: Vec<String>,
-    /// Let only the owner read what is stored from now on. Restoring it asks for the passphrase or the 24 words
+    /// Make new data readable only by the owner. Restoring it requires the passphrase or the 24 recovery words
     #[arg(long, conflicts_with = "zone_readable")]
     pub write_only: bool,
-    /// Let the zone read what is stored from now on. This is the default
+    /// Make new data readable by the zone. This is the default
     #[arg(long)]
     pub zone_readable: bool,
-    /// Record each change of a folder, PostgreSQL or MariaDB within seconds. This needs a running daemon. `=no` ends it
+    /// Record every change to a folder, PostgreSQL or MariaDB within seconds. Requires a running daemon. `=no` disables
+    /// this
     #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub continuous: Option<bool>,
-    /// Drill a database after its first backup, and then each week. `=no` ends it [initially: yes]
+    /// Run a drill after a database's first backup, and then weekly. `=no` disables this [initially: yes]
     #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub auto_drill: Option<bool>,
-    /// Warn if no backup finds a new or changed file for this long, as in 7d. `never` ends it
+    /// Warn if no backup finds a new or changed file for this long, such as 7d. `never` disables this
     #[arg(long, value_name = "TIME", value_parser = zoneward_ops::text::units::parse_time_or_never)]
     pub expect_every: Option<u32>,
     #[command(flatten)]
@@ -124,16 +129,16 @@ pub struct SourceArgs {
 /// What of a source is left out.
 #[derive(Clone, Debug, Default, Args)]
 pub struct RuleArgs {
-    /// Exclude what matches this pattern (repeatable). Older patterns of the source are removed. '' excludes nothing
+    /// Exclude paths that match this pattern (repeatable). Replaces the source's existing patterns. '' excludes nothing
     #[arg(long, value_name = "GLOB")]
     pub exclude: Vec<String>,
-    /// Read patterns for --exclude from this file, one in each line (repeatable)
+    /// Read patterns for --exclude from this file, one per line (repeatable)
     #[arg(long, value_name = "FILE")]
     pub exclude_from: Vec<PathBuf>,
-    /// Exclude what matches this pattern too (repeatable). Older patterns stay
+    /// Also exclude paths that match this pattern (repeatable). Existing patterns are kept
     #[arg(long, value_name = "GLOB")]
     pub also_exclude: Vec<String>,
-    /// Remove this pattern from the source (repeatable)
+    /// Remove this exclude pattern from the source (repeatable)
     #[arg(long, value_name = "GLOB")]
     pub no_exclude: Vec<String>,
     /// Exclude the content of folders that are marked with CACHEDIR.TAG. `=no` includes it again
@@ -157,37 +162,43 @@ impl RuleArgs {
 /// How a source is read.
 #[derive(Debug, Default, Args)]
 pub struct ReadingArgs {
-    /// Command whose output a stream:// stores. If any part of it fails, the source keeps its last backup
+    /// Command whose output is backed up as a stream:// source. If any part of it fails, the source keeps its previous
+    /// backup
     #[arg(long, value_name = "CMD")]
     pub command: Option<String>,
-    /// Address of a database server: its socket, HOST:PORT or container:NAME, with USER@ in front if needed [initially:
-    /// the usual socket or port]. For a disk: its device or image file. For a machine: qemu:///session or its QMP socket
-    /// [initially: qemu:///system]. For smb: HOST/SHARE/FOLDER. For sftp: HOST/FOLDER. For rclone: REMOTE:FOLDER
+    /// Address of a database server: its socket, HOST:PORT or container:NAME, prefixed with USER@ if needed [initially:
+    /// the usual socket or port]. For a disk: its block device or image file. For a virtual machine: qemu:///session or
+    /// its QMP socket [initially: qemu:///system]. For smb: HOST/SHARE/FOLDER. For sftp: HOST/FOLDER. For rclone:
+    /// REMOTE:FOLDER
     #[arg(long, value_name = "ADDRESS", value_parser = super::values::source)]
     pub from: Option<String>,
     /// File whose first line is that user's password. '' removes it
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<String>,
-    /// JSON file with the login of an smb:// or sftp:// source, which only you can read. The zone keeps its content
+    /// JSON file with the credentials of an smb:// or sftp:// source. It must be readable only by you. The zone stores
+    /// its contents
     #[arg(long, value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
-    /// Command that tests the private copy in a drill. It finds the copy's socket in ZONEWARD_SOCKET. '' removes the command
+    /// Command that checks the test instance during a drill. ZONEWARD_SOCKET holds the instance's socket. '' removes
+    /// the command
     #[arg(long, value_name = "CMD")]
     pub drill: Option<String>,
-    /// Command to run before the source is read. If it fails, the source keeps its last backup. '' removes the command
+    /// Command to run before the source is read. If it fails, the source keeps its previous backup. '' removes the
+    /// command
     #[arg(long, value_name = "CMD")]
     pub before: Option<String>,
     /// Command to run after the source was read, even if that failed. '' removes the command
     #[arg(long, value_name = "CMD")]
     pub after: Option<String>,
-    /// Seconds that each command may take, a dump may be silent, and containers may be stopped [initially: 600]
+    /// Timeout in seconds for each command, for a dump that produces no output, and for keeping containers stopped
+    /// [initially: 600]
     #[arg(long, value_name = "S", value_parser = super::between::<u32>(1, i64::from(zoneward_model::limits::HOOK_S_MAX)))]
     pub hook_limit: Option<u32>,
-    /// Read the source from a snapshot: btrfs, zfs, lvm, or command for one of your own. auto takes btrfs or ZFS where
-    /// it can. reflink clones each file. off reads the live files [initially: auto]
+    /// Read the source from a snapshot: btrfs, zfs, lvm, or command for a custom one. auto uses btrfs or ZFS where
+    /// possible. reflink clones each file. off reads the live files [initially: auto]
     #[arg(long, value_name = "KIND", value_parser = zoneward_ops::text::units::parse_snapshot)]
     pub snapshot: Option<zoneward_model::sources::consistency::SnapshotKind>,
-    /// Command that makes a snapshot and prints the path to read. Use it with --snapshot command
+    /// Command that creates a snapshot and prints the path to read. Use it with --snapshot command
     #[arg(long, value_name = "CMD")]
     pub snapshot_command: Option<String>,
 }

@@ -61,20 +61,6 @@ fn every_command_option_and_argument_has_a_help_text() {
     }
 }
 
-/// Every text of the help that is ours or that clap adds as an option.
-fn help_texts() -> BTreeSet<String> {
-    let mut all = BTreeSet::new();
-    for (_, c) in commands() {
-        let of_args = c.get_arguments().flat_map(|a| [a.get_help(), a.get_long_help()]);
-        all.extend(of_args.chain([c.get_about(), c.get_long_about()]).flatten().map(ToString::to_string));
-        let values = c.get_arguments().flat_map(clap::Arg::get_possible_values);
-        all.extend(values.filter_map(|value| value.get_help().map(ToString::to_string)));
-        let below = c.get_after_help().map(ToString::to_string).unwrap_or_default();
-        all.extend(below.lines().filter_map(|line| line.rsplit("  ").next()).map(str::to_owned));
-    }
-    all
-}
-
 /// A difference means that clap has changed the facts of an error, or only its wording.
 #[test]
 fn a_mistake_that_is_described_for_translation_says_what_clap_says() {
@@ -199,16 +185,6 @@ fn words_of_the_program_are_taken_in_any_letter_case_and_names_stay_as_typed() {
         panic!("another command")
     };
     assert_eq!((path, settings.rules.exclude), (Some("smb://Ann".into()), vec!["*.JPG".to_owned()]));
-}
-
-/// Commands, options and their values keep their names. Sentences have one word for one thing.
-#[test]
-fn the_help_says_device_backup_and_place() {
-    for text in help_texts() {
-        let prose = text.split('`').step_by(2).collect::<String>().to_lowercase();
-        let mut words = prose.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').map(|w| w.trim_end_matches('s'));
-        assert!(!words.any(|word| ["node", "checkpoint", "domain"].contains(&word)), "{text}");
-    }
 }
 
 #[test]

@@ -7,18 +7,19 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct UndoArgs {
-    /// The source, by its path or name [default: the one that has an alarm]
+    /// Path or name of the source [default: the source that has an alarm]
     pub source: Option<OsString>,
-    /// Do it. Without this, it is only shown
+    /// Restore the files. Without this, only show what would change
     #[arg(long)]
     pub apply: bool,
-    /// Write only the good versions into this folder, and leave the source as it is
+    /// Write only the good versions to this folder, and leave the source unchanged
     #[arg(long, value_name = "DIR")]
     pub to: Option<PathBuf>,
-    /// List all files, and not only the first ones
+    /// List all files, not only the first few
     #[arg(long)]
     pub all: bool,
-    /// End the alarm, because the changes were your own. With the passphrase, restores no longer warn
+    /// Clear the alarm, because you made the changes yourself. With the passphrase, restores also stop warning about
+    /// them
     #[arg(long, conflicts_with_all = ["apply", "to", "all"])]
     pub that_was_me: bool,
 }

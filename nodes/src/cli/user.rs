@@ -12,9 +12,9 @@ pub enum UserCommand {
     Ls,
     /// Add a user, their sources and their rights
     Add(UserArgs),
-    /// Change a user. Settings that you do not name stay as they are
+    /// Change a user. Settings that you omit are unchanged
     Set(SetUserArgs),
-    /// Lock a user. Their settings and data cannot be changed, exported or imported. Backups go on
+    /// Lock a user. Their settings and data cannot be changed, exported or imported. Backups continue
     Lock {
         /// Name or id of the user
         user: String,
@@ -22,17 +22,17 @@ pub enum UserCommand {
         #[arg(long)]
         undo: bool,
     },
-    /// Remove a user. Their sources stay and are still backed up
+    /// Remove a user. Their sources are kept and still backed up
     #[command(visible_alias = "remove")]
     Rm {
         /// Name or id of the user
         user: String,
     },
-    /// Create a key that opens a user's exports, and a kit with its 24 words
+    /// Create a key that decrypts a user's exports, and a kit with its 24 recovery words
     Key(UserKeyArgs),
     /// Export a user's data and settings, encrypted with their own key. Another zone can import them
     Export(UserExportArgs),
-    /// Import what `user export` wrote. Shows first what the user had, and what they get here
+    /// Import the output of `user export`. First shows what the user had before, and what they get in this zone
     Import(UserImportArgs),
 }
 
@@ -56,7 +56,8 @@ pub struct RightsArgs {
     /// Highest number of copies that the user's sources may have [initially: 3]
     #[arg(long, value_name = "N", value_parser = super::between::<u8>(1, 3))]
     pub max_copies: Option<u8>,
-    /// Space for the user's sources, as in 500GiB, or any. Imports must fit, backups need not [initially: any]
+    /// Quota for the user's sources, such as 500GiB, or any. It is enforced for imports, but not for backups
+    /// [initially: any]
     #[arg(long, value_name = "SIZE", value_parser = parse_quota)]
     pub quota: Option<Quota>,
 }
@@ -79,10 +80,10 @@ pub struct SetUserArgs {
     /// New name
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// Path or id of a source to give to the user (repeatable)
+    /// Path or id of a source to assign to the user (repeatable)
     #[arg(long, value_name = "SOURCE")]
     pub source: Vec<OsString>,
-    /// Path or id of a source to take from the user (repeatable)
+    /// Path or id of a source to unassign from the user (repeatable)
     #[arg(long, value_name = "SOURCE")]
     pub drop_source: Vec<OsString>,
     #[command(flatten)]
@@ -93,17 +94,17 @@ pub struct SetUserArgs {
 pub struct UserKeyArgs {
     /// Name or id of the user
     pub user: String,
-    /// File for the kit with the 24 words. Nobody but the user should keep it
+    /// Write the kit with the 24 recovery words to this file. Only the user should keep it
     #[arg(long, value_name = "FILE")]
     pub kit: PathBuf,
-    /// Let a passphrase open the exports too. It is read from --user-passphrase-file or ZONEWARD_USER_PASSPHRASE, or
-    /// you are asked
+    /// Let a passphrase also decrypt the exports. It is read from --user-passphrase-file, ZONEWARD_USER_PASSPHRASE or a
+    /// prompt
     #[arg(long)]
     pub passphrase: bool,
-    /// File whose first line is that passphrase
+    /// Read that passphrase from the first line of this file
     #[arg(long, value_name = "FILE", requires = "passphrase")]
     pub user_passphrase_file: Option<PathBuf>,
-    /// Create another key for a user who has one. Older exports open with the old key only
+    /// Create a new key for a user who already has one. Older exports still need the old key
     #[arg(long)]
     pub new: bool,
     /// Size of the RSA key in bits
@@ -115,24 +116,24 @@ pub struct UserKeyArgs {
 pub struct UserExportArgs {
     /// Name or id of the user
     pub user: String,
-    /// Where the export goes: an empty folder, file:///path, s3://host/bucket/folder, …
-    #[arg(long, value_name = "PLACE")]
+    /// Where to write the export: an empty folder, file:///path, s3://host/bucket/folder, …
+    #[arg(long, value_name = "URL")]
     pub to: String,
-    /// Backup: latest, its number, its id or the beginning of its id [default: the newest that holds data of the user]
+    /// Checkpoint: latest, a number, an id or an id prefix [default: the newest that contains the user's data]
     #[arg(long, value_name = "CP", value_parser = super::values::lower)]
     pub checkpoint: Option<String>,
     #[command(flatten)]
     pub time: super::restore::AtArg,
-    /// JSON file with the credentials of storage on the network. It must be readable by you only (docs/targets.md)
+    /// JSON file with the credentials of remote storage. It must be readable only by you (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct UserImportArgs {
-    /// Where the export is: a folder, file:///path, s3://host/bucket/folder, …
+    /// Where to read the export from: a folder, file:///path, s3://host/bucket/folder, …
     pub from: String,
-    /// Show what the user had, what they get here, and what is in the way. Changes nothing
+    /// Show what the user had before, what they get in this zone, and what blocks the import. Changes nothing
     #[arg(short = 'n', long)]
     pub dry_run: bool,
     /// New path for a source, as SOURCE=PATH (repeatable) [default: the old path]
@@ -141,7 +142,7 @@ pub struct UserImportArgs {
     /// Name of the user in this zone [default: the old name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// Give the user the rights that they had
+    /// Grant the user the rights that they had before
     #[arg(long)]
     pub grant: bool,
     /// Import even if the user has fewer rights here. Priorities and copies are lowered to fit
@@ -150,17 +151,17 @@ pub struct UserImportArgs {
     /// Keep the stored owners, set-uid bits, capabilities and device files. Use this only if you trust the export
     #[arg(long)]
     pub as_stored: bool,
-    /// Give up an interrupted import. Files that have not reached their destination yet are deleted
+    /// Cancel an interrupted import. Files that have not reached their destination yet are deleted
     #[arg(long, conflicts_with_all = ["dry_run", "grant", "fewer_rights"])]
     pub give_up: bool,
-    /// File whose first line is the user's 24 words or passphrase. Without it, ZONEWARD_USER_PASSPHRASE is used, or you
-    /// are asked
+    /// Read the user's 24 recovery words or passphrase from the first line of this file [default:
+    /// ZONEWARD_USER_PASSPHRASE, or prompt]
     #[arg(long, value_name = "FILE")]
     pub user_passphrase_file: Option<PathBuf>,
-    /// File with the user's key. Use it if the export has none
+    /// File with the user's key. Use it if the export does not include the key
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// JSON file with the credentials of storage on the network. It must be readable by you only (docs/targets.md)
+    /// JSON file with the credentials of remote storage. It must be readable only by you (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }

@@ -67,7 +67,7 @@ pub(super) fn check_pipes(command: &Command, matches: &ArgMatches) -> Result<(),
                 && let Some(other) = readers.insert(pipe, arg)
                 && other.get_id() != arg.get_id()
             {
-                return Err(t!("{other} and {arg} name the same pipe: give each its own"));
+                return Err(t!("{other} and {arg} refer to the same pipe: use a separate pipe for each"));
             }
         }
     }

@@ -264,7 +264,8 @@ pub fn assistant(g: &GlobalArgs, out: Out, listen: &str) -> Result<i32, Failure>
     let server = AssistantServer::start(listener, pages).map_err(|e| failed(Text::of(&e)))?;
     out.json(&serde_json::json!({"schema": "zoneward.assistant/1", "link": server.link}));
     out.say(
-        "Open this link in a browser on this device. It works only for you, until Ctrl-C or 30 minutes without use:",
+        "Open this link in a browser on this computer. It works only for you, and expires on Ctrl-C or after 30 \
+         minutes of inactivity:",
     );
     out.answer(&server.link);
     let is_needed = || desk.is_busy() || !(desk.is_closed.load(Ordering::SeqCst) || server.unused() > UNUSED_MAX);

@@ -31,7 +31,7 @@ fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
     if a.paths.is_empty() && a.rules.any() {
         return Err(Failure::new(
             table::BAD_COMMAND_LINE,
-            "patterns and switches apply to a source, but no source is named",
+            "patterns and source options apply to a source, but no source was specified",
         )
         .help("zoneward backup PATH --exclude GLOB, or zoneward source set PATH --exclude GLOB"));
     }
@@ -110,8 +110,8 @@ fn chosen_sources(
     if ids.is_empty() && !waiting.is_empty() {
         let why: Vec<Text> = waiting.iter().map(WaitingSources::text).collect();
         return Err(Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
-            .why(t!("this device has no source of its own; {}", Text::join(why.iter(), "; ")))
-            .help("name one: zoneward backup PATH"));
+            .why(t!("this node has no sources of its own; {}", Text::join(why.iter(), "; ")))
+            .help("specify a path: zoneward backup PATH"));
     }
     if ids.is_empty() {
         return Err(backups::no_source());
@@ -119,7 +119,8 @@ fn chosen_sources(
     if !a.dry_run && !zone.is_offline() {
         for added in super::operate(g, zone, |cx| databases::add_found(cx, &ids).map(OpOutcome::new))? {
             tell(t!(
-                "note: a database server runs in a folder that is backed up. Its dumps are now backed up too, as the source {}",
+                "note: a database server is running in a backed-up folder. Its dumps are now backed up too, as \
+                 source {}",
                 show_path(&added.source.path)
             ));
             remembered.push(added);
@@ -151,7 +152,7 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
     }
     if !a.dry_run {
         if zone.state().targets.is_empty() {
-            return Err(Failure::new(table::NO_USABLE_TARGET, "the zone has no target yet")
+            return Err(Failure::new(table::NO_USABLE_TARGET, "no targets are configured")
                 .help("add one: zoneward target add URL"));
         }
         if a.synthetic {
@@ -180,7 +181,7 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
     let mut asked = Vec::new();
     let done = chosen_sources(g, &mut zone, a, &mut remembered).and_then(|Chosen { sources, missing, waiting }| {
         for f in &missing {
-            out.warn(t!("{}: the other paths are backed up", f.what));
+            out.warn(t!("{}: continuing with the other paths", f.what));
         }
         let _input = stdin::offer(&zone, a, &sources, &interrupted)?;
         asked.clone_from(&sources);
@@ -207,7 +208,7 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
     let done = match done {
         // Its own advice is to take the pattern from the source, which does not keep it.
         Err(e) if e.is(table::SOURCE_PATTERN_UNUSABLE) && typed => {
-            Err(e.help("give a narrower one; the source keeps what it had"))
+            Err(e.help("use a narrower pattern; the source's settings are unchanged"))
         }
         Ok(made) => {
             crate::commands::storage::forget::add_tags(g, &mut zone, &made.checkpoints, &a.tag).map(|()| made.code)

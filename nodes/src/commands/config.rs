@@ -123,7 +123,7 @@ fn apply(g: &GlobalArgs, out: Out, args: &ConfigArgs, init: bool, owner: bool) -
     applier.carry_out(&mut zone, &plan, &|step| show_step(out, step))?;
     show_rest(out, &plan);
     out.json(&to_json("zoneward.config-apply/1", &plan, None));
-    out.say(if plan.steps.is_empty() { "nothing had to be changed" } else { "the file is applied" });
+    out.say(if plan.steps.is_empty() { "no changes were needed" } else { "applied the file" });
     Ok(exit::OK)
 }
 
@@ -154,14 +154,14 @@ fn show_rest(out: Out, plan: &ConfigPlan) {
         }));
     }
     if !plan.only_in_zone.is_empty() {
-        out.say("lines with ? are only in the zone. They stay, unless --remove can take them away");
+        out.say("lines with ? exist only in the zone. They are kept, unless --remove can remove them");
     }
     show_waiting(out, plan);
 }
 
 fn show_waiting(out: Out, plan: &ConfigPlan) {
     for waiting in &plan.waiting {
-        out.say(t!("the table in line {} is skipped: {}", waiting.entry.line, waiting.why));
+        out.say(t!("skipped the table in line {}: {}", waiting.entry.line, waiting.why));
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) fn required(g: &GlobalArgs, why: &'static str) -> Result<DaemonClient
         let empty = home(g).ok().filter(|dir| holds_zone(dir) == Some(false));
         let help =
             empty.map_or_else(|| t!("start it: zoneward up"), |dir| zoneward_ops::errors::convert::no_zone(&dir));
-        Failure::new(table::NO_DAEMON, "no daemon runs in this home").why(why).help(help)
+        Failure::new(table::NO_DAEMON, "no daemon is running for this state directory").why(why).help(help)
     })
 }
 

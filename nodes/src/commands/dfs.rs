@@ -29,22 +29,26 @@ pub fn dfs(g: &GlobalArgs, out: Out, command: DfsCommand) -> Result<i32, Failure
             let name = plain(&name)?;
             let credentials = read_credentials(&file)?;
             operate(g, &mut zone, |cx| bucket::map(cx, &name, &url, &credentials))?;
-            Some(t!("the name stands for {url} now. To back it up: zoneward backup {}", dfs_path(&name)))
+            Some(t!("mapped the name to {url}. To back it up: zoneward backup {}", dfs_path(&name)))
         }
         DfsCommand::Map { name, path, node, .. } => {
             let name = plain(&name)?;
             let node = one(zone.state(), &node)?;
             let path = operate(g, &mut zone, |cx| map(cx, &name, node, &path))?;
-            Some(t!("{} lies at {path} {:t}", dfs_path(&name), if node.is_some() { "there" } else { "on all devices" }))
+            Some(t!(
+                "mapped {} to {path} {:t}",
+                dfs_path(&name),
+                if node.is_some() { "on that node" } else { "on all nodes" }
+            ))
         }
         DfsCommand::Unmap { name, node } => {
             let name = plain(&name)?;
             let node = one(zone.state(), &node)?;
             operate(g, &mut zone, |cx| unmap(cx, &name, node))?;
             Some(t!(
-                "{} is forgotten {:t}",
+                "removed the mapping of {} {:t}",
                 dfs_path(&name),
-                if node.is_some() { "there" } else { "on devices that have no path of their own for it" }
+                if node.is_some() { "on that node" } else { "on nodes that have no path of their own for it" }
             ))
         }
     };

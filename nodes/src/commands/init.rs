@@ -17,6 +17,9 @@ use crate::commands::storage::target::code::given;
 use crate::output::Out;
 use crate::passphrase;
 
+pub(super) const PRINT_KIT: &str = "Print the recovery kit and keep it in another building. Its 24 words and one \
+    target restore everything. Then confirm that you have them: zoneward key show-recovery --same-words";
+
 pub(crate) fn rsa_size(bits: &str) -> RsaSize {
     if bits == "4096" { RsaSize::Rsa4096 } else { RsaSize::Rsa3072 }
 }
@@ -51,27 +54,34 @@ pub fn init(g: &GlobalArgs, out: Out, a: &InitArgs) -> Result<i32, Failure> {
     let made = zoneward_ops::zone::init::init(&dir, &request, &out)?;
     let CreatedZone { zone, kit, ruled } = made;
     report(out, &zone, &kit);
+    let has_target = !zone.state().targets.is_empty();
     drop(zone);
     ruled?;
     // Printing takes time, and Ctrl-C must not leave a zone without its service.
     let code = super::begin(g, out, 0)?;
     crate::commands::cluster::console::tell_of_service(g, &dir, out);
-    confirm_kit::ask(g, out, &kit, a.passphrase_on_targets)?;
+    let is_confirmed = confirm_kit::ask(g, out, &kit, a.passphrase_on_targets)?;
+    print_next_steps(out, is_confirmed, has_target);
     Ok(code)
 }
 
 fn wants_rules(out: Out) -> bool {
-    out.say("Without rules, every backup is kept until the target is full.");
-    agrees(&t!("Keep the last 10 backups and 7 daily, 5 weekly and 12 monthly ones, and delete the others? [y/N]"))
+    out.say("Without a retention policy, every checkpoint is kept until the target is full.");
+    agrees(&t!("Keep the last 10 checkpoints and 7 daily, 5 weekly and 12 monthly ones, and delete the others? [y/N]"))
 }
 
-pub(super) fn tell_of_kit(out: Out, kit: &Path) {
-    out.say(t!("The recovery kit is in {}", kit.display()));
-    out.say("Print it, store it OUTSIDE this zone (two places are better), then delete the file.");
-    out.say(
-        "Its 24 words and one target bring everything back. If you lose the words and the passphrase, nobody can do \
-         that.",
-    );
+fn print_next_steps(out: Out, is_kit_confirmed: bool, has_target: bool) {
+    let steps = [
+        (has_target, "Add a target to store the backups on: zoneward target add /mnt/usb/backup"),
+        (is_kit_confirmed, PRINT_KIT),
+        (false, "Back up a folder: zoneward backup ~/Documents"),
+        (false, "Set up alerts by email or push notification: zoneward notify add --help"),
+    ];
+    out.say("");
+    out.say("Next steps:");
+    for (number, (_, step)) in (1..=2).zip(steps.iter().filter(|(is_done, _)| !is_done)) {
+        out.say(t!("  {number}. {step:t}"));
+    }
 }
 
 fn report(out: Out, zone: &Zone, kit: &Path) {
@@ -82,34 +92,21 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
         "schema": "zoneward.init/1", "zone": z.id, "name": z.name, "home": zoneward_ops::text::units::shown(zone.home.dir()), "recovery_kit": zoneward_ops::text::units::shown(kit),
         "owner_fingerprint": z.owner_fingerprint, "targets": targets,
     }));
-    out.say(t!("zone {} made in {}", z.name, zone.home.dir().display()));
+    out.say(t!("created zone \"{}\". State directory: {}", z.name, zone.home.dir().display()));
     for t in zone.state().targets.values() {
         out.say(t!("target {}: {}", t.name, t.url));
     }
-    out.say(t!("owner key {}", z.owner_fingerprint));
-    out.say("");
-    tell_of_kit(out, kit);
-    out.say("");
+    out.say(t!("The recovery kit is in {}", kit.display()));
     out.say(match zone.state().policy.retention {
-        Some(_) => t!("Old backups are deleted by the zone's rules: zoneward retention show"),
-        None => t!("Every backup is kept. To keep fewer: {:t}", zoneward_ops::retention::SET_STANDARD),
+        Some(_) => t!("Old checkpoints are deleted according to the retention policy: zoneward retention show"),
+        None => t!("Every checkpoint is kept. To keep fewer: {:t}", zoneward_ops::retention::SET_STANDARD),
     });
-    out.say("To hear of troubles: zoneward notify add --help. A ping also tells you when all devices are dead.");
     if let Some(link) = crate::commands::cluster::console::link_before_up(zone.home.dir(), out) {
         out.say("To use Zoneward in a browser, start zoneward up, and then open this link:");
         out.answer(format!("  {link}"));
-        out.say("It works once, within 10 minutes from now. zoneward ui makes another.");
-    } else {
-        out.say("To use Zoneward in a browser while zoneward up runs: zoneward ui");
+        out.say("The link works once, within the next 10 minutes. zoneward ui creates a new one.");
     }
-    out.say("");
     if zone.state().targets.is_empty() {
-        out.say("The zone has no target yet, so the kit names none. Print it again once you have added one.");
-        for line in disks::not_mounted() {
-            out.say(line);
-        }
-        out.say("next: zoneward target add /mnt/usb/backup");
-    } else {
-        out.say("next: zoneward backup ~/Documents");
+        disks::not_mounted().into_iter().for_each(|line| out.say(line));
     }
 }

@@ -46,7 +46,8 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
             let request = AddMirror { source: find(zone, &source)?, to, adopt, settings: change(settings) };
             let path = watched(g, zone, |cx, watch| mirrors::add(cx, &request, watch))?;
             out.say(t!(
-                "{} follows the source from now on. Its files are not encrypted. To wait until it is filled: zoneward mirror update",
+                "{} now mirrors the source. Its files are not encrypted. To wait for the initial sync: zoneward \
+                 mirror update",
                 shown(&path)
             ));
         }
@@ -54,13 +55,17 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
             let id = find(zone, &source)?;
             let settings = change(settings);
             watched(g, zone, |cx, watch| mirrors::set(cx, id, &settings, watch))?;
-            out.say("the settings are changed");
+            out.say("updated the settings");
         }
         MirrorCommand::Remove { source, node } => {
             let node = node.map_or(Ok(zone.node()), |name| node_by_name(zone.state(), &name))?;
             let id = find(zone, &source)?;
             let path = watched(g, zone, |cx, watch| mirrors::remove(cx, id, node, watch))?;
-            out.say(t!("the files stay in {}, and their older versions in {}", shown(&path), shown(&work_path(&path))));
+            out.say(t!(
+                "the files remain in {}, and their older versions in {}",
+                shown(&path),
+                shown(&work_path(&path))
+            ));
         }
         MirrorCommand::Switch { sources, to } => {
             let sources = find_all(zone, &sources)?;
@@ -149,7 +154,7 @@ fn update(g: &GlobalArgs, out: Out, zone: &mut Zone, named: &[OsString]) -> Resu
     let sources = if named.is_empty() { own.collect() } else { find_all(zone, named)? };
     if sources.is_empty() {
         return Err(
-            Failure::new(table::MIRROR_REFUSED, "this device has no mirror").help("zoneward mirror ls lists them")
+            Failure::new(table::MIRROR_REFUSED, "this node has no mirror").help("zoneward mirror ls lists them")
         );
     }
     let mut all = Vec::new();
@@ -157,7 +162,7 @@ fn update(g: &GlobalArgs, out: Out, zone: &mut Zone, named: &[OsString]) -> Resu
     for id in sources {
         match watched(g, zone, |cx, watch| mirrors::update(cx, id, watch)) {
             Ok(Some(updated)) => all.push(tell_updated(out, zone, id, &updated)),
-            Ok(None) => out.say("this folder is live, and takes no update"),
+            Ok(None) => out.say("this is the live folder, so it is not updated"),
             Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
             Err(e) => failures.push(e),
         }
@@ -182,14 +187,21 @@ fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(Mirro
     let path = folder.map(|folder| show_path(&folder.path)).unwrap_or_default();
     let seq = version.seq;
     let aside = &updated.put_aside;
-    out.warn_some(aside.first.iter().map(|to| t!("in no backup, and put aside: {}", show_path(to))), aside.count);
+    out.warn_some(
+        aside.first.iter().map(|to| t!("moved aside, because it is not in any checkpoint: {}", show_path(to))),
+        aside.count,
+    );
     let (files, written) = updated.written.as_ref().map_or((0, 0), |r| (r.files, r.bytes));
     if let Some(r) = &updated.written {
         out.warn_some(r.flaws.iter().map(|(at, why)| t!("{}: {why}", show_path(at))), r.flaws_count);
         limits::tell_by(out, r, &show_path);
-        out.say(t!("{path} holds backup {seq} now: {} written, {}", plural(files, "file", "files"), bytes(written)));
+        out.say(t!(
+            "updated {path} to checkpoint {seq}: {} written, {}",
+            plural(files, "file", "files"),
+            bytes(written)
+        ));
     } else {
-        out.say(t!("{path} holds backup {seq} already"));
+        out.say(t!("{path} is already at checkpoint {seq}"));
     }
     json!({"path": path, "seq": seq, "changed": updated.written.is_some(), "files": files, "bytes": written, "put_aside": names(aside)})
 }
@@ -204,10 +216,10 @@ fn tell_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, applie
         let time = local_time(as_of_ms);
         let is_moment = moment_ms.is_some();
         out.say(match (applied, is_moment) {
-            (true, false) => t!("{path} is live on {device}, with the files of {time} (backup {seq})"),
-            (false, false) => t!("{path} would be live on {device}, with the files of {time} (backup {seq})"),
-            (true, true) => t!("{path} is live on {device}, as it was at its last moment, {time}"),
-            (false, true) => t!("{path} would be live on {device}, as it was at its last moment, {time}"),
+            (true, false) => t!("{path} is live on {device}, with the files as of {time} (checkpoint {seq})"),
+            (false, false) => t!("{path} would be live on {device}, with the files as of {time} (checkpoint {seq})"),
+            (true, true) => t!("{path} is live on {device}, as of its last recovery point, {time}"),
+            (false, true) => t!("{path} would be live on {device}, as of its last recovery point, {time}"),
         });
         let as_of = zoneward_ops::text::units::utc_time(as_of_ms);
         let mut row = json!({"path": path, "seq": seq, "as_of": as_of, "moment": is_moment});
@@ -223,9 +235,9 @@ fn tell_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, applie
         all.push(row);
     }
     if !applied && moved.iter().any(|one| one.suspect.is_some()) {
-        out.say("make sure that the other device is off, then choose");
+        out.say("make sure that the other node is shut down, then choose one of these");
     } else if !applied {
-        out.say("later work stays on the other device. Make sure that it is off, then add --apply");
+        out.say("later changes remain on the other node. Make sure that it is shut down, then add --apply");
     }
     out.json(&json!({"schema": "zoneward.move/1", "applied": applied, "device": device, "sources": all}));
     exit::OK
@@ -234,17 +246,20 @@ fn tell_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, applie
 fn offer_both(out: Out, folder: &str, good: Option<u64>) {
     if let Some(seq) = good {
         out.say(t!(
-            "for the last good backup, without later work: zoneward mirror takeover {folder} --checkpoint {seq} --apply"
+            "to use the last good checkpoint, without later changes: zoneward mirror takeover {folder} --checkpoint \
+             {seq} --apply"
         ));
     }
-    out.say(t!("for the newest files, with the suspect ones: zoneward mirror takeover {folder} --newest --apply"));
+    out.say(t!(
+        "to use the newest files, including the suspicious ones: zoneward mirror takeover {folder} --newest --apply"
+    ));
 }
 
 fn tell_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
     for (title, list) in [
-        (t!("changed on both devices: {}", count(both.count)), both),
-        (t!("changed only on this device: {}", count(here.count)), here),
-        (t!("changed only on the live device: {}", count(there.count)), there),
+        (t!("changed on both nodes: {}", count(both.count)), both),
+        (t!("changed only on this node: {}", count(here.count)), here),
+        (t!("changed only on the live node: {}", count(there.count)), there),
     ] {
         out.row(title);
         for path in list.first.iter().take(NAMES_SHOWN) {
@@ -255,7 +270,7 @@ fn tell_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
         }
     }
     out.say(
-        "with --apply, this device's changes are put aside, and the folder follows the live one. Nothing is merged",
+        "with --apply, this node's changes are moved aside, and the folder mirrors the live one. Nothing is merged",
     );
     out.json(&json!({"schema": "zoneward.rejoin/1", "here": names(here), "there": names(there), "both": names(both)}));
 }
@@ -278,7 +293,10 @@ fn list(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
     let moves: Vec<MoveView> = moves.collect();
     out.json(&json!({"schema": "zoneward.mirrors/1", "mirrors": all, "moves": moves}));
     if all.is_empty() {
-        out.say("there is no mirror. On the device that is to have one: zoneward mirror add SOURCE --to DIR");
+        out.say(
+            "no mirrors are configured. To add one, on the node that should hold it: zoneward mirror add SOURCE \
+             --to DIR",
+        );
     }
     for folder in &all {
         let time = folder.as_of_ms.map_or_else(|| "-".to_owned(), local_time);
@@ -301,13 +319,13 @@ fn list(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
         for kept in &folder.kept {
             note(match folder.state {
                 FolderState::Live => {
-                    t!("the files that were different in backup {} are kept in {}", kept.seq, typed(&kept.path))
+                    t!("the files that were different in checkpoint {} are kept in {}", kept.seq, typed(&kept.path))
                 }
-                _ => t!("backup {} is kept in {}", kept.seq, typed(&kept.path)),
+                _ => t!("checkpoint {} is kept in {}", kept.seq, typed(&kept.path)),
             });
         }
         for path in &folder.put_aside {
-            note(t!("in no backup, and put aside: {}", typed(path)));
+            note(t!("moved aside, because it is not in any checkpoint: {}", typed(path)));
         }
     }
     for MoveView { source, from, to, at_ms, how, .. } in &moves {

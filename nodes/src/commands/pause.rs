@@ -26,8 +26,8 @@ pub fn resume(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
 fn show(out: Out, state: &State) {
     let until_ms = ops::until_ms(state, state.last_time_ms);
     match until_ms {
-        Some(ms) => out.say(t!("transfers are paused until {}. To go on sooner: zoneward resume", local_time(ms))),
-        None => out.say("transfers are not paused any more"),
+        Some(ms) => out.say(t!("transfers are paused until {}. To resume earlier: zoneward resume", local_time(ms))),
+        None => out.say("resumed transfers"),
     }
     out.json(&serde_json::json!({"schema": "zoneward.pause/1", "until": until_ms.map(utc_time)}));
 }

@@ -64,7 +64,7 @@ pub(super) fn code(name: &'static str, is_cut: impl Fn(&str) -> bool) -> std::io
         if line.trim_ascii().is_empty() || !is_cut(&text) {
             return Ok(text);
         }
-        show(&format!("{}: ", local("its next line, or Enter if that was all")));
+        show(&format!("{}: ", local("next line, or Enter if there is none")));
     }
 }
 

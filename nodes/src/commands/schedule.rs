@@ -30,7 +30,7 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
         ScheduleCommand::Set(a) => Some(set(g, out, &mut zone, a)?),
         ScheduleCommand::Remove { name } => {
             operate(g, &mut zone, |cx| schedules::remove(cx, &name, None))?;
-            Some(t!("schedule {name} is removed; its backups stay"))
+            Some(t!("removed schedule {name}; its checkpoints are kept"))
         }
         ScheduleCommand::Conditions(a) => {
             let conditions = conditions(zone.state().policy.conditions, &a);
@@ -53,7 +53,7 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
                 None => SetLimits::All(Vec::new()),
             };
             operate(g, &mut zone, |cx| limits::set(cx, &request, None))?;
-            Some(t!("limits are set; every device applies them within seconds"))
+            Some(t!("saved the limits; all nodes apply them within seconds"))
         }
     };
     if let Some(said) = said {
@@ -69,7 +69,7 @@ pub fn schedule(g: &GlobalArgs, out: Out, command: ScheduleCommand) -> Result<i3
         out.answer(line);
     }
     if served.is_none() {
-        out.say("no daemon runs here, and schedules need one: zoneward up");
+        out.say("schedules need the daemon, which is not running on this node: zoneward up");
     }
     Ok(0)
 }
@@ -100,11 +100,11 @@ pub(super) fn set(g: &GlobalArgs, out: Out, zone: &mut Zone, a: ScheduleArgs) ->
     let old = operate(g, zone, |cx| schedules::set(cx, request))?;
     let others: Vec<&str> = zone.state().policy.schedules.keys().map(String::as_str).filter(|n| *n != name).collect();
     if old.is_none() && !others.is_empty() {
-        out.say(t!("schedule {name} is new, and comes on top of: {}", Text::join(others.iter(), ", ")));
+        out.say(t!("schedule {name} is new, and runs in addition to: {}", Text::join(others.iter(), ", ")));
     }
     Ok(match schedules::stands(zone.state(), None).get(&name) {
-        Some(ScheduleStatus::Next(at)) => t!("schedule {name} is set; next on {}", local_time(*at)),
-        _ => t!("schedule {name} is set"),
+        Some(ScheduleStatus::Next(at)) => t!("saved schedule {name}; next run on {}", local_time(*at)),
+        _ => t!("saved schedule {name}"),
     })
 }
 
@@ -145,9 +145,10 @@ pub(super) fn audits(old: AuditPolicy, a: &AuditArgs) -> AuditPolicy {
 
 fn said_of_audits(a: &AuditPolicy) -> Text {
     let time = |s: u32| duration(f64::from(s));
-    let all = |s: u32| if s == 0 { "never".into() } else { t!("once in {}", time(s)) };
+    let all = |s: u32| if s == 0 { "never".into() } else { t!("every {}", time(s)) };
     t!(
-        "each copy is looked at once in {}; read whole {}, on s3:// targets {}; silence counts as loss after {}",
+        "each copy is spot-checked every {}; full read: {}, on s3:// targets: {}; a copy counts as lost after {} \
+         without a response",
         time(a.every_s),
         all(a.read_s),
         all(a.paid_read_s),
@@ -156,10 +157,10 @@ fn said_of_audits(a: &AuditPolicy) -> Text {
 }
 
 fn said_of(c: &Conditions) -> Text {
-    let yes = |on: bool| if on { "runs" } else { "does not begin" };
+    let yes = |on: bool| if on { "runs" } else { "does not start" };
     t!(
-        "{:t} on battery, {:t} on a metered line; a device is idle while others use at most {} % of its cores and wait for \
-         disks at most {} % of the time",
+        "{:t} on battery, {:t} on a metered connection; a node is idle while other programs use at most {} % of its \
+         CPU and wait for disks at most {} % of the time",
         yes(c.on_battery),
         yes(c.on_metered),
         c.idle_load_percent,
@@ -169,15 +170,16 @@ fn said_of(c: &Conditions) -> Text {
 
 fn wait_text(wait: ScheduleWait) -> &'static str {
     match wait {
-        ScheduleWait::Running => "waits for the backup that is being made",
-        ScheduleWait::Maintenance => "waits for a rollback that is under way: zoneward status",
-        ScheduleWait::Window => "waits for its window",
-        ScheduleWait::Sources => "waits for a source: zoneward source add PATH",
+        ScheduleWait::Running => "waiting for the running backup",
+        ScheduleWait::Maintenance => "waiting for a rollback in progress: zoneward status",
+        ScheduleWait::Window => "waiting for its time window",
+        ScheduleWait::Sources => "waiting for a source: zoneward source add PATH",
         ScheduleWait::Nodes => {
-            "waits for a device that can read its sources, reaches a target, and is not on battery or a metered line"
+            "waiting for a node that can read its sources, can reach a target, and is not on battery or a metered \
+             connection"
         }
-        ScheduleWait::Pause => "waits for the end of the pause: zoneward resume",
-        ScheduleWait::Idle => "waits for idle devices",
+        ScheduleWait::Pause => "waiting for the pause to end: zoneward resume",
+        ScheduleWait::Idle => "waiting for nodes to become idle",
     }
 }
 
@@ -185,9 +187,9 @@ fn wait_text(wait: ScheduleWait) -> &'static str {
 pub(super) fn text(stands: &ScheduleStatus) -> Text {
     match stands {
         ScheduleStatus::Paused => "paused".into(),
-        ScheduleStatus::Next(at) => t!("next on {}", local_time(*at)),
+        ScheduleStatus::Next(at) => t!("next run on {}", local_time(*at)),
         ScheduleStatus::Waits(at, wait) => t!("due since {}: {:t}", local_time(*at), wait_text(*wait)),
-        ScheduleStatus::Begins(_) => t!("begins now"),
+        ScheduleStatus::Begins(_) => t!("starting now"),
         ScheduleStatus::Unreadable(why) => t!("CANNOT BE READ: {why}"),
     }
 }
@@ -209,12 +211,12 @@ fn lines(state: &State, stands: &BTreeMap<String, ScheduleStatus>) -> Vec<String
         let mut more = vec![word(if s.drill.is_some() { "drill" } else { kind_text(s.checkpoint_kind) })];
         more.extend(s.drill.and_then(|plan| plan.node).map(|id| state.label(id)));
         more.extend(s.time_zone.clone());
-        more.extend(s.window.map(|w| listed(t!("begins within {}", show_window(w)))));
+        more.extend(s.window.map(|w| listed(t!("starts within {}", show_window(w)))));
         if s.together {
             more.push(listed("all priorities together"));
         }
         if s.idle_wait_min > 0 {
-            more.push(listed(t!("waits up to {} min for idle devices", s.idle_wait_min)));
+            more.push(listed(t!("waits up to {} min for idle nodes", s.idle_wait_min)));
         }
         let paths: Vec<String> =
             s.sources.iter().filter_map(|id| state.sources.get(id)).map(|x| show_path(&state.full_name(x))).collect();
@@ -224,12 +226,12 @@ fn lines(state: &State, stands: &BTreeMap<String, ScheduleStatus>) -> Vec<String
     }
     let mut push = |line: &Text| out.push(listed(line));
     if policy.schedules.values().all(|s| s.drill.is_some()) {
-        push(&t!("no schedule: nothing is backed up unless somebody asks for it"));
+        push(&t!("no schedules: backups run only when started manually"));
     }
     push(&t!("scheduled work {}", said_of(&policy.conditions)));
     push(&said_of_audits(&policy.audits));
     if state.targets.values().any(zoneward_model::health::audits::budget::applies_to) {
-        push(&t!("the budget of a distant target may stretch these times: zoneward target ls"));
+        push(&t!("the budget of a remote target may lengthen these intervals: zoneward target ls"));
     }
     for l in &policy.limits {
         push(&t!("limit {}: {}", show_window(l.window), limits::text(l)));

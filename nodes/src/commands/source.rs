@@ -54,7 +54,7 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
             notes::tell_drills(zone.state(), out, &change);
             Some(match change.source.is_piped() {
                 true => t!(
-                    "it has no --command, so only this backs it up: zoneward backup {} --stdin",
+                    "it has no --command, so it can only be backed up with: zoneward backup {} --stdin",
                     zoneward_ops::i18n::next_commands::path(&change.source.path)
                 ),
                 false => t!("source {} added; zoneward backup includes it from now on", change.source.id),
@@ -80,9 +80,9 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
                 out.say(step.elsewhere());
             }
             if source.continuous && before.is_some_and(|old| old.continuous && old != source) {
-                out.say("moments use the new settings at once, after a short gap");
+                out.say("recovery points use the new settings immediately, after a short gap in recording");
             }
-            Some(t!("source {} is set; the next backup uses the new settings", source.id))
+            Some(t!("updated source {}; the next backup uses the new settings", source.id))
         }
         SourceCommand::Allow { source } => Some(consent::allow(g, out, &mut zone, &source)?),
         SourceCommand::Disallow { path } => Some(consent::disallow(g, &mut zone, &path)?),
@@ -90,7 +90,7 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
         SourceCommand::Remove { source } => {
             let id = find_source(&zone, &source)?;
             operate(g, &mut zone, |cx| sources::remove(cx, id, None))?;
-            Some(t!("it is no longer backed up; its backups stay"))
+            Some(t!("the source is no longer backed up; its checkpoints are kept"))
         }
     };
     // A source may have become write-only.
@@ -130,7 +130,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         let copies = t!("{copies} copies");
         out.answer(format!("{:>4}  {}  {}  {name}", s.priority, listed(&copies), left(&column(s), width)));
         if permitted.get(&s.id) == Some(&Some(false)) {
-            let advice = t!("      NOT ALLOWED on this device: zoneward source allow {}", next_commands::path(&s.path));
+            let advice = t!("      NOT ALLOWED on this node: zoneward source allow {}", next_commands::path(&s.path));
             out.row(advice);
         }
         if !s.targets.is_empty() {
@@ -140,28 +140,28 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
             out.row("      continuous: a running daemon records each change");
         }
         if state.drills_unasked(s) {
-            out.row("      drilled each week (--auto-drill)");
+            out.row("      tested by a weekly drill (--auto-drill)");
         }
         if let Some(every_s) = s.expect_every_s {
             out.row(t!("      expects a new or changed file every {}", span(every_s.into())));
         }
         if s.taken_ms.is_some() {
-            out.row("      its import has not ended: run zoneward source import again");
+            out.row("      its import is unfinished: run zoneward source import again");
         }
         if s.write_only {
-            out.row("      write-only: restoring asks for the owner's key");
+            out.row("      write-only: restoring requires the owner's key");
         }
         for pattern in &s.excludes {
             let slip = Excludes::new(std::slice::from_ref(pattern), false).err();
             let slip = slip.map_or_else(Text::default, |e| t!("  CANNOT BE USED: it {}", e.problem));
-            let label = word("leaves out:");
+            let label = word("excludes:");
             out.answer(format!("      {label} {}{}", zoneward_ops::text::escape::one_line(pattern), listed(&slip)));
         }
         if s.exclude_caches {
-            out.row("      leaves out the content of caches (--exclude-caches)");
+            out.row("      excludes the contents of cache directories (--exclude-caches)");
         }
         if s.one_file_system {
-            out.row("      stays on its file system (--one-file-system)");
+            out.row("      does not cross file systems (--one-file-system)");
         }
         if s.reading.snapshot != SnapshotKind::Auto {
             out.answer(format!("      {}: {}", word("snapshot"), s.reading.snapshot.name()));
@@ -171,7 +171,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         }
     }
     if state.nodes.len() > 1 && !allowed.is_empty() {
-        out.say(t!("allowed on this device: {}", Text::join(allowed.iter(), ", ")));
+        out.say(t!("backups allowed on this node: {}", Text::join(allowed.iter(), ", ")));
     }
     Ok(())
 }

@@ -76,16 +76,16 @@ impl WorkFolder {
         if source.is_some_and(|source| real(&dir).starts_with(source)) {
             return Err(Failure::new(
                 table::TRIAL_FOLDER_IN_SOURCE,
-                t!("{} lies inside the folder to back up", dir.display()),
+                t!("{} is inside the folder to back up", dir.display()),
             )
-            .help("give another --work DIR"));
+            .help("choose a different --work DIR"));
         }
         if dir.read_dir().is_ok_and(|mut d| d.next().is_some()) {
             return Err(Failure::new(table::TRIAL_FOLDER_NOT_EMPTY, t!("{} is not empty", dir.display()))
-                .help("give another --work DIR"));
+                .help("choose a different --work DIR"));
         }
         fsx::create_dir_all(&dir, 0o700).map_err(|e| {
-            failed(&t!("the work folder {} cannot be made", dir.display()), e).help("give another --work DIR")
+            failed(&t!("cannot create the work folder {}", dir.display()), e).help("choose a different --work DIR")
         })?;
         let dir = std::fs::canonicalize(&dir).map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
         out.say(t!("working in {}", dir.display()));
@@ -128,7 +128,7 @@ impl WorkFolder {
     fn conclude(&self, home: &Path, target: &Path, is_same: bool) {
         let out = self.out;
         out.say(t!("what the target sees: ls -lR {}", quoted(target)));
-        out.say("make your own:        zoneward init --target file:///where/backups/go");
+        out.say("create your own zone: zoneward init --target file:///where/backups/go");
         out.json(&serde_json::json!({
             "type": "summary", "schema": "zoneward.try/1", "work": shown(&self.dir), "home": shown(home),
             "restored": shown(&self.restored()), "same": is_same,

@@ -48,7 +48,7 @@ impl Lenders for DaemonClient {
             Ok(None) => chain(&ClientError::Answer),
             Err(e) => chain(&e),
         };
-        LenderSearch::Closed { hint: Some(t!("no other device was asked for it, because {why}")) }
+        LenderSearch::Closed { hint: Some(t!("could not try to reach it through another node, because {why}")) }
     }
 
     fn line(&self, target: TargetId) -> Arc<dyn LenderConnection> {

@@ -126,21 +126,21 @@ impl DaemonAnswer {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("no daemon serves {0}")]
+    #[error("no daemon is running for {0}")]
     NoDaemon(PathBuf),
-    #[error("the daemon broke off")]
+    #[error("the connection to the daemon was lost")]
     Broken(#[source] std::io::Error),
-    #[error("the daemon gave no answer within {} s", WAIT.as_secs())]
+    #[error("the daemon did not respond within {} s", WAIT.as_secs())]
     Late,
-    #[error("the daemon's answer cannot be read: does it run another release?")]
+    #[error("cannot parse the daemon's response: is it running a different release?")]
     Answer,
-    #[error("the daemon runs an earlier release: restart it, so that it runs this one")]
+    #[error("the daemon is running an older release: restart it to run this one")]
     Outdated,
     #[error("{}", .0.text)]
     Refused(DaemonRefusal),
-    #[error("the daemon does not know this")]
+    #[error("the daemon does not support this request")]
     NotFound,
-    #[error("the daemon has stopped, and did not come back within {} s", LIMIT.as_secs())]
+    #[error("the daemon stopped and did not restart within {} s", LIMIT.as_secs())]
     Gone,
     #[error("the wait for the daemon was interrupted")]
     Interrupted,
@@ -284,7 +284,7 @@ impl DaemonClient {
                 Err(e) => return Err(unknown(&chain(&e))),
             }
         }
-        Err(unknown(&t!("the daemon broke off {SENDS_MAX} times")))
+        Err(unknown(&t!("the connection to the daemon was lost {SENDS_MAX} times")))
     }
 
     /// The state, if a command has taken effect in it.

@@ -13,7 +13,7 @@ const DAY_MS_MIN: u64 = 1_000;
 pub(crate) fn length_ms(variable: &str) -> Result<u64, Failure> {
     let Some(text) = zoneward_zone::util::test_switch::read(variable) else { return Ok(DAY_MS) };
     text.to_str().and_then(|t| t.parse().ok()).filter(|ms| (DAY_MS_MIN..=DAY_MS).contains(ms)).ok_or_else(|| {
-        Failure::new(table::ACTORS_NOT_STARTED, t!("{variable} is no number from {DAY_MS_MIN} to {DAY_MS}"))
+        Failure::new(table::ACTORS_NOT_STARTED, t!("{variable} is not a number between {DAY_MS_MIN} and {DAY_MS}"))
             .help("it is only for tests: unset it")
     })
 }

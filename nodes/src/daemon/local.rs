@@ -177,7 +177,7 @@ async fn person(shared: web::Data<LocalContext>, change: web::Json<PersonChange>
     let auth = shared.console_auth.clone();
     let failed = |text| HttpResponse::Conflict().json(DaemonRefusal { code: RefusalCode::Failed, text });
     if change.into_inner().apply(&shared.node.view(), &mut auth.browsers()).is_err() {
-        return failed(t!("the people were changed meanwhile"));
+        return failed(t!("the console accounts were changed in the meantime"));
     }
     auth.watchers.changed();
     match away(move || Ok(auth.save())).await {
@@ -369,7 +369,7 @@ fn bad(text: &Text) -> HttpResponse {
 
 async fn invite(shared: web::Data<LocalContext>, new: web::Json<NewInvite>) -> HttpResponse {
     let new = new.into_inner();
-    let Ok(invite) = InviteCode::parse(&new.invite) else { return bad(&t!("this is no invite")) };
+    let Ok(invite) = InviteCode::parse(&new.invite) else { return bad(&t!("this is not an invite")) };
     // Opening it needs the runtime of the links.
     done(on_node(&shared, move |node| open_invite(node, &invite, new.name)).await)
 }
@@ -386,7 +386,7 @@ async fn look_at_invite(shared: web::Data<LocalContext>, path: web::Path<String>
 }
 
 async fn take_invite_back(shared: web::Data<LocalContext>, path: web::Path<String>) -> HttpResponse {
-    let Some(token) = token(&path) else { return bad(&t!("this is no token")) };
+    let Some(token) = token(&path) else { return bad(&t!("this is not a token")) };
     done(on_node(&shared, move |node| close_invite(node, &token)).await)
 }
 
@@ -395,13 +395,14 @@ async fn sign(
     path: web::Path<String>,
     signed: web::Json<SignedCertificate>,
 ) -> HttpResponse {
-    let Some(token) = token(&path) else { return bad(&t!("this is no token")) };
+    let Some(token) = token(&path) else { return bad(&t!("this is not a token")) };
     if STANDARD.decode(&signed.certificate).is_err() {
-        return bad(&t!("this is no certificate"));
+        return bad(&t!("this is not a certificate"));
     }
     if shared.node.desk.sign(&token, signed.into_inner().certificate) {
         HttpResponse::NoContent().finish()
     } else {
-        HttpResponse::Conflict().json(DaemonRefusal { code: RefusalCode::Nobody, text: t!("nobody waits for it") })
+        HttpResponse::Conflict()
+            .json(DaemonRefusal { code: RefusalCode::Nobody, text: t!("no request is waiting for this certificate") })
     }
 }

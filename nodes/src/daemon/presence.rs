@@ -54,7 +54,7 @@ fn expect_within(file: &File, gap_ms: u64) -> bool {
 fn write(file: &File, text: &str) -> bool {
     let written = file.write_all_at(format!("{text:20}").as_bytes(), 0);
     let is_written = written.is_ok();
-    dropped("note when the daemon is expected", written);
+    dropped("record when the daemon is expected to start", written);
     is_written
 }
 

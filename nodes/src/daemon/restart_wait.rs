@@ -41,7 +41,7 @@ impl ClientTimeouts {
     pub fn tell_of_silence(&self) {
         if !self.told_of_silence.swap(true, Ordering::Relaxed) {
             let wait = WAIT.as_secs();
-            tell(t!("the daemon does not answer; waiting up to {wait} s. zoneward doctor says how to restart it"));
+            tell(t!("the daemon does not respond; waiting up to {wait} s. zoneward doctor shows how to restart it"));
         }
     }
 

@@ -16,14 +16,15 @@ use zoneward_zone::util::log::chain;
 
 use super::notify;
 
-const START: &str = "start the daemon, and it fetches the state from the zone's other devices: zoneward up";
-const JOIN: &str = "join again with an empty home: zoneward node invite on another device, then zoneward node replace";
+const START: &str = "start the daemon to fetch the state from the zone's other nodes: zoneward up";
+const JOIN: &str =
+    "join again with an empty state directory: zoneward node invite on another node, then zoneward node replace";
 
 /// Opens the store for a daemon, and waits for the other devices' state if it has to.
 pub(super) fn open_store(home: &Home, stop: &AtomicBool) -> Result<Store, ZoneError> {
     resync::open_store(home, stop, |waits| match waits {
         // This wait depends on other devices, and must not hold up the boot of this one.
-        ResyncWait::Begun => notify::ready("waiting for the zone's state from another device"),
+        ResyncWait::Begun => notify::ready("waiting for the zone's state from another node"),
         waits => {
             let Failure { why, help, .. } = failure(waits);
             warn!(
@@ -53,43 +54,47 @@ pub(crate) fn explain(dir: &Path, e: ZoneError) -> Failure {
 }
 
 fn failure(waits: &ResyncWait) -> Failure {
-    let failure =
-        Failure::new(table::STATE_AWAITED, "this device's state is damaged or old, and it waits for a new one");
+    let failure = Failure::new(
+        table::STATE_AWAITED,
+        "this node's state is damaged or out of date, and the node is waiting for a fresh copy",
+    );
     match waits {
         ResyncWait::Begun => failure.help(START),
         ResyncWait::Silent { devices } => {
-            failure.why(t!("no other device answers: {}", Text::join(devices.iter(), ", "))).help(
-                "switch them on and start zoneward up there and here. Only if all of them are lost for good: zoneward \
-             --home DIR recover --target URL",
+            failure.why(t!("no other node responds: {}", Text::join(devices.iter(), ", "))).help(
+                "turn them on, and run zoneward up on them and on this node. Only if all of them are permanently \
+                 lost: zoneward --home DIR recover --target URL",
             )
         }
         ResyncWait::Older { devices } => failure
-            .why(t!("an older zoneward gives no state, and runs on {}", Text::join(devices.iter(), ", ")))
+            .why(t!("the zoneward on {} is too old to send the state", Text::join(devices.iter(), ", ")))
             .help_elsewhere(t!("update it there. Otherwise: {JOIN:t}")),
         ResyncWait::Refused { devices } => failure
-            .why(t!("this device was removed: its key is not accepted by {}", Text::join(devices.iter(), ", ")))
+            .why(t!("this node was removed: its key is not accepted by {}", Text::join(devices.iter(), ", ")))
             .help_elsewhere(JOIN),
-        ResyncWait::Leader => failure
-            .why("other devices answer, and the one that leads has not given the state yet")
-            .help_elsewhere("keep zoneward up running here. zoneward node ls on another device shows which one leads"),
-        ResyncWait::Majority { newest } => {
-            let failure = failure.why("the other devices that answer have no majority without this one");
-            match newest {
-                Some(name) => failure.help_elsewhere(t!(
-                    "start the other devices that vote. If there are none, or they are lost for good, type on {name}, \
-                     which has the newest state: zoneward zone recover-quorum"
-                )),
-                None => failure.help_elsewhere("start the other devices that vote"),
-            }
-        }
-        ResyncWait::Doubled { by } => {
-            failure.why(t!("{by} hears another machine that runs with a copy of this home")).help_elsewhere(
-                "to keep this machine, switch the other one off for good, and restart the daemon here. To keep both, \
-                 join here with an empty home: zoneward node invite on another device",
+        ResyncWait::Leader => {
+            failure.why("other nodes respond, but the leader has not sent the state yet").help_elsewhere(
+                "keep zoneward up running here. zoneward node ls on another node shows which one is the leader",
             )
         }
+        ResyncWait::Majority { newest } => {
+            let failure = failure.why("the other nodes that respond have no quorum without this one");
+            match newest {
+                Some(name) => failure.help_elsewhere(t!(
+                    "start the other voting nodes. If there are none, or they are permanently lost, run this on \
+                     {name}, which has the newest state: zoneward zone recover-quorum"
+                )),
+                None => failure.help_elsewhere("start the other voting nodes"),
+            }
+        }
+        ResyncWait::Doubled { by } => failure
+            .why(t!("{by} has detected another machine running with a copy of this state directory"))
+            .help_elsewhere(
+                "to keep this machine, shut the other one down permanently, and restart the daemon here. To keep \
+                 both, join this one again with an empty state directory: zoneward node invite on another node",
+            ),
         ResyncWait::Failed { why } => {
-            failure.why(why.clone()).help_elsewhere(t!("the daemon tries again. Otherwise: {JOIN:t}"))
+            failure.why(why.clone()).help_elsewhere(t!("the daemon will retry. Otherwise: {JOIN:t}"))
         }
     }
 }

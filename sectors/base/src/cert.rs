@@ -13,15 +13,15 @@ const SIGNED_LEN: usize = 88;
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CertError {
-    #[error("a device certificate has {CERT_LEN} bytes, not {0}")]
+    #[error("a node certificate must have {CERT_LEN} bytes, not {0}")]
     Length(usize),
-    #[error("the device certificate has version {0}, this program knows version {VERSION}: use a newer zoneward")]
+    #[error("the node certificate has version {0}, but this program supports version {VERSION}: use a newer zoneward")]
     Version(u16),
-    #[error("the device certificate is damaged: reserved bytes are not zero")]
+    #[error("the node certificate is damaged: reserved bytes are not zero")]
     Reserved,
-    #[error("the certificate of device {0} is signed by another owner")]
+    #[error("the certificate of node {0} is signed by a different owner")]
     OtherOwner(NodeId),
-    #[error("the signature on the certificate of device {0} is wrong: it was changed or forged")]
+    #[error("the certificate of node {0} has an invalid signature: it was modified or forged")]
     Signature(NodeId),
 }
 

@@ -33,7 +33,7 @@ impl Secret32 {
 /// The bytes did not authenticate: another key, or changed bytes.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("the bytes do not authenticate under this key")]
+#[error("the data failed authentication with this key")]
 pub struct NotAuthentic;
 
 /// Fills with bytes from the system's random generator. A system without one cannot run Zoneward: this aborts.

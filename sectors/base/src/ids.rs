@@ -10,7 +10,7 @@ use crate::message::messages;
 /// Why a text is not an id.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("not an id: {text:?} (32 hex digits are expected)")]
+#[error("not an id: {text:?} (expected 32 hex digits)")]
 pub struct IdError {
     /// The input, cut at 64 characters.
     pub text: String,

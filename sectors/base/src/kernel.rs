@@ -214,7 +214,7 @@ pub fn rename_free(from: impl AsFd, name: impl Arg + Copy, to: impl AsFd, new: i
 pub fn memory_file(label: &str) -> io::Result<File> {
     match since(MEMFD_CREATE, || memfd_create(label, MemfdFlags::CLOEXEC)) {
         Err(Errno::NOSYS) => IN_MEMORY.iter().find_map(|dir| nameless_in_memory(dir, label)).ok_or_else(|| {
-            io::Error::other(t!("this kernel makes no files in memory: mount a tmpfs on /dev/shm, for all to write in"))
+            io::Error::other(t!("this kernel cannot create in-memory files: mount a world-writable tmpfs on /dev/shm"))
         }),
         made => Ok(made?.into()),
     }

@@ -14,9 +14,9 @@ pub const MARK: char = '\u{feff}';
 pub enum TextError {
     #[error("line {0} is not UTF-8: save the file as UTF-8")]
     NotUtf8(usize),
-    #[error("it holds zero bytes, as UTF-16 does: save the file as UTF-8")]
+    #[error("it contains NUL bytes and may be UTF-16: save the file as UTF-8")]
     Zeros,
-    #[error("it begins as UTF-16 and does not go on so: save the file as UTF-8")]
+    #[error("it starts as UTF-16 but is not valid UTF-16: save the file as UTF-8")]
     NotUtf16,
 }
 

@@ -39,9 +39,9 @@ pub enum CatalogError {
     Io(#[from] io::Error),
     #[error("line {line} of a catalog part is damaged: {what}")]
     Damaged { line: u64, what: &'static str },
-    #[error("line {line} of a catalog part is not the JSON it should be: {detail}")]
+    #[error("line {line} of a catalog part is not the expected JSON: {detail}")]
     Json { line: u64, detail: Text },
-    #[error("a catalog part belongs to another source or layer than expected")]
+    #[error("a catalog part belongs to a different source or layer than expected")]
     Other,
 }
 
@@ -309,7 +309,7 @@ impl<'a> PartReader<'a> {
                 continue;
             };
             let known = usize::try_from(first).ok().and_then(|number| self.sectors.get(number));
-            let sector = *known.ok_or_else(|| self.bad("an extent names an unknown sector"))?;
+            let sector = *known.ok_or_else(|| self.bad("an extent refers to an unknown sector"))?;
             if len == 0 || len > FRAME_TAR_MAX as u64 || offset.checked_add(len).is_none() {
                 return Err(self.bad("an extent's range"));
             }
@@ -341,14 +341,14 @@ impl<'a> PartReader<'a> {
     fn listed(&self, lists: u32) -> Result<ExtentsBuilder, CatalogError> {
         let earlier = match &self.earlier {
             Some(earlier) if (1..=self.part).contains(&lists) => earlier,
-            _ => return Err(self.bad("a part of extents is missing")),
+            _ => return Err(self.bad("a part that holds extents is missing")),
         };
         let mut extents = self.table.extents();
         for part in self.part - lists..self.part {
             let mut list = earlier(part)?;
             while list.fill()? {
                 if list.take_line(Some(&mut extents))?.is_some() {
-                    return Err(list.bad("a part of extents has an entry"));
+                    return Err(list.bad("a part that should hold only extents contains an entry"));
                 }
             }
         }
@@ -369,7 +369,7 @@ impl<'a> PartReader<'a> {
             && let Some(sector) = raw.sector
         {
             if number as usize != self.sectors.len() {
-                return Err(self.bad("sector numbers must rise by one"));
+                return Err(self.bad("sector numbers must increase by one"));
             }
             self.sectors.push(self.table.number(sector));
             return Ok(None);
@@ -435,7 +435,7 @@ impl<'a> PartReader<'a> {
                 return Err(self.bad("a link without a target"));
             }
             EntryKind::CharDevice | EntryKind::BlockDevice if raw.r.is_none() => {
-                return Err(self.bad("a device without numbers"));
+                return Err(self.bad("a device file without device numbers"));
             }
             EntryKind::File | EntryKind::HardLink if raw.s.is_none() => return Err(self.bad("a file without a size")),
             _ => {}
@@ -466,7 +466,7 @@ impl<'a> PartReader<'a> {
             link,
             extents: Extents::default(),
             unsteady,
-            form: ContentProfile::of_fields(raw.z, raw.y).ok_or_else(|| self.bad("the profile"))?,
+            form: ContentProfile::of_fields(raw.z, raw.y).ok_or_else(|| self.bad("the content profile"))?,
         });
         Ok(OpenLine { line, extents, is_split: raw.c.is_some() })
     }
@@ -492,7 +492,7 @@ impl<'a> PartReader<'a> {
         }
         out.sort();
         if out.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-            return Err(self.bad("an extended attribute twice"));
+            return Err(self.bad("a duplicate extended attribute"));
         }
         Ok(out)
     }

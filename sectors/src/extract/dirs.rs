@@ -104,6 +104,6 @@ fn has_default_acl(fd: &OwnedFd) -> bool {
 fn not_followed(e: io::Error) -> ExtractError {
     match Errno::from_io_error(&e) {
         Some(Errno::LOOP | Errno::NOTDIR | Errno::XDEV) => ExtractError::NotADirectory,
-        _ => ExtractError::of("open the directory above")(e),
+        _ => ExtractError::of("open the parent directory")(e),
     }
 }

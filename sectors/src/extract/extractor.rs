@@ -154,7 +154,7 @@ impl<'a> Extractor<'a> {
     /// Opens an existing entry: a regular file for reading, anything else as a handle. `None` if the path is free, a
     /// socket, or a file that this user cannot read.
     pub fn existing(&mut self, path: &[u8]) -> Result<Option<(Meta, File)>, ExtractError> {
-        let what = "look at what is there";
+        let what = "inspect the existing item";
         let (dir, name) = match self.dir_of(path) {
             Err(ExtractError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             r => r?,
@@ -216,7 +216,7 @@ impl<'a> Extractor<'a> {
             Err(Errno::EXIST) if is_reusable_symlink(dir, name, target, meta, rule) => Ok(()),
             r => r,
         };
-        let (placement, ()) = self.make(path, "make the link", Some(meta.mtime), link)?;
+        let (placement, ()) = self.make(path, "create the link", Some(meta.mtime), link)?;
         self.apply_metadata_and_land(&placement, path, &Meta { kind: EntryKind::Symlink, ..*meta }, xattrs)
     }
 
@@ -248,7 +248,7 @@ impl<'a> Extractor<'a> {
 
     /// Creates `path` as a hard link to `holder`. If it is one already, nothing changes.
     pub fn hard_link(&mut self, path: &[u8], holder: &[u8]) -> Result<(), ExtractError> {
-        let what = "make the hard link";
+        let what = "create the hard link";
         let (from, from_name) = self.dir_of(holder)?;
         let same = |d: &ExtractDir, n: &[u8]| {
             let of =
@@ -274,7 +274,7 @@ impl<'a> Extractor<'a> {
     pub fn fifo(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> ExtractResult {
         let mode = Mode::from_raw_mode(NEW_FILE);
         let make = |d: &ExtractDir, n: &[u8]| mknodat(&d.fd, n, FileType::Fifo, mode, 0);
-        let (placement, ()) = self.make(path, "make the fifo", Some(meta.mtime), make)?;
+        let (placement, ()) = self.make(path, "create the named pipe", Some(meta.mtime), make)?;
         self.apply_metadata_and_land(&placement, path, &Meta { kind: EntryKind::Fifo, ..*meta }, xattrs)
     }
 
@@ -287,14 +287,14 @@ impl<'a> Extractor<'a> {
         let dev = rustix::fs::makedev(meta.rdev.0, meta.rdev.1);
         let mode = Mode::from_raw_mode(NEW_FILE);
         let make = |d: &ExtractDir, n: &[u8]| mknodat(&d.fd, n, file_type, mode, dev);
-        let (placement, ()) = self.make(path, "make the device", Some(meta.mtime), make)?;
+        let (placement, ()) = self.make(path, "create the device file", Some(meta.mtime), make)?;
         self.apply_metadata_and_land(&placement, path, &Meta { kind, ..*meta }, xattrs)
     }
 
     /// Gives a directory its owner, mode, attributes and times: after its content, the deepest first. The empty path is
     /// the root itself.
     pub fn finish_dir(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> ExtractResult {
-        let what = "open the directory to finish it";
+        let what = "open the directory to finalize it";
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let opened = if path.is_empty() {
             gate(FileCall::Open).map_err(ExtractError::of(what))?;
@@ -405,7 +405,7 @@ impl<'a> Extractor<'a> {
         match openat(&dir.fd, &self.root.name_of(path)[..], HOLD | OFlags::DIRECTORY, Mode::empty()) {
             Ok(fd) => Ok(Some(fd)),
             Err(Errno::NOTDIR | Errno::LOOP) => Ok(None),
-            Err(e) => Err(ExtractError::of("look at what is there")(e)),
+            Err(e) => Err(ExtractError::of("inspect the existing item")(e)),
         }
     }
 }

@@ -104,7 +104,7 @@ impl Extractor<'_> {
 
     /// Checks that permissions allow creating an entry at `path`.
     pub fn may_write_beside(&mut self, path: &[u8]) -> Result<(), ExtractError> {
-        let what = "write in the directory above";
+        let what = "write to the parent directory";
         let (dir, name) = match self.dir_of(path) {
             // The restore will create the parent itself.
             Err(ExtractError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(()),
@@ -130,7 +130,7 @@ impl Extractor<'_> {
         if path.is_empty() {
             return Ok(EnteredFolder::There { mtime: Stamp::default(), opened: None });
         }
-        let what = "make the directory";
+        let what = "create the directory";
         let make = |d: &ExtractDir, n: &[u8]| mkdirat(&d.fd, n, Mode::from_raw_mode(DIR_UNDER_WAY));
         let (dir, made) = self.attempt(path, FileCall::Mkdir, what, make)?;
         match made {
@@ -165,7 +165,7 @@ impl Extractor<'_> {
     }
 
     fn enter_existing(&self, fd: &OwnedFd) -> Result<EnteredFolder, ExtractError> {
-        let what = "open the directory to its owner";
+        let what = "give the directory's owner access to it";
         let now = attrs::meta_of(fd).map_err(ExtractError::of(what))?;
         if now.mode == DIR_UNDER_WAY && now.uid == self.root.uid {
             // An interrupted restore created it and never finished it.
@@ -180,7 +180,7 @@ impl Extractor<'_> {
     /// Gives a directory back the mode that it had when it was entered.
     pub fn leave_dir(&mut self, path: &[u8], mode: u32) -> Result<(), ExtractError> {
         let dir = self.dirs.open(self.root, path)?;
-        set_mode(&dir.fd, mode).map_err(ExtractError::of("give the directory back its mode"))
+        set_mode(&dir.fd, mode).map_err(ExtractError::of("restore the directory's mode"))
     }
 
     /// Creates a directory above the restored entries. An existing one is left exactly as it is. Without
@@ -189,7 +189,7 @@ impl Extractor<'_> {
         if path.is_empty() {
             return Ok(());
         }
-        let what = "make the directory above";
+        let what = "create the parent directory";
         let (dir, made) = self.attempt(path, FileCall::Mkdir, what, |d, n| mkdirat(&d.fd, n, Mode::RWXU))?;
         match made {
             Err(Errno::EXIST) => match self.hold_dir(&dir, path)? {
@@ -208,7 +208,7 @@ impl Extractor<'_> {
     /// Sets the metadata of a new folder above a source. With `plain_parents` it gets its stored mode and owner, or
     /// else its parent's owner and mode 0755. Without, it is private to this user.
     fn finish_parent(&mut self, path: &[u8]) -> Result<(), ExtractError> {
-        let what = "set the mode of the directory above";
+        let what = "set the mode of the parent directory";
         let (around, _) = self.dir_of(path)?;
         let Some(fd) = self.hold_dir(&around, path)? else { return Err(ExtractError::NotADirectory) };
         if !self.root.plain_parents {

@@ -72,7 +72,7 @@ impl ExtractRoot {
     }
 
     fn route_from(&self, dir: &ExtractDir, name: &[u8]) -> Result<Option<(OwnedFd, LinkRoute)>, ExtractError> {
-        let what = "look where the link leads";
+        let what = "resolve the link";
         if self.aside.is_none() {
             return Ok(None);
         }

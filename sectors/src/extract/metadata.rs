@@ -195,7 +195,7 @@ pub(super) fn apply_to_made(dir: &ExtractDir, name: &[u8], meta: &Meta, xattrs: 
 /// Opens a path-only descriptor of a new entry, and then checks it. Someone may have swapped in another file, which
 /// must not get this owner and mode.
 pub(super) fn hold_made(dir: &ExtractDir, name: &[u8], meta: &Meta) -> Result<(OwnedFd, Meta), ExtractError> {
-    let what = "look at what was made";
+    let what = "inspect the created item";
     gate(FileCall::Open).map_err(ExtractError::of(what))?;
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let fd = openat(&dir.fd, name, flags, Mode::empty()).map_err(ExtractError::of(what))?;

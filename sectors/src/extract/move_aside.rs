@@ -35,7 +35,7 @@ const NAMES_MAX: u32 = 10_000;
 const ENDING_MAX: usize = 16;
 /// The most entries that a report names. All are counted.
 const TOLD_MAX: usize = 1000;
-const WHAT: &str = "put aside what stands there";
+const WHAT: &str = "move the existing item aside";
 const ACL: &[u8] = b"system.posix_acl_access";
 
 /// An entry that was put aside. Both paths are relative to the root.

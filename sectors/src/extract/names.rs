@@ -20,7 +20,7 @@ use super::{ExtractError, ExtractRoot};
 use crate::beneath::split;
 use crate::fsx::{FileCall, gate};
 
-const WHAT: &str = "look at the names that are there";
+const WHAT: &str = "list the existing names";
 /// The most numbered names that are tried.
 const NAMES_MAX: u32 = 10_000;
 

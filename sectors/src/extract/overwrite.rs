@@ -160,7 +160,7 @@ impl ExtractRoot {
 
 /// The metadata of an existing entry; `Some(None)` for a socket.
 pub(super) fn existing_meta(dir: &ExtractDir, name: &[u8]) -> Result<Option<Option<Meta>>, ExtractError> {
-    let what = "look at what is there";
+    let what = "inspect the existing item";
     gate(FileCall::Stat).map_err(ExtractError::of(what))?;
     match status(&dir.fd, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(s) => Ok(Some(attrs::meta_from(&s))),
@@ -260,7 +260,7 @@ impl Extractor<'_> {
     }
 
     fn take_place(&mut self, dir: &Rc<ExtractDir>, names: &TempEntry, path: &[u8]) -> Result<(), ExtractError> {
-        let what = "put it in its place";
+        let what = "move it into place";
         let temp_name = &names.temp_name[..];
         let final_name = &names.final_name[..];
         for _ in 0..=CLEAR_MAX {
@@ -306,7 +306,7 @@ impl Extractor<'_> {
     /// Deletes the entry that is in the way. A directory with content is put aside instead, or stays if the root has no
     /// `AsideFolders`.
     pub(super) fn clear(&mut self, dir: &Rc<ExtractDir>, name: &[u8], path: &[u8]) -> Result<(), ExtractError> {
-        let what = "remove what stood there";
+        let what = "remove the previous item";
         gate(FileCall::Remove).map_err(ExtractError::of(what))?;
         match unlinkat(&dir.fd, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),

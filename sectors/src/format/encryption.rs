@@ -98,7 +98,7 @@ impl RecordKeys {
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TrailerError {
-    #[error("the trailer does not authenticate: the sector is damaged or was cut")]
+    #[error("the trailer failed authentication: the sector is damaged or truncated")]
     NotAuthentic,
     #[error("the trailer is damaged: {0}")]
     Damaged(&'static str),
@@ -156,10 +156,10 @@ impl Trailer {
             return Err(TrailerError::Damaged("number of segments"));
         }
         if !inside(self.seek_table, self.raw_len) || !inside(self.index, self.tar_len) {
-            return Err(TrailerError::Damaged("a range lies outside the sector"));
+            return Err(TrailerError::Damaged("a range is outside the sector"));
         }
         if self.seek_table.0 + self.seek_table.1 != self.raw_len {
-            return Err(TrailerError::Damaged("the seek table does not end the sector"));
+            return Err(TrailerError::Damaged("the seek table is not at the end of the sector"));
         }
         Ok(())
     }

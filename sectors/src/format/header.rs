@@ -40,15 +40,15 @@ pub struct HeaderCore {
 pub enum HeaderError {
     #[error("this is not a backup sector: the first bytes are not Zoneward's")]
     NotASector,
-    #[error("the sector has format version {0}, this program knows version {VERSION}: use a newer zoneward")]
+    #[error("the sector has format version {0}, but this program supports version {VERSION}: use a newer zoneward")]
     Version(u16),
-    #[error("the sector uses cipher suite {0}, this program knows suite {SUITE}: use a newer zoneward")]
+    #[error("the sector uses cipher suite {0}, but this program supports suite {SUITE}: use a newer zoneward")]
     Suite(u16),
     #[error("the header is damaged: {0}")]
     Damaged(&'static str),
-    #[error("the header's certificate is refused: {0}")]
+    #[error("the header's certificate was rejected: {0}")]
     Certificate(#[from] CertError),
-    #[error("the header's signature is wrong: the header was changed or forged")]
+    #[error("the header's signature is invalid: the header was modified or forged")]
     Signature,
     #[error("the key does not belong to this sector (its commitment differs)")]
     Commitment,

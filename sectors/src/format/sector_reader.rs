@@ -62,29 +62,32 @@ pub enum SectorReadError {
     Header(#[from] HeaderError),
     #[error(transparent)]
     Trailer(#[from] TrailerError),
-    #[error("the file's length ({0} bytes) is not that of a sector: it was cut or extended")]
+    #[error("the file's length ({0} bytes) is not valid for a sector: it was truncated or extended")]
     Length(u64),
-    #[error("segment {0} is damaged: it does not authenticate")]
+    #[error("segment {0} is damaged: it failed authentication")]
     Segment(u64),
     #[error("segment {0} does not match its leaf hash")]
     Leaf(u64),
     #[error("the leaf table is damaged")]
     LeafTable,
-    #[error("its key cannot be opened with the zone's secret")]
+    #[error("its key cannot be decrypted with the zone's secret")]
     Key,
-    #[error("the zone forgot its key, as its source is write-only: only the owner's opens it (--with-owner-key)")]
+    #[error(
+        "its source is write-only, so the zone no longer has its key: only the owner key can decrypt it \
+         (--with-owner-key)"
+    )]
     OwnerOnly,
-    #[error("piece {0} of its stored bytes is not what was sealed")]
+    #[error("piece {0} of its stored data differs from what was written")]
     Piece(u64),
-    #[error("its stored bytes are not those that were sealed")]
+    #[error("its stored data differs from what was written")]
     Stored,
-    #[error("this is another sector than the one asked for: {0}")]
+    #[error("this is not the requested sector: {0}")]
     Other(&'static str),
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error("the stored content does not match its fingerprint")]
     Fingerprint,
-    #[error("a range lies outside the sector")]
+    #[error("a range is outside the sector")]
     Range,
 }
 
@@ -155,7 +158,7 @@ impl SectorReader {
         if let Some(header_hash) = expected.header_hash
             && header_hash != header.hash()
         {
-            return Err(SectorReadError::Other("its header is not the one that was minted"));
+            return Err(SectorReadError::Other("its header differs from the one originally created"));
         }
         header.check_commitment(dek)?;
         let len = input.len()?;
@@ -171,12 +174,12 @@ impl SectorReader {
         if let Some(sector) = expected.sector
             && sector != trailer.sector
         {
-            return Err(SectorReadError::Other("its trailer names another sector"));
+            return Err(SectorReadError::Other("its trailer identifies a different sector"));
         }
         if let Some(id) = expected.raw_id
             && id != trailer.raw_id
         {
-            return Err(SectorReadError::Other("its trailer names another raw id"));
+            return Err(SectorReadError::Other("its trailer has a different raw id"));
         }
         let mut reader = Self::of(Arc::new(own), None, trailer);
         reader.read_table()?;
@@ -194,7 +197,7 @@ impl SectorReader {
             let found = copy.trailer()?;
             let known = &reader.trailer;
             if (found.sector, found.raw_id, found.raw_len) != (known.sector, known.raw_id, known.raw_len) {
-                return Err(SectorReadError::Other("its trailer names another sector"));
+                return Err(SectorReadError::Other("its trailer identifies a different sector"));
             }
             sealed = Some(found);
             Ok(())
@@ -306,7 +309,7 @@ impl SectorReader {
         let segments = self.read_raw_into(at - before..at.saturating_add(len), &mut buffer)?;
         let table = SeekTable::parse(&segments[before as usize..], at)?;
         if table.end().1 != self.trailer.tar_len {
-            return Err(FrameError::SeekTable("its end is not the tar's").into());
+            return Err(FrameError::SeekTable("its end does not match the end of the tar").into());
         }
         self.table = Arc::new(table);
         self.table_leaves = segments.chunks(SEGMENT_LEN).map(leaves::plain).collect();

@@ -56,11 +56,11 @@ pub struct SkippedHashing {
 pub enum SectorWriteError {
     #[error("writing a sector failed")]
     Io(#[from] io::Error),
-    #[error("the sector would grow beyond its class")]
+    #[error("the sector would exceed its size class")]
     TooLarge,
     #[error("the sector would have more than {FRAMES_MAX} frames, or an index of more than {INDEX_LEN_MAX} bytes")]
     Crowded,
-    #[error("a thread that seals segments ended unexpectedly")]
+    #[error("a thread that encrypts segments ended unexpectedly")]
     Workers,
 }
 

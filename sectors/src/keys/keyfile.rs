@@ -79,21 +79,21 @@ impl KdfCost {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
-    #[error("the owner key file has {len} bytes, more than the {FILE_LEN_MAX} a valid one may have")]
+    #[error("the owner key file has {len} bytes, more than the maximum of {FILE_LEN_MAX}")]
     TooLong { len: usize },
-    #[error("the owner key file has format {0}, this program knows format {FORMAT}: use a newer zoneward")]
+    #[error("the owner key file has format {0}, but this program supports format {FORMAT}: use a newer zoneward")]
     Version(u32),
-    #[error("the owner key file is damaged: not the JSON that is expected (line {line}, column {column})")]
+    #[error("the owner key file is damaged: unexpected JSON (line {line}, column {column})")]
     Json { line: usize, column: usize },
-    #[error("the owner key file is damaged: its fingerprint is not that of its public key")]
+    #[error("the owner key file is damaged: its fingerprint does not match its public key")]
     Fingerprint,
     #[error("the owner key file asks for argon2id with {what} = {value}; {min} to {max} are allowed")]
     Cost { what: &'static str, value: u32, min: u32, max: u32 },
     #[error("argon2id with {m_kib} KiB of memory failed")]
     Kdf { m_kib: u32, source: argon2::Error },
-    #[error("these recovery words do not open the owner key file {0}: they belong to another one")]
+    #[error("these recovery words do not unlock the owner key file {0}: they belong to a different key file")]
     WrongWords(Digest),
-    #[error("this passphrase does not open the owner key file {0}: try again, or use the recovery words")]
+    #[error("this passphrase does not unlock the owner key file {0}: try again, or use the recovery words")]
     WrongPassphrase(Digest),
     #[error("the owner key file has no passphrase: use the recovery words")]
     NoPassphrase,
@@ -101,11 +101,11 @@ pub enum KeyFileError {
     TooMany,
     #[error("the passphrase is empty")]
     EmptyPassphrase,
-    #[error("the owner key file's sealed part opens, but does not hold what is expected")]
+    #[error("the owner key file was decrypted, but its content is not as expected")]
     Bundle,
-    #[error("the owner key file holds other keys than it shows: it was substituted, do not use it")]
+    #[error("the owner key file contains different keys than it declares: it was substituted, do not use it")]
     Substituted,
-    #[error("the owner key file belongs to {file}, the keys given are {given}")]
+    #[error("the owner key file belongs to {file}, but the given keys are {given}")]
     OtherKeys { file: Digest, given: Digest },
     #[error("the owner key file holds a key that is not an owner key")]
     Key(#[from] OwnerKeyError),

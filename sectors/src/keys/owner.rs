@@ -59,21 +59,21 @@ impl RsaSize {
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OwnerKeyError {
-    #[error("an owner key has 3072 or 4096 bits, this one has {bits}")]
+    #[error("an owner key must have 3072 or 4096 bits, but this one has {bits}")]
     Size { bits: usize },
-    #[error("the owner key's {what} has {len} bytes, more than any valid one ({max})")]
+    #[error("the owner key's {what} has {len} bytes, more than the maximum of {max}")]
     TooLong { what: &'static str, len: usize, max: usize },
-    #[error("the owner key's public half is not an RSA SubjectPublicKeyInfo in DER")]
+    #[error("the owner key's public part is not an RSA SubjectPublicKeyInfo in DER")]
     Public,
     #[error("the owner key's public exponent is not 65537")]
     Exponent,
-    #[error("the owner key's private half is not a valid RSA key in PKCS#8")]
+    #[error("the owner key's private part is not a valid RSA key in PKCS#8")]
     Private,
-    #[error("the retired owner key {0} is there twice")]
+    #[error("the retired owner key {0} appears twice")]
     Twice(Digest),
     #[error("there are already {PREVIOUS_MAX} retired owner keys: forget one that no sector needs any more")]
     TooManyRetired,
-    #[error("making an RSA key failed")]
+    #[error("cannot generate an RSA key")]
     Generate,
 }
 
@@ -83,9 +83,9 @@ pub enum OwnerKeyError {
 pub enum UnwrapError {
     #[error("the data key is wrapped for the owner key {0}, which is neither the current nor a retired key given here")]
     UnknownKey(Digest),
-    #[error("the wrapped data key has {got} bytes, the owner key {fingerprint} wraps to {want}")]
+    #[error("the wrapped data key has {got} bytes, but owner key {fingerprint} requires {want}")]
     Length { fingerprint: Digest, got: usize, want: usize },
-    #[error("the wrapped data key does not open with the owner key {0}: it was changed or belongs to another header")]
+    #[error("owner key {0} cannot decrypt the wrapped data key: it was modified or belongs to another header")]
     NotAuthentic(Digest),
 }
 
@@ -155,7 +155,7 @@ impl OwnerPublic {
 /// Checks a SubjectPublicKeyInfo and opens it for wrapping.
 fn check_spki(der: &[u8]) -> Result<PublicEncryptingKey, OwnerKeyError> {
     if der.len() > SPKI_LEN_MAX {
-        return Err(OwnerKeyError::TooLong { what: "public half", len: der.len(), max: SPKI_LEN_MAX });
+        return Err(OwnerKeyError::TooLong { what: "public part", len: der.len(), max: SPKI_LEN_MAX });
     }
     let read = rsa::PublicKey::from_public_key_der(der).map_err(|_| OwnerKeyError::Public)?;
     let bits = usize::try_from(read.n().bit_width()).map_err(|_| OwnerKeyError::Public)?;
@@ -204,7 +204,7 @@ impl RsaPair {
 
     fn from_pkcs8(der: &[u8]) -> Result<Self, OwnerKeyError> {
         if der.len() > PKCS8_LEN_MAX {
-            return Err(OwnerKeyError::TooLong { what: "private half", len: der.len(), max: PKCS8_LEN_MAX });
+            return Err(OwnerKeyError::TooLong { what: "private part", len: der.len(), max: PKCS8_LEN_MAX });
         }
         let key = PrivateDecryptingKey::from_pkcs8(der).map_err(|_| OwnerKeyError::Private)?;
         RsaSize::from_bits(key.key_size_bits())?;

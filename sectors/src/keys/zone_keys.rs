@@ -27,8 +27,8 @@ const NONCE_LEN: usize = 12;
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error(
-    "the data key of copy {copy} does not open under the zone's secrets up to epoch {epoch}: \
-     it was changed or sealed under another secret"
+    "cannot decrypt the data key of copy {copy} with the zone's secrets up to epoch {epoch}: it was modified or \
+     encrypted with another secret"
 )]
 pub struct OpenDekError {
     pub copy: CopyId,

@@ -240,7 +240,7 @@ impl Feed<'_> {
         let live = seen.open()?;
         let (mut meta, may_hide_writes) = self.shared.fresh.meta_of_seen(&live, seen)?;
         if !seen.is_still(&meta) {
-            return Err(io::Error::other(t!("another file took its place while it was scanned")));
+            return Err(io::Error::other(t!("it was replaced by another file during the scan")));
         }
         if may_hide_writes {
             // The inode 0 makes the next backup read it again.

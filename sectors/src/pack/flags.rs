@@ -56,7 +56,7 @@ impl FlaggedEntries {
 
     pub fn report(&self) -> Option<OmittedAttributes> {
         let found = self.found.lock();
-        let why = t!("a restore does not set them again (+{})", letters(found.0));
+        let why = t!("they will not be restored (+{})", letters(found.0));
         if found.0 == 0 { None } else { Some(found.1.report("chattr flags", why)) }
     }
 }

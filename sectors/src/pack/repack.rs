@@ -366,8 +366,9 @@ fn checked_content(
     let wrong = |why: &Text| NoReadableCopy { why: why.to_owned(), damage: true, owner_only: false };
     let key = shared.moving.and_then(|moving| moving.foreign).unwrap_or(&shared.fingerprint_key);
     let range = stretch.offset.checked_sub(start).map(|from| from as usize..from as usize + stretch.len as usize);
-    let content =
-        range.and_then(|r| tar.get(r)).ok_or_else(|| wrong(&t!("the catalog names content beyond its sector")))?;
+    let content = range
+        .and_then(|r| tar.get(r))
+        .ok_or_else(|| wrong(&t!("the catalog refers to content beyond the end of its sector")))?;
     if !stretch.is_overlap && blake3::keyed_hash(key, content) != stretch.fingerprint {
         return Err(wrong(&t!("the content differs from its fingerprint")));
     }

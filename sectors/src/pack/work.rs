@@ -416,10 +416,10 @@ impl PackWorker<'_> {
         let file = seen.open()?;
         let (meta, may_hide_writes) = self.shared.fresh.meta_of_seen(&file, seen)?;
         if !seen.is_still(&meta) {
-            return Err(io::Error::other(t!("another file took its place while it was scanned")));
+            return Err(io::Error::other(t!("it was replaced by another file during the scan")));
         }
         if meta.size > GROWN_MAX {
-            return Err(io::Error::other(t!("it grew while it was scanned; the next backup takes it")));
+            return Err(io::Error::other(t!("it grew during the scan; the next backup will include it")));
         }
         let xattrs = self.shared.untold.take(&seen.path, attrs::told_xattrs(&file));
         self.shared.flagged.look(seen, &file);

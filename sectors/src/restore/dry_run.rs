@@ -19,7 +19,7 @@ use crate::extract::{ExtractError, ExtractRoot, Extractor, FolderPresence, Overw
 use crate::tree::entry::{Entry, EntryKind, is_at_or_below, is_below};
 
 /// The reason for entries below a directory that cannot be created.
-const NOT_MADE: &str = "the directory above it cannot be made";
+const NOT_MADE: &str = "its parent directory cannot be created";
 
 /// The action that a restore would take on a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,7 +137,7 @@ where
         let fate = match &mut destination {
             None if lacks_privilege_for(wish.entry.meta.kind) => {
                 let source = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
-                PlannedAction::Cannot(Text::of(ExtractError::NotPermitted { what: "make the device", source }))
+                PlannedAction::Cannot(Text::of(ExtractError::NotPermitted { what: "create the device file", source }))
             }
             None => PlannedAction::New,
             Some(run) => {
@@ -304,7 +304,7 @@ impl DryRun<'_> {
         };
         let fate = self.fate_of(existing, at);
         self.below = Some(match fate {
-            PlannedAction::Stays => Below::Closed(at.to_vec(), "something that is not a directory stays above it"),
+            PlannedAction::Stays => Below::Closed(at.to_vec(), "a parent path is not a directory, and will be kept"),
             PlannedAction::Cannot(_) => Below::Closed(at.to_vec(), NOT_MADE),
             _ => Below::New(at.to_vec()),
         });

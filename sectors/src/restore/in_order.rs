@@ -207,7 +207,7 @@ impl InOrder {
             self.begin_window()?;
         }
         let Some((thread, _)) = self.windows.pop_front() else { return Ok(None) };
-        let window = thread.join().map_err(|_| local(t!("a reading thread ended unexpectedly")))?;
+        let window = thread.join().map_err(|_| local(t!("a reader thread exited unexpectedly")))?;
         Ok(Some(window))
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn name(
     };
     let mut lacks = extractor.copy_of(at, holder, &entry.meta, has_copy, stop)?;
     if verify && !is_copy(extractor, at, holder) {
-        let source = std::io::Error::other(t!("it does not read back as it should: is the disk failing?"));
+        let source = std::io::Error::other(t!("verification after writing failed: is the disk failing?"));
         return Err(ExtractError::Io { what: "copy the file that it is a hard link to", source });
     }
     lacks.push(MissingPropertyWarning {

@@ -456,7 +456,7 @@ impl WindowRun<'_, '_> {
     fn verify(&self, extractor: &mut Extractor<'_>, wanted: &WantedFile) {
         let key = &self.settings.fingerprint_key;
         if !wanted.failed.load(Ordering::SeqCst) && !is_right(extractor, &wanted.at, &wanted.wish.entry, key) {
-            let why = "what was written does not read back as it should: is the disk failing?";
+            let why = "the data that was written failed verification: is the disk failing?";
             self.fail(&wanted.at, why.into(), FailureCause::Destination);
         }
     }

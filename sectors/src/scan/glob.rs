@@ -54,17 +54,15 @@ pub enum PatternProblem {
     TooLong,
     #[error("is one of more than {PATTERNS_MAX} patterns")]
     TooMany,
-    #[error(
-        "begins with !: nothing can be excepted from an exclude; write narrower patterns, or \\! for a name with !"
-    )]
+    #[error("begins with !: exclude patterns cannot be negated; write narrower patterns, or \\! for a name with !")]
     Negation,
-    #[error("begins with ~, which is not replaced here: write the whole path of the user folder")]
+    #[error("begins with ~, which is not expanded here: write the full path of the home directory")]
     Home,
-    #[error("has an empty component: two slashes follow each other, or it is nothing but slashes")]
+    #[error("has an empty component: it has two slashes in a row, or only slashes")]
     EmptyComponent,
     #[error("has a component . or .., so it can never match a path")]
     DotComponent,
-    #[error("has ** beside other characters: ** must stand alone between slashes")]
+    #[error("has ** next to other characters: ** must stand alone between slashes")]
     StarStar,
     #[error("ends in a \\ with no character to escape")]
     DanglingEscape,
@@ -72,10 +70,10 @@ pub enum PatternProblem {
     UnclosedClass,
     #[error("has a range in [ ] whose end comes before its start")]
     BackwardRange,
-    #[error("has a zero byte")]
+    #[error("contains a NUL byte")]
     ZeroByte,
     /// It can be read, and a source cannot be backed up with it.
-    #[error("leaves out files that were stored, and none is left")]
+    #[error("excludes files that were backed up before, so that none is left")]
     Everything,
 }
 

@@ -215,8 +215,8 @@ impl Change {
         let name = show_path(name.as_bytes());
         let fact = match now {
             Some(now) if now == was || is_by_name => return Some(now),
-            Some(now) => t!("the {kind:t} {name} has the number {now} here"),
-            None => t!("this system lists no {kind:t} {name}"),
+            Some(now) => t!("the {kind:t} {name} has the id {now} on this system"),
+            None => t!("this system has no {kind:t} {name}"),
         };
         let holder = names_of(&self.here, was).next();
         if let Some(holder) = holder
@@ -227,18 +227,18 @@ impl Change {
             if is_renamed {
                 return Some(was);
             }
-            let whose = t!("its files go to root, because the {kind:t} {holder} has its old number {was}");
-            let advice = "add it and restore them again, or keep the numbers with --numeric-owners";
+            let whose = t!("its files are assigned to root, because the {kind:t} {holder} has its old id {was}");
+            let advice = "create it and restore them again, or keep the numeric ids with --numeric-owners";
             self.warnings.insert(Text::join([fact, whose, advice.into()], "; "));
             return None;
         }
         let whose = match holder {
-            Some(other) => t!("files with its old number {was} go to the {kind:t} {other}"),
-            None => t!("its files keep the old number {was}"),
+            Some(other) => t!("files with its old id {was} are assigned to the {kind:t} {other}"),
+            None => t!("its files keep the old id {was}"),
         };
         let advice = match now {
             Some(_) => "restore them with --owners-by-name",
-            None => "add it, and restore them with --owners-by-name",
+            None => "create it, and restore them with --owners-by-name",
         };
         self.warnings.insert(Text::join([fact, whose, advice.into()], "; "));
         Some(was)

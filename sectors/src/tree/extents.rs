@@ -346,7 +346,7 @@ impl Spilled {
             std::array::from_fn(|i| record[at + i])
         }
         let mut bytes = vec![0; READ_COUNT.min(self.count - from) * RECORD_LEN];
-        let failed = |e: io::Error| io::Error::other(t!("a temporary file in the home cannot be read: {e}"));
+        let failed = |e: io::Error| io::Error::other(t!("cannot read a temporary file in the state directory: {e}"));
         fsx::read_exact_at(&self.file, &mut bytes, (from * RECORD_LEN) as u64).map_err(failed)?;
         let extent = |record: &[u8]| {
             let len = u64::from_le_bytes(field(record, 0));

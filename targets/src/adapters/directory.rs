@@ -132,11 +132,11 @@ impl OpenDirectory {
         let away = |reason: &Text| TargetError::Unplugged { op, what: self.url.clone(), reason: reason.to_owned() };
         let now = open_again(op, &self.path, &self.url)?;
         if !now.is(&self.root).map_err(|e| TargetError::from_io(op, &self.url, e))? {
-            return Err(away(&t!("another directory stands in its place")));
+            return Err(away(&t!("it was replaced by a different directory")));
         }
         match marker::read_repaired(&self.root, Some(self.id), op, &self.url)? {
-            None => Err(away(&t!("its zoneward-target.json is gone"))),
-            Some(id) if id != self.id => Err(away(&t!("its zoneward-target.json names another target"))),
+            None => Err(away(&t!("its zoneward-target.json is missing"))),
+            Some(id) if id != self.id => Err(away(&t!("its zoneward-target.json belongs to a different target"))),
             Some(_) => Ok(()),
         }
     }
@@ -170,7 +170,7 @@ impl OpenDirectory {
 fn open_again(op: Op, path: &Path, url: &str) -> Result<TargetDir, TargetError> {
     TargetDir::open_path(path).map_err(|e| match e.kind() {
         io::ErrorKind::NotFound => {
-            TargetError::Unplugged { op, what: url.to_owned(), reason: t!("its directory is gone") }
+            TargetError::Unplugged { op, what: url.to_owned(), reason: t!("its directory is missing") }
         }
         _ => TargetError::from_io(op, url, e),
     })
@@ -248,11 +248,11 @@ impl DirectoryTarget {
             Err(e) => return Err(TargetError::from_io(op, &url, e)),
         };
         let found = marker::read_repaired(&root, id, op, &url)?
-            .ok_or_else(|| away(t!("the directory holds no {}", marker::NAME)))?;
+            .ok_or_else(|| away(t!("the directory contains no {}", marker::NAME)))?;
         if let Some(id) = id
             && id != found
         {
-            return Err(away(t!("the directory is the target {found}, not {id}")));
+            return Err(away(t!("the directory is target {found}, not {id}")));
         }
         let largest = AtomicU8::new(space::largest(&root));
         let disk = Arc::new(DirectoryState {

@@ -125,7 +125,7 @@ impl LentTarget {
     fn error(&self, op: Op, failed: LenderError) -> TargetError {
         let reason = match failed {
             LenderError::Target(e) => return e.on(&self.device),
-            LenderError::Late => t!("{} or the link to it is too slow", self.device),
+            LenderError::Late => t!("{} or the connection to it is too slow", self.device),
             LenderError::Lost(why) => why,
         };
         TargetError::Unreachable { op, what: self.describe(), reason }
@@ -176,7 +176,7 @@ impl LentTarget {
             };
             let (part, rest) = buf.split_at_mut(len);
             if bytes.len() != part.len() {
-                let reason = t!("{} bytes came instead of {}", bytes.len(), part.len());
+                let reason = t!("received {} bytes instead of {}", bytes.len(), part.len());
                 return Err(TargetError::Protocol { op: Op::Read, what: what.to_owned(), reason });
             }
             part.copy_from_slice(&bytes);

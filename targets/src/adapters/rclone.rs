@@ -28,7 +28,7 @@ use crate::limits::OPEN_TIME;
 use crate::transfer::rate_limit::{Flow, TransferRates};
 use crate::url::RcloneUrl;
 
-pub const NOT_INSTALLED: &str = "the program rclone is not installed on this device: get it from rclone.org/install";
+pub const NOT_INSTALLED: &str = "rclone is not installed on this node: get it from rclone.org/install";
 /// Runs rclone until it ends or our end of the input closes, and then removes the socket's folder. So no rclone
 /// outlives a killed Zoneward. The common watchdog would leave that folder behind.
 const WATCHDOG: &str = r#"folder=$1; shift; exec 3<&0
@@ -39,8 +39,8 @@ const LOOK: Duration = Duration::from_millis(10);
 /// The socket of a WebDAV server's remote control, beside its own.
 const CONTROL: &str = "control";
 
-pub(crate) const TRASH: &str =
-    "a drive may keep deleted files in its trash, where they count against its room: empty that after zoneward prune";
+pub(crate) const TRASH: &str = "a cloud drive may keep deleted files in its trash, where they still use space: empty the trash after zoneward \
+     prune";
 /// rclone's settings that delete for good, so that a prune frees space. OneDrive's fails with personal accounts.
 const NO_TRASH: [(&str, &str); 8] = [
     ("RCLONE_DRIME_HARD_DELETE", "true"),
@@ -198,7 +198,7 @@ impl Rclone {
             match running.watchdog.try_wait().map_err(|e| unstarted(&e))? {
                 Some(status) if status.code() == Some(127) => return Err(NOT_INSTALLED.into()),
                 Some(_) if listener.is_finished() => return Err(self.start_failure()),
-                _ if begun.elapsed() > OPEN_TIME => return Err(unstarted(&"it does not get ready")),
+                _ if begun.elapsed() > OPEN_TIME => return Err(unstarted(&"it did not become ready")),
                 _ => std::thread::sleep(LOOK),
             }
         }
@@ -250,7 +250,7 @@ fn opens_port(variable: &str) -> bool {
 }
 
 pub(crate) const UNKNOWN_REMOTE: &str =
-    "rclone has no remote of this name for this user on this device: rclone config makes one";
+    "rclone has no remote with this name for this user on this node: create one with rclone config";
 
 #[cfg(test)]
 mod tests {

@@ -141,7 +141,7 @@ impl S3Target {
                 }
             }
             // Pages without end and without names.
-            let reason = t!("its listing does not end");
+            let reason = t!("the server returns an endless listing");
             Err(TargetError::Protocol { op: Op::List, what: folder, reason })
         })
     }

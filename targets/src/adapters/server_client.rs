@@ -140,11 +140,11 @@ impl ServerTarget {
         let got = link.ask(LinkRequest::new(Method::GET, format!("{ROOT}/"))).map_err(|e| e.named(op, &text))?;
         let document: ServerDocument = got.json(op, &text)?;
         if document.protocol != VERSION {
-            let how = t!("it speaks version {} of the protocol, not {VERSION}", document.protocol);
+            let how = t!("it uses protocol version {}, not {VERSION}", document.protocol);
             return Err(TargetError::Protocol { op, what: text, reason: how });
         }
         if let Some(id) = id.filter(|id| *id != document.target) {
-            let reason = t!("the server keeps the target {}, not {id}", document.target);
+            let reason = t!("the server holds target {}, not {id}", document.target);
             return Err(TargetError::Unplugged { op, what: text, reason });
         }
         let id = document.target;
@@ -202,7 +202,7 @@ impl RemoteServer {
             .ask(Op::Ask, &self.url, LinkRequest::new(Method::GET, format!("{ROOT}/")))?
             .json(Op::Ask, &self.url)?;
         if document.target != self.id {
-            let reason = t!("the server keeps the target {}, not {}", document.target, self.id);
+            let reason = t!("the server holds target {}, not {}", document.target, self.id);
             return Err(TargetError::Unplugged { op: Op::Ask, what: self.url.clone(), reason });
         }
         *self.known.lock() = Known { at: Instant::now(), document: document.clone(), answered: true };
@@ -237,14 +237,14 @@ impl LinkAnswer {
         }
         let bytes = self.body();
         serde_json::from_slice(&bytes)
-            .map_err(|e| Self::misbehaves(op, what, t!("its JSON is not understood: {}", plain(&e.to_string()))))
+            .map_err(|e| Self::misbehaves(op, what, t!("its JSON cannot be parsed: {}", plain(&e.to_string()))))
     }
 
     /// A number in a field of the answer.
     fn number(&self, op: Op, what: &str, field: &str) -> Result<u64, TargetError> {
         let text = self.headers.get(field).and_then(|v| v.to_str().ok());
         let number = text.filter(|t| t.bytes().all(|b| b.is_ascii_digit())).and_then(|t| t.parse().ok());
-        number.ok_or_else(|| Self::misbehaves(op, what, t!("it tells no {field}")))
+        number.ok_or_else(|| Self::misbehaves(op, what, t!("its response has no {field}")))
     }
 
     /// Why the server did not do it.
@@ -273,15 +273,15 @@ impl LinkAnswer {
             ProblemCode::NotHeld => TargetError::Poisoned { op, what },
             ProblemCode::MismatchingOffset => match (p.provided_offset, p.expected_offset) {
                 (Some(expected), Some(found)) => TargetError::WrongLength { op, what, expected, found },
-                _ => Self::misbehaves(op, &what, "it refuses the offset and does not name the right one"),
+                _ => Self::misbehaves(op, &what, "it rejected the offset without giving the correct one"),
             },
             ProblemCode::TooLarge => TargetError::TooLarge { op, what, len: 0, limit: p.limit.unwrap_or(0) },
             ProblemCode::Quota | ProblemCode::Full => full(title),
             ProblemCode::Locked => TargetError::Locked { op, what, left_s: p.locked_s.unwrap_or(0) },
-            ProblemCode::Foreign => TargetError::Foreign { op, what, reason: "something else" },
+            ProblemCode::Foreign => TargetError::Foreign { op, what, reason: "an unexpected item" },
             ProblemCode::Away => TargetError::Unplugged { op, what, reason: Text::words(title) },
             ProblemCode::BadRequest => {
-                Self::misbehaves(op, &what, t!("it refuses the request: {}", Text::words(title)))
+                Self::misbehaves(op, &what, t!("it rejected the request: {}", Text::words(title)))
             }
             ProblemCode::Store => TargetError::Io { op, what, source: std::io::Error::other(title) },
         }
@@ -343,7 +343,7 @@ impl Target for ServerTarget {
                 return Ok(out);
             }
         }
-        Err(LinkAnswer::misbehaves(Op::List, &what, "its list has no end"))
+        Err(LinkAnswer::misbehaves(Op::List, &what, "its listing never ends"))
     }
 
     fn reader(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn TargetReader>, TargetError> {
@@ -369,7 +369,7 @@ impl Target for ServerTarget {
                 return Ok(out);
             }
         }
-        Err(LinkAnswer::misbehaves(Op::List, &what, "its list has no end"))
+        Err(LinkAnswer::misbehaves(Op::List, &what, "its listing never ends"))
     }
 
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
@@ -549,7 +549,7 @@ impl VersionedStore for ServerTarget {
                 return Ok(all);
             }
         }
-        Err(LinkAnswer::misbehaves(Op::List, &what, "its list has no end"))
+        Err(LinkAnswer::misbehaves(Op::List, &what, "its listing never ends"))
     }
 
     fn kept_reader(&self, alias: ZoneAlias, file: &KeptFile) -> Result<Box<dyn TargetReader>, TargetError> {
@@ -570,7 +570,7 @@ fn paged(path: String, last: Option<impl std::fmt::Display>) -> String {
 
 /// A page that is longer than the protocol allows is none: with the number of pages this bounds the memory for a list.
 fn fits_a_page(what: &str, len: usize) -> Result<(), TargetError> {
-    let how = || t!("it lists {len} on a page, more than {PAGE_LEN}");
+    let how = || t!("it listed {len} entries on one page, more than {PAGE_LEN}");
     if len > PAGE_LEN { Err(LinkAnswer::misbehaves(Op::List, what, how())) } else { Ok(()) }
 }
 

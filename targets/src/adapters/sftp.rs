@@ -58,7 +58,8 @@ pub struct SftpTarget {
 pub(crate) fn caveat(url: &SftpUrl, credentials: Option<&Credentials>) -> Option<&'static str> {
     let line = SshConnection::new(url, credentials).ok()?;
     let syncs = line.with(Op::OpenTarget, line.url(), |s| Ok(s.can_sync())).ok()?;
-    let lacks = "its server lacks fsync@openssh.com: it does not promise that written data survives a loss of power";
+    let lacks =
+        "its server does not support fsync@openssh.com: written data is not guaranteed to survive a power failure";
     (!syncs).then_some(lacks)
 }
 

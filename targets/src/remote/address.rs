@@ -34,12 +34,13 @@ pub struct SmbShare {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     #[error(
-        "the address is HOST/SHARE or HOST/SHARE/FOLDER, as in ann-laptop.local/Users/Ann. The user goes into the credentials"
+        "the address must be HOST/SHARE or HOST/SHARE/FOLDER, as in ann-laptop.local/Users/Ann. Put the user name in \
+         the credentials"
     )]
     Smb,
-    #[error("the address is HOST/FOLDER, as in bo-mac.local/Users/bo. The user goes into the credentials")]
+    #[error("the address must be HOST/FOLDER, as in bo-mac.local/Users/bo. Put the user name in the credentials")]
     Sftp,
-    #[error("the address is REMOTE: or REMOTE:FOLDER, with a remote that rclone listremotes shows")]
+    #[error("the address must be REMOTE: or REMOTE:FOLDER, with a remote that rclone listremotes shows")]
     Rclone,
 }
 

@@ -102,7 +102,7 @@ fn block_on<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error>
 }
 
 fn parsed<T: Unpack>(frame: Option<Result<Frame, Error>>) -> Result<T, Error> {
-    let Frame { header, body, .. } = frame.ok_or_else(|| Error::invalid_data("an answer is missing"))??;
+    let Frame { header, body, .. } = frame.ok_or_else(|| Error::invalid_data("a response is missing"))??;
     if header.status != NtStatus::SUCCESS {
         return Err(Error::Protocol { status: header.status, command: header.command });
     }
@@ -291,7 +291,9 @@ impl Smb {
             let read = read_request(file, at + piece.len() as u64, rest);
             let answer = parsed::<ReadResponse>(self.ask(&[(Command::Read, &read, rest)]).await?.next());
             match unless(&[NtStatus::END_OF_FILE], answer)?.map(|read| read.data).filter(|data| !data.is_empty()) {
-                Some(data) if data.len() > rest as usize => return Err(Error::invalid_data("a read gave too much")),
+                Some(data) if data.len() > rest as usize => {
+                    return Err(Error::invalid_data("a read returned too much data"));
+                }
                 Some(data) if piece.is_empty() => piece = data,
                 Some(data) => piece.extend(data),
                 None => break,
@@ -345,7 +347,7 @@ impl Smb {
 /// The server would take a backslash in a name for the way into a folder, and give another file.
 fn check_name(path: &[u8]) -> Result<(), RemoteFault> {
     if path.contains(&b'\\') {
-        Err(RemoteFault::Other(t!("SMB cannot ask for a name with a backslash")))
+        Err(RemoteFault::Other(t!("SMB cannot request a name that contains a backslash")))
     } else {
         Ok(())
     }

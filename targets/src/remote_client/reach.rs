@@ -31,19 +31,19 @@ const ADDRESSES_MAX: usize = 8;
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum ConnectFailure {
-    #[error("this device cannot look for it: {0}")]
+    #[error("this node cannot search for it: {0}")]
     Failed(Text),
-    #[error("its name cannot be looked up")]
+    #[error("its name cannot be resolved")]
     NoName,
-    #[error("no computer on this network answers to its name")]
+    #[error("no computer on this network responds to its name")]
     NoLocalName,
-    #[error("no computer is reached at its address")]
+    #[error("no computer is reachable at its address")]
     NoRoute,
-    #[error("its port {0} does not answer")]
+    #[error("its port {0} does not respond")]
     Dropped(u16),
     #[error("its port {0} is closed")]
     Closed(u16),
-    #[error("its port {0} is open, but the login gets no answer ({1})")]
+    #[error("its port {0} is open, but the login attempt gets no response ({1})")]
     Mute(u16, Text),
 }
 

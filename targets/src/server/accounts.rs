@@ -45,7 +45,7 @@ impl Inner {
     fn has_claimed(&self, who: &TokenBearer, alias: ZoneAlias) -> Result<bool, ServerRefusal> {
         match self.owners.get(&alias) {
             Some(owner) if *owner == who.name => Ok(true),
-            Some(_) => Err(ServerRefusal::new(ProblemCode::Forbidden, "the zone is another account's")),
+            Some(_) => Err(ServerRefusal::new(ProblemCode::Forbidden, "the zone belongs to another account")),
             None => Ok(false),
         }
     }
@@ -129,13 +129,16 @@ impl ServerAccounts {
         let given = who.account.zones.contains(&alias);
         let begun = inner.owners.values().filter(|owner| **owner == who.name).count();
         if !given && begun >= who.account.zones_max as usize {
-            return Err(ServerRefusal::new(ProblemCode::Forbidden, "the account has as many zones as it may have"));
+            return Err(ServerRefusal::new(
+                ProblemCode::Forbidden,
+                "the account has reached its maximum number of zones",
+            ));
         }
         // An existing zone folder has an owner. Only the operator may give it to an account.
         if !given && target.list_zones()?.contains(&alias) {
             return Err(ServerRefusal::new(
                 ProblemCode::Forbidden,
-                "the zone is here and no account's: its operator can give it",
+                "the zone exists on this server but belongs to no account: the server's operator can assign it",
             ));
         }
         let used = kept(target, alias)?;

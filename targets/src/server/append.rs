@@ -36,7 +36,7 @@ pub(super) struct AnnouncedAppend {
 /// The next chunk of a body. A pause that is too long ends it.
 pub(super) async fn next(payload: &mut Payload) -> Option<Result<bytes::Bytes, ServerRefusal>> {
     let chunk = std::future::poll_fn(|cx| Pin::new(&mut *payload).poll_next(cx));
-    let broken = || ServerRefusal::new(ProblemCode::BadRequest, "the body broke off");
+    let broken = || ServerRefusal::new(ProblemCode::BadRequest, "the request body was truncated");
     match tokio::time::timeout(APPEND_PAUSE_MAX, chunk).await {
         Ok(chunk) => chunk.map(|c| c.map_err(|_| broken())),
         Err(_) => Some(Err(broken())),
@@ -72,7 +72,7 @@ impl Writing {
     async fn write(&mut self, piece: Vec<u8>) -> Result<Vec<u8>, ServerRefusal> {
         self.settle().await?;
         let Some(mut sink) = self.sink.take() else {
-            return Err(ServerRefusal::new(ProblemCode::NotHeld, "an earlier write failed: begin again"));
+            return Err(ServerRefusal::new(ProblemCode::NotHeld, "an earlier write failed: start again"));
         };
         let alone = self.server.clone();
         self.running = Some(tokio::task::spawn_blocking(move || {
@@ -94,18 +94,18 @@ impl TargetServer {
         mut payload: Payload,
     ) -> Result<u64, ServerRefusal> {
         if announced.len > APPEND_LEN_MAX {
-            let mut refusal = ServerRefusal::new(ProblemCode::TooLarge, "one append may not be that long");
+            let mut refusal = ServerRefusal::new(ProblemCode::TooLarge, "the append exceeds the size limit");
             refusal.limit = Some(APPEND_LEN_MAX);
             return Err(refusal);
         }
         fits_sector(announced.offset, announced.len)?;
         let turn = tokio::time::timeout(REQUEST_TIME, self.appends.acquire()).await;
         let Ok(Ok(_turn)) = turn else {
-            return Err(ServerRefusal::new(ProblemCode::Busy, "too much is being written"));
+            return Err(ServerRefusal::new(ProblemCode::Busy, "too much data is being written at once"));
         };
         let slot = self.uploads.held_by(announced.key, &announced.writer)?;
         let Ok(mut slot) = tokio::time::timeout(WRITER_HOLD, slot.lock_owned()).await else {
-            return Err(ServerRefusal::new(ProblemCode::Busy, "an earlier append has not ended"));
+            return Err(ServerRefusal::new(ProblemCode::Busy, "an earlier append has not finished"));
         };
         let held = filled(&self, announced.key, &mut slot).await?;
         if held != announced.offset {
@@ -126,8 +126,9 @@ impl TargetServer {
         // A client that sends a byte now and then must not hold its turn for ever.
         let time = APPEND_PAUSE_MAX + Duration::from_secs(announced.len / APPEND_RATE_MIN);
         let taken = tokio::time::timeout(time, self.take(&announced, &mut payload, &mut writing)).await;
-        let taken =
-            taken.unwrap_or_else(|_| Err(ServerRefusal::new(ProblemCode::BadRequest, "the body came too slowly")));
+        let taken = taken.unwrap_or_else(|_| {
+            Err(ServerRefusal::new(ProblemCode::BadRequest, "the request body arrived too slowly"))
+        });
         let settled = writing.settle().await;
         *slot = writing.sink.take();
         // After any interruption, the file's length says how much is held.
@@ -152,7 +153,8 @@ impl TargetServer {
             let chunk = match chunk {
                 Ok(chunk) if chunk.len() as u64 <= left => chunk,
                 Ok(_) => {
-                    result = Err(ServerRefusal::new(ProblemCode::BadRequest, "the body is longer than it said"));
+                    result =
+                        Err(ServerRefusal::new(ProblemCode::BadRequest, "the request body is longer than declared"));
                     break;
                 }
                 Err(e) => {
@@ -178,7 +180,7 @@ impl TargetServer {
             writing.write(piece).await?;
         }
         if result.is_ok() && left > 0 {
-            return Err(ServerRefusal::new(ProblemCode::BadRequest, "the body broke off"));
+            return Err(ServerRefusal::new(ProblemCode::BadRequest, "the request body was truncated"));
         }
         result
     }

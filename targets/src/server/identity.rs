@@ -43,11 +43,11 @@ impl Identity {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(&pem)
             .collect::<Result<_, _>>()
             .map_err(|e| bad(&certificate, t!("{e:?}")))?;
-        let first = chain.first().ok_or_else(|| bad(&certificate, t!("it holds no certificate")))?;
+        let first = chain.first().ok_or_else(|| bad(&certificate, t!("it contains no certificate")))?;
         let fingerprint = fingerprint(first).map_err(|why| bad(&certificate, why))?;
         let pem = input_file::read(&key, PEM_LEN_MAX).map_err(ServeError::at(&key))?;
         // The parser's message could quote the key.
-        let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| bad(&key, t!("it holds no private key")))?;
+        let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| bad(&key, t!("it contains no private key")))?;
         Ok(Self { chain, key, fingerprint })
     }
 

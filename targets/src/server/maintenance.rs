@@ -154,7 +154,7 @@ impl TargetServer {
             (self.tell)(ServerEvent::ClockJumped(jump));
         }
         if let Err(e) = saved {
-            (self.tell)(ServerEvent::Failed(t!("the clock cannot be kept: {e}")));
+            (self.tell)(ServerEvent::Failed(t!("cannot save the server's clock state: {e}")));
         }
     }
 

@@ -33,7 +33,7 @@ impl ServerRefusal {
     }
 
     pub fn offset(expected: u64, provided: u64) -> Self {
-        let mut r = Self::new(ProblemCode::MismatchingOffset, "the sector ends elsewhere");
+        let mut r = Self::new(ProblemCode::MismatchingOffset, "the offset does not match the end of the sector");
         (r.expected_offset, r.provided_offset) = (Some(expected), Some(provided));
         r
     }
@@ -66,26 +66,28 @@ impl fmt::Display for ServerRefusal {
 impl From<TargetError> for ServerRefusal {
     fn from(e: TargetError) -> Self {
         match e {
-            TargetError::NotFound { .. } => Self::new(ProblemCode::NotFound, "it is not here"),
+            TargetError::NotFound { .. } => Self::new(ProblemCode::NotFound, "it is not on this server"),
             TargetError::WrongLength { expected, found, .. } => Self::offset(found, expected),
             TargetError::Busy { .. } => Self::new(ProblemCode::Busy, "another writer holds it"),
             e @ TargetError::Full { .. } => Self::of_store(ProblemCode::Full, FULL, &e),
-            TargetError::Foreign { .. } => Self::new(ProblemCode::Foreign, "something else stands in its place"),
+            TargetError::Foreign { .. } => Self::new(ProblemCode::Foreign, "an unexpected item exists at its path"),
             TargetError::TooLarge { limit, .. } => {
                 let mut r = Self::new(ProblemCode::TooLarge, "it is longer than the limit");
                 r.limit = Some(limit);
                 r
             }
             TargetError::Locked { left_s, .. } => {
-                let mut r =
-                    Self::new(ProblemCode::Locked, "it was replaced too often, and what was there is kept for now");
+                let mut r = Self::new(
+                    ProblemCode::Locked,
+                    "it was replaced too often, and its previous versions are still retained",
+                );
                 r.locked_s = Some(left_s);
                 r
             }
             e @ TargetError::Unplugged { .. } => {
-                Self::of_store(ProblemCode::Away, "the server's disk is not there", &e)
+                Self::of_store(ProblemCode::Away, "the server's disk is not available", &e)
             }
-            TargetError::Poisoned { .. } => Self::new(ProblemCode::NotHeld, "an earlier write failed: begin again"),
+            TargetError::Poisoned { .. } => Self::new(ProblemCode::NotHeld, "an earlier write failed: start again"),
             e => Self::of_store(ProblemCode::Store, FAILED, &e),
         }
     }

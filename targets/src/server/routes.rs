@@ -126,7 +126,7 @@ fn random_id() -> String {
 
 async fn nothing(server: ServerData, req: HttpRequest) -> RouteResult {
     server.who(&req, None)?;
-    Err(ServerRefusal::new(ProblemCode::NotFound, "there is nothing of this name"))
+    Err(ServerRefusal::new(ProblemCode::NotFound, "nothing exists with this name"))
 }
 
 fn bad(what: impl Into<Text>) -> ServerRefusal {
@@ -136,7 +136,7 @@ fn bad(what: impl Into<Text>) -> ServerRefusal {
 /// An id in a path, in exactly the spelling of the protocol.
 fn part<T: FromStr + Display>(req: &HttpRequest, name: &str) -> Result<T, ServerRefusal> {
     let text = req.match_info().get(name).unwrap_or_default();
-    text.parse::<T>().ok().filter(|id| id.to_string() == text).ok_or_else(|| bad("the path holds no id"))
+    text.parse::<T>().ok().filter(|id| id.to_string() == text).ok_or_else(|| bad("the path contains no id"))
 }
 
 fn key(req: &HttpRequest) -> Result<UploadKey, ServerRefusal> {
@@ -149,7 +149,7 @@ fn field<'a>(req: &'a HttpRequest, name: &str) -> Option<&'a str> {
 
 fn number(req: &HttpRequest, name: &str) -> Result<u64, ServerRefusal> {
     let text = field(req, name).filter(|t| !t.is_empty() && t.bytes().all(|b| b.is_ascii_digit()));
-    text.and_then(|t| t.parse().ok()).ok_or_else(|| bad(t!("{name} is missing or no number")))
+    text.and_then(|t| t.parse().ok()).ok_or_else(|| bad(t!("{name} is missing or not a number")))
 }
 
 /// The writer's id: 32 hex digits of its own choice.
@@ -159,8 +159,8 @@ fn writer(req: &HttpRequest) -> Result<String, ServerRefusal> {
 }
 
 fn json(value: &impl serde::Serialize) -> RouteResult {
-    let text =
-        serde_json::to_string(value).map_err(|_| ServerRefusal::new(ProblemCode::Store, "no answer could be made"))?;
+    let text = serde_json::to_string(value)
+        .map_err(|_| ServerRefusal::new(ProblemCode::Store, "cannot build the response"))?;
     Ok(HttpResponse::Ok().content_type("application/json").insert_header(("cache-control", "no-store")).body(text))
 }
 
@@ -179,7 +179,7 @@ async fn body(mut payload: Payload, limit: usize) -> Result<Vec<u8>, ServerRefus
     while let Some(chunk) = next(&mut payload).await {
         let chunk = chunk?;
         if out.len() + chunk.len() > limit {
-            let mut refusal = ServerRefusal::new(ProblemCode::TooLarge, "the body is too long");
+            let mut refusal = ServerRefusal::new(ProblemCode::TooLarge, "the request body is too large");
             refusal.limit = Some(limit as u64);
             return Err(refusal);
         }
@@ -193,12 +193,15 @@ impl TargetServer {
     fn who(&self, req: &HttpRequest, role: Option<TokenRole>) -> Result<TokenBearer, ServerRefusal> {
         let token = field(req, "authorization").and_then(|text| text.strip_prefix("Bearer "));
         let Some(who) = token.and_then(|token| self.bearer_of(token)) else {
-            return Err(ServerRefusal::new(ProblemCode::Unauthorized, "the token is not known, or is over"));
+            return Err(ServerRefusal::new(ProblemCode::Unauthorized, "the token is unknown or has expired"));
         };
         if let Some(role) = role
             && !who.roles.contains(&role)
         {
-            return Err(ServerRefusal::new(ProblemCode::Forbidden, t!("the token is no {}'s", role.name())));
+            return Err(ServerRefusal::new(
+                ProblemCode::Forbidden,
+                t!("the token does not have the {} role", role.name()),
+            ));
         }
         Ok(who)
     }
@@ -224,7 +227,11 @@ impl TargetServer {
     /// The caller and the copy that they ask about. A missing zone has no copies.
     fn at_copy(&self, req: &HttpRequest, role: TokenRole) -> Result<(TokenBearer, UploadKey), ServerRefusal> {
         let (who, _, mine) = self.at_zone(req, role)?;
-        if mine { Ok((who, key(req)?)) } else { Err(ServerRefusal::new(ProblemCode::NotFound, "it is not here")) }
+        if mine {
+            Ok((who, key(req)?))
+        } else {
+            Err(ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"))
+        }
     }
 }
 
@@ -274,7 +281,7 @@ fn page<T: Clone>(req: &HttpRequest, all: &[T], copy: impl Fn(&T) -> CopyId) -> 
     let from = match after {
         None if req.query_string().is_empty() => 0,
         Some(text) => {
-            let after: CopyId = text.parse().map_err(|_| bad("after is no id"))?;
+            let after: CopyId = text.parse().map_err(|_| bad("after is not an id"))?;
             all.partition_point(|x| copy(x) <= after)
         }
         None => return Err(bad("the query is not after=…")),
@@ -327,7 +334,7 @@ async fn offset(server: ServerData, req: HttpRequest) -> RouteResult {
         server.uploads.held_by(key, &writer(&req)?)?;
     }
     let len = on_disk(&server, move |s| Ok(s.target.incoming_len(key.0, key.1)?)).await?;
-    let len = len.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not here"))?;
+    let len = len.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"))?;
     Ok(HttpResponse::NoContent()
         .insert_header((UPLOAD_OFFSET, len.to_string()))
         .insert_header((UPLOAD_COMPLETE, "?0"))
@@ -339,7 +346,7 @@ async fn offset(server: ServerData, req: HttpRequest) -> RouteResult {
 async fn append(server: ServerData, req: HttpRequest, payload: Payload) -> RouteResult {
     let (who, key) = server.at_copy(&req, TokenRole::Writer)?;
     if field(&req, "content-type") != Some(PARTIAL_UPLOAD) {
-        return Err(bad("the content-type of an append is application/partial-upload"));
+        return Err(bad("the content-type of an append must be application/partial-upload"));
     }
     let writer = writer(&req)?;
     let offset = number(&req, UPLOAD_OFFSET)?;
@@ -347,7 +354,7 @@ async fn append(server: ServerData, req: HttpRequest, payload: Payload) -> Route
     let complete = match field(&req, UPLOAD_COMPLETE) {
         Some("?0") => false,
         Some("?1") => true,
-        _ => return Err(bad("upload-complete is ?0 or ?1")),
+        _ => return Err(bad("upload-complete must be ?0 or ?1")),
     };
     let account = who.name.clone();
     let inner = server.clone().into_inner();
@@ -394,7 +401,7 @@ async fn let_go(server: ServerData, req: HttpRequest) -> RouteResult {
 async fn length(server: ServerData, req: HttpRequest) -> RouteResult {
     let (_, (alias, copy)) = server.at_copy(&req, TokenRole::Auditor)?;
     let len = on_disk(&server, move |s| Ok(s.target.len(alias, copy)?)).await?;
-    let len = len.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not here"))?;
+    let len = len.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"))?;
     Ok(HttpResponse::NoContent().insert_header(("zoneward-length", len.to_string())).finish())
 }
 
@@ -450,7 +457,7 @@ async fn kept(server: ServerData, req: HttpRequest) -> RouteResult {
 async fn kept_range(server: ServerData, req: HttpRequest) -> RouteResult {
     let (_, alias, mine) = server.at_zone(&req, TokenRole::Auditor)?;
     if !mine {
-        return Err(ServerRefusal::new(ProblemCode::NotFound, "it is not here"));
+        return Err(ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"));
     }
     let name: String = part(&req, "name")?;
     let version: String = part(&req, "version")?;
@@ -480,7 +487,7 @@ async fn take_back(server: ServerData, req: HttpRequest) -> RouteResult {
     let work = move |s: &TargetServer| {
         let all = s.target.list_aside(alias)?;
         let newest = all.into_iter().rfind(|a| a.copy == copy);
-        let newest = newest.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not here"))?;
+        let newest = newest.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"))?;
         Ok(s.target.take_back(alias, newest)?)
     };
     on_disk(&server, work).await?;
@@ -493,8 +500,9 @@ async fn purge_early(server: ServerData, req: HttpRequest) -> RouteResult {
     let all = on_disk(&server, move |s| Ok(s.target.list_aside(alias)?)).await?;
     let now = server.now_ms();
     let locked = all.iter().filter(|a| a.copy == copy).map(|a| server.locked_ms(a.mark, now)).max();
-    let locked = locked.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not here"))?;
-    let mut refusal = ServerRefusal::new(ProblemCode::Locked, "the lock keeps it; no token shortens it");
+    let locked = locked.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"))?;
+    let mut refusal =
+        ServerRefusal::new(ProblemCode::Locked, "it is protected by the retention lock, which no token can shorten");
     refusal.locked_s = Some(locked.div_ceil(1000));
     Err(refusal)
 }
@@ -502,14 +510,14 @@ async fn purge_early(server: ServerData, req: HttpRequest) -> RouteResult {
 async fn prove(server: ServerData, req: HttpRequest, payload: Payload) -> RouteResult {
     let (_, (alias, copy)) = server.at_copy(&req, TokenRole::Auditor)?;
     let asked = body(payload, ASK_LEN_MAX).await?;
-    let challenge: Challenge = serde_json::from_slice(&asked).map_err(|_| bad("this is no challenge"))?;
+    let challenge: Challenge = serde_json::from_slice(&asked).map_err(|_| bad("this is not a valid challenge"))?;
     if !challenge.fits() {
-        return Err(bad("it asks for windows that are not there, or for too many"));
+        return Err(bad("it requests windows that do not exist, or too many windows"));
     }
     let work = move |s: &TargetServer| {
         let reader = s.target.reader(alias, copy)?;
         challenge.answer(copy, reader.as_ref()).map_err(|e| match e {
-            TargetError::Truncated { .. } => bad("a window crosses the end"),
+            TargetError::Truncated { .. } => bad("a window extends past the end"),
             e => e.into(),
         })
     };
@@ -519,14 +527,14 @@ async fn prove(server: ServerData, req: HttpRequest, payload: Payload) -> RouteR
 fn object(req: &HttpRequest) -> Result<ObjectName, ServerRefusal> {
     let text = req.match_info().get("name").unwrap_or_default();
     let named = ObjectName::ALL.into_iter().find(|n| n.file_name() == text);
-    named.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "there is no object of this name"))
+    named.ok_or_else(|| ServerRefusal::new(ProblemCode::NotFound, "there is no object with this name"))
 }
 
 async fn get_object(server: ServerData, req: HttpRequest) -> RouteResult {
     let (_, alias, mine) = server.at_zone(&req, TokenRole::Auditor)?;
     let name = object(&req)?;
     if !mine {
-        return Err(ServerRefusal::new(ProblemCode::NotFound, "it is not here"));
+        return Err(ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"));
     }
     let bytes = on_disk(&server, move |s| Ok(s.target.get_object(alias, name, OBJECT_LEN_MAX)?)).await?;
     Ok(HttpResponse::Ok().content_type("application/json").insert_header(("cache-control", "no-store")).body(bytes))
@@ -578,7 +586,7 @@ async fn get_replaced(server: ServerData, req: HttpRequest) -> RouteResult {
     let (_, alias, mine) = server.at_zone(&req, TokenRole::Auditor)?;
     let name = object(&req)?;
     let mark = req.match_info().get("mark").unwrap_or_default().to_owned();
-    let gone = || ServerRefusal::new(ProblemCode::NotFound, "it is not here");
+    let gone = || ServerRefusal::new(ProblemCode::NotFound, "it is not on this server");
     let work = move |s: &TargetServer| {
         let all = if mine { s.target.list_replaced(alias)? } else { Vec::new() };
         let one = all.into_iter().find(|r| r.name == name && format!("{:016x}", r.mark) == mark);

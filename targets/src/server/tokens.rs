@@ -27,11 +27,11 @@ pub enum TokenError {
     Io { path: String, source: std::io::Error },
     #[error("{path} is not a token file of this release: {reason}")]
     Damaged { path: String, reason: Text },
-    #[error("an account's name has 1 to {ACCOUNT_NAME_LEN_MAX} letters, digits, -, _ or .")]
+    #[error("an account name must have 1 to {ACCOUNT_NAME_LEN_MAX} letters, digits, -, _ or .")]
     BadName,
-    #[error("there are {TOKENS_MAX} tokens already: remove some")]
+    #[error("there are already {TOKENS_MAX} tokens: remove some")]
     TooMany,
-    #[error("no token begins with {0:?}, or several do")]
+    #[error("the prefix {0:?} matches no token, or more than one")]
     NoSuchToken(String),
 }
 

@@ -198,7 +198,7 @@ impl Uploads {
                 Ok(held.slot.clone())
             }
             Some(_) => Err(busy()),
-            None => Err(ServerRefusal::new(ProblemCode::NotHeld, "no writer holds it: begin it again")),
+            None => Err(ServerRefusal::new(ProblemCode::NotHeld, "no writer has it open: start it again")),
         }
     }
 
@@ -208,7 +208,7 @@ impl Uploads {
         let mut appended = self.map().get(&key).ok_or_else(busy)?.appended.subscribe();
         match tokio::time::timeout(WRITER_HOLD, appended.wait_for(|end| *end >= offset)).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(ServerRefusal::new(ProblemCode::Busy, "the append before this one did not come")),
+            _ => Err(ServerRefusal::new(ProblemCode::Busy, "the previous append did not arrive")),
         }
     }
 
@@ -361,7 +361,7 @@ impl TargetServer {
 /// Refuses an append that would make the file longer than any sector.
 pub(crate) fn fits_sector(offset: u64, len: u64) -> Result<(), ServerRefusal> {
     if offset.saturating_add(len) > SECTOR_LEN_MAX {
-        let mut refusal = ServerRefusal::new(ProblemCode::TooLarge, "no sector is that long");
+        let mut refusal = ServerRefusal::new(ProblemCode::TooLarge, "it exceeds the maximum sector size");
         refusal.limit = Some(SECTOR_LEN_MAX);
         return Err(refusal);
     }

@@ -51,14 +51,15 @@ impl ProtectionStatus {
         let mut out = Vec::new();
         if self.hidden > 0 {
             out.push(t!(
-                "{} of its sectors are hidden by delete markers and still there: they are read, but the marks have to be \
-                 removed by whoever may (s3:DeleteObjectVersion)",
+                "{} of its sectors are hidden by delete markers: they still exist and can be read, but a user with \
+                 s3:DeleteObjectVersion must remove the markers",
                 self.hidden
             ));
         }
         if self.brought_back > 0 {
             out.push(t!(
-                "{} of its sectors were hidden by delete markers and were brought back: somebody else uses its credentials",
+                "{} of its sectors were hidden by delete markers and have been restored: someone else is using its \
+                 credentials",
                 self.brought_back
             ));
         }
@@ -70,7 +71,8 @@ impl ProtectionStatus {
         let mut out = self.alarms();
         if self.unlocked > 0 {
             out.push(t!(
-                "{} things there could not be guarded: these credentials need s3:ListBucketVersions, s3:GetObjectRetention and s3:PutObjectRetention",
+                "{} objects on it could not be protected from deletion: these credentials need \
+                 s3:ListBucketVersions, s3:GetObjectRetention and s3:PutObjectRetention",
                 self.unlocked
             ));
         }

@@ -75,10 +75,10 @@ fn why_none(zone: &Zone) -> Text {
     if !failures.is_empty() {
         Text::join(failures.iter(), "; ")
     } else if zone.state().targets.is_empty() {
-        t!("the zone has no target yet")
+        t!("no targets are configured")
     } else if zone.state().targets.values().all(|t| t.paused) {
-        t!("all are paused")
+        t!("all targets are paused")
     } else {
-        t!("none can be written to now")
+        t!("no target is writable at present")
     }
 }

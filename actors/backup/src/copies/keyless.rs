@@ -35,7 +35,7 @@ pub(crate) fn keep(home: &Home, pieces: &[PieceHash]) {
     if let Some(dir) = path.parent() {
         let made = fsx::create_dir_all(dir, 0o700);
         let kept = made.and_then(|()| fsx::write_plainly(&path, pieces.as_flattened(), 0o600));
-        zoneward_zone::util::log::dropped("keep the hashes of a copy", kept);
+        zoneward_zone::util::log::dropped("save the hashes of a copy", kept);
     }
 }
 

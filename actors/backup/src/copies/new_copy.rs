@@ -76,7 +76,7 @@ impl SectorOut for TargetOut {
         // The lock must be shared: a target that takes bytes in order blocks a write until the earlier ones have come.
         match &*self.incoming.read() {
             Some(incoming) => incoming.write_at(offset, bytes).map_err(std::io::Error::other),
-            None => Err(std::io::Error::other(t!("the sector is closed already"))),
+            None => Err(std::io::Error::other(t!("the sector is already closed"))),
         }
     }
 }
@@ -102,7 +102,7 @@ pub(crate) fn resume_copy(zone: &Zone, known: &zoneward_model::records::Copy) ->
     let dek = zone.keys().open_dek(known.id, &sealed).map_err(|_| bad("the key of a copy"))?;
     header.check_commitment(&dek).map_err(|_| bad("the key of a copy"))?;
     let keys = RecordKeys::derive(&dek, &header);
-    let target = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
+    let target = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget(t!("it is unreachable")))?;
     target.versioning().lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     let urgent = is_urgent(zone, known.sector, known.target);
     let how = BeginOptions { epoch: zone.epoch(), urgent, ..BeginOptions::default() };
@@ -164,7 +164,7 @@ pub(crate) fn mint_copy(
     })?;
     fsx::point("open-copy:after");
     let keys = RecordKeys::derive(&dek, &header);
-    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
+    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget(t!("it is unreachable")))?;
     let stripes = stripes(opened.as_ref(), &keys, copy);
     opened.versioning().lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     let (is_first_copy, is_system) = match zone.state().sectors.get(&sector) {
@@ -197,7 +197,10 @@ pub(crate) fn keep_reserve(
     if let Some(len) = longest
         && len > 0
     {
-        zoneward_zone::util::log::dropped("keep room for the system data", target.upkeep().reserve_for(alias, len));
+        zoneward_zone::util::log::dropped(
+            "reserve space for the zone metadata",
+            target.upkeep().reserve_for(alias, len),
+        );
     }
 }
 

@@ -73,7 +73,7 @@ fn open(zone: &Zone, target: &dyn Target, copy: CopyId, owner: &OwnerKeys) -> Re
         return Ok(None);
     }
     if (header.core().copy, header.core().alias) != (copy, alias) {
-        return Err(SectorReadError::Other("its header names another copy"));
+        return Err(SectorReadError::Other("its header belongs to a different copy"));
     }
     let new = Copy::new(copy, trailer.sector, (target.id(), alias), (STANDARD.encode(header.used()), header.hash()));
     let sealed_dek = STANDARD.encode(zone.keys().seal_dek(copy, &dek));

@@ -56,9 +56,9 @@ pub(crate) fn relay_sector(
         }
     }
     if why.is_empty() {
-        why.push(t!("no copy of it is stored, or none whose stored bytes are known"));
+        why.push(t!("it has no stored copy, or none whose stored content is known"));
     }
-    let why = t!("sector {sector} cannot be relayed: {}", Text::join(why.iter(), "; "));
+    let why = t!("cannot relay sector {sector}: {}", Text::join(why.iter(), "; "));
     Err(NoReadableCopy { why, damage, owner_only }.into())
 }
 
@@ -152,7 +152,7 @@ fn open_on(
             (copy, alias)
         }
     };
-    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
+    let opened = zone.target(target).ok_or_else(|| ZoneError::NoTarget(t!("it is unreachable")))?;
     let incoming = opened.begin(alias, copy, BeginOptions { epoch: zone.epoch(), ..BeginOptions::default() })?;
     // A target that cannot resume gets the same bytes again.
     let held = if known.is_some() && opened.capabilities().resume { incoming.offset() } else { 0 };

@@ -39,7 +39,7 @@ fn delete_files(
     stop: &AtomicBool,
     deleted: &mut Vec<CopyId>,
 ) -> Result<(), ZoneError> {
-    let target = zone.target(id).ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
+    let target = zone.target(id).ok_or_else(|| ZoneError::NoTarget(t!("it is unreachable")))?;
     let alias = zone.keys().alias(id);
     // Only a disk gains by batches, which share a sync. Elsewhere files go one by one, so that a stop need not wait.
     let is_disk = zone.state().targets.get(&id).is_some_and(|known| known.is_disk());

@@ -100,10 +100,8 @@ pub(crate) fn too_long_warnings(state: &State, reported: &TargetCapacities) -> V
     unlimited.absent.clone_from(&reported.absent);
     let too_long = plan_for(state, &unlimited).into_iter().filter(|work| !fits(state, reported, work));
     let text = |name: &str| {
-        t!(
-            "target {name} takes no files as long as some older sectors are, and lacks copies of them. zoneward backup --full \
-             stores all in shorter ones; then forget the backups before it"
-        )
+        t!("target {name} has no copies of some older sectors, because they exceed its file size limit. zoneward \
+             backup --full stores all data again in smaller sectors; then forget the earlier checkpoints")
     };
     let targets: BTreeSet<TargetId> = too_long.filter_map(|work| work.target()).collect();
     state.target_names(&targets).into_iter().map(text).collect()

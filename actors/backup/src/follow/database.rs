@@ -77,7 +77,7 @@ impl SourceFollower for Database {
             }
         }
         if let Some(why) = &self.broken {
-            told.trouble = Some(t!("it waits for a new base: {why}"));
+            told.trouble = Some(t!("it is waiting for a new base backup: {why}"));
             self.log_receiver = None;
         }
         if told.trouble.is_some() {

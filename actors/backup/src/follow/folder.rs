@@ -52,7 +52,7 @@ const CHANGED_MAX: usize = 200_000;
 const CHANGE_OVERHEAD: u64 = 1024;
 /// A follower that was given too much tries again after this time, if no new base has come.
 const SWAMPED_WAIT: Duration = Duration::from_secs(600);
-const SWAMPED: &str = "more has changed than the journal has room for: it goes on after the next backup";
+const SWAMPED: &str = "too many changes to fit in the journal: recording resumes after the next backup";
 
 /// The paths that a scan found different; `None` if they are too many.
 type Scan = JoinHandle<Result<Option<Vec<Vec<u8>>>, ZoneError>>;

@@ -264,13 +264,13 @@ struct Records<'a> {
 }
 
 fn unwritten(e: impl Into<ZoneError>) -> PackError {
-    PackError::Provider(t!("the journal cannot be written"), Some(Box::new(e.into())))
+    PackError::Provider(t!("cannot write the journal"), Some(Box::new(e.into())))
 }
 
 impl SectorSupply for Records<'_> {
     fn open(&mut self, _: u64, at_least: u64) -> Result<OpenedSector, PackError> {
         if at_least > 1 << CLASS_LOG2 {
-            return Err(PackError::Provider(t!("no class is large enough"), None));
+            return Err(PackError::Provider(t!("no sector size class is large enough"), None));
         }
         if let Some(full) = self.packed.last.take() {
             self.packed.writer.append(self.zone, self.source, Some(full), None).map_err(unwritten)?;

@@ -85,7 +85,7 @@ pub(super) fn probe(zone: &mut Zone, base: SectorId, target: TargetId) -> Result
         _ if e.is_damage() => Some(CopyState::Damaged),
         _ => None,
     };
-    failure_log::failed("read the base of the system data", &ZoneError::from(e));
+    failure_log::failed("read the base of the zone metadata", &ZoneError::from(e));
     if let Some(state) = verdict {
         zone.propose(Command::MarkCopy { copy: copy.id, state })?;
     }

@@ -87,9 +87,9 @@ pub(super) fn verify_before_write(
     {
         let error = chain(e);
         return Err(ZoneError::Sector(t!(
-            "the head is not replaced, because the target has sectors that this home does not know, and they may be \
-             newer backups. If this lasts, and the home is no old copy, delete pointer.json on the target. The cause: \
-             {error}"
+            "the head record was not replaced, because the target has sectors that are unknown to this state \
+             directory and may hold newer checkpoints. If this persists and the state directory is not an old copy, \
+             delete pointer.json on the target. Cause: {error}"
         )));
     }
     correct_record(zone, id, target, &read)
@@ -171,7 +171,7 @@ fn correct_record(zone: &mut Zone, id: TargetId, target: &dyn Target, read: &Rea
         // A refusal means that another node has written a new head meanwhile, or has removed the target.
         if zone.chore(|authority| authority.offer(report))? {
             let name = target_name(zone, id);
-            warning = Some(t!("target {name} showed {what}: the target was rolled back, or lost data"));
+            warning = Some(t!("target {name} returned {what}: the target was rolled back or has lost data"));
             expected = None;
         }
     }
@@ -186,10 +186,12 @@ fn describe_rollback(recorded: HeadPointer, read: &ReadHead, head: Option<&Signe
     let n = recorded.n;
     match (head, read) {
         (Some(head), _) if head.payload.n >= n => None,
-        (Some(head), _) => Some(t!("head {}, older than the head {n} that was written there", head.payload.n)),
-        (None, Ok(_)) => Some(t!("something that is no head of the zone, in place of head {n}")),
-        (None, Err(e)) if e.is_not_found() => Some(t!("no head, in place of head {n}")),
-        (None, Err(TargetError::TooLarge { .. })) => Some(t!("something too large for a head, in place of head {n}")),
+        (Some(head), _) => {
+            Some(t!("head record {}, which is older than the head record {n} that was written to it", head.payload.n))
+        }
+        (None, Ok(_)) => Some(t!("data that is not a head record of this zone, instead of head record {n}")),
+        (None, Err(e)) if e.is_not_found() => Some(t!("no head record, although head record {n} was expected")),
+        (None, Err(TargetError::TooLarge { .. })) => Some(t!("an oversized file instead of head record {n}")),
         // An unreadable file may well be the right head.
         (None, Err(_)) => None,
     }
@@ -340,7 +342,7 @@ impl TargetHeads {
             let answer = answer.clone();
             // After the timeout, nobody receives the answer.
             let ask = move || drop(answer.send((id, read_head(target.as_ref(), alias))));
-            dropped("ask a target for its head", std::thread::Builder::new().name("ask".into()).spawn(ask));
+            dropped("request the head record from a target", std::thread::Builder::new().name("ask".into()).spawn(ask));
         }
         drop(answer);
         let until = Instant::now() + time;

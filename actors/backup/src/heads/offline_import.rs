@@ -197,7 +197,7 @@ impl<'a> OfflineImport<'a> {
         let refused = match admit(&self.state, sealer, &state) {
             Err(why) => Some(Text::of(why)),
             Ok(own) => match self.take(own.clone(), self.keys, &[file]) {
-                Ok(false) if self.is_destroyed(&own) => Some(t!("its sectors are damaged or gone")),
+                Ok(false) if self.is_destroyed(&own) => Some(t!("its sectors are damaged or missing")),
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     for source in state.sources.values() {

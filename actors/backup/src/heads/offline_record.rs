@@ -58,7 +58,7 @@ pub(crate) fn write(
     let copy = CopyId::random();
     let sector = SectorId::random();
     let keys = zone.keys();
-    let dek = keys.record_deks(copy).into_iter().next().ok_or(ZoneError::State { what: "the zone's secret" })?;
+    let dek = keys.record_deks(copy).into_iter().next().ok_or(ZoneError::State { what: "the zone secret" })?;
     let header = mint_header(zone, (target.id(), copy), class_for(zone.state(), tar.len() as u64), &dek);
     let (catalogs, above, accounts) = Default::default();
     let index = IndexJson { format: 1, sector, catalogs, system: None, record, above, accounts, starts: Vec::new() };
@@ -121,7 +121,7 @@ pub(crate) fn read(
     };
     let index = serde_json::from_slice::<IndexJson>(&reader.index_json()?).ok();
     let Some((offset, len)) = index.and_then(|index| index.record) else {
-        return if is_record { Err(SectorReadError::Other("its index names no record")) } else { Ok(None) };
+        return if is_record { Err(SectorReadError::Other("its index lists no record")) } else { Ok(None) };
     };
     let state = import_state(&reader.read_tar(offset, len, EXPORT_LEN_MAX)?);
     let state = state.map_err(|_| SectorReadError::Other("its state cannot be read"))?;

@@ -56,13 +56,13 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
 
 pub(super) fn write_system_to(zone: &mut Zone, checkpoint: CheckpointId, target: TargetId) -> Result<(), ZoneError> {
     zoneward_zone::keys::secrets::demand_newest(zone)?;
-    dropped("note this device's settings", settings::note_own(zone));
+    dropped("save this node's settings", settings::note_own(zone));
     let state = zone.shared_state();
     let member = StateMember { state: &state, difference: base::next_difference(zone, &state, target)? };
     let state_len = member.count_bytes().map_err(zoneward_zone::home::io_at("export", &zone.home.state()))?;
     if state_len > zoneward_model::limits::EXPORT_LEN_MAX {
         return Err(ZoneError::Sector(t!(
-            "the zone's state is longer than 1 GiB, so no recovery could read it: forget old backups"
+            "the zone metadata exceeds 1 GiB, which is too large to read during recovery: forget old checkpoints"
         )));
     }
     let secret = zone.keys().secrets().to_json();
@@ -204,7 +204,7 @@ pub struct Publication {
 pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacities) -> Result<Publication, ZoneError> {
     catch_up(zone)?;
     let (sector, raw_id, checkpoint) =
-        newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector(t!("there is no system sector yet")))?;
+        newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector(t!("there is no metadata sector yet")))?;
     let base = zone.state().sectors.get(&sector).and_then(|system| system.base);
     if let Some(base) = base {
         base::probe(zone, base, target)?;
@@ -218,7 +218,7 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId, takes: &TargetCapacitie
         let given_up = zone.left_behind().map(|head| (head.n, head.payload_hash));
         zone.propose(next_head(zone.state(), (sector, raw_id, checkpoint), voters, given_up)?)?;
     }
-    let head = zone.state().head.clone().ok_or(ZoneError::State { what: "the head is missing" })?;
+    let head = zone.state().head.clone().ok_or(ZoneError::State { what: "the head record is missing" })?;
     let pointer = signed(zone, &head)?;
     put_head(zone, target, (&head, pointer), takes)
 }
@@ -232,7 +232,7 @@ pub(crate) fn put_head(
     takes: &TargetCapacities,
 ) -> Result<Publication, ZoneError> {
     let alias = zone.keys().alias(target);
-    let opened = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget(t!("it is not reachable")))?;
+    let opened = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget(t!("it is unreachable")))?;
     let (present, faults) =
         parallel::both(|| read_head(opened.as_ref(), alias), || sealed_key::faults(zone, target, opened.as_ref()));
     let check = verify_before_write(zone, target, opened.as_ref(), present)?;
@@ -246,7 +246,8 @@ pub(crate) fn put_head(
     if let Some(record) = &record {
         pointer.behind = signed_behind(zone, head, target, record)?;
     }
-    let bytes = serde_json::to_vec(&pointer).map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
+    let bytes =
+        serde_json::to_vec(&pointer).map_err(|_| ZoneError::State { what: "the head record cannot be written" })?;
     crate::copies::new_copy::keep_reserve(zone, opened.as_ref(), alias);
     fsx::point("publish:before");
     opened.put_object(alias, ObjectName::Pointer, &bytes)?;
@@ -271,7 +272,7 @@ fn signed_behind(
         return Ok(None);
     }
     let text = serde_json::to_string(&TargetLag { alias: zone.keys().alias(target), sources });
-    let text = text.map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
+    let text = text.map_err(|_| ZoneError::State { what: "the head record cannot be written" })?;
     let by = HeadSignature {
         certificate: STANDARD.encode(zone.identity().certificate().to_bytes()),
         signature: STANDARD.encode(zone.signer().sign(&SignedTargetLag::message(&head.payload, &text))),
@@ -283,7 +284,7 @@ fn signed_behind(
 /// data can show it. Returns the names of the targets that did not get it.
 pub fn publish_all(zone: &mut Zone) -> Vec<String> {
     if let Err(e) = catch_up(zone) {
-        zoneward_zone::util::failure_log::failed("write the system data", &e);
+        zoneward_zone::util::failure_log::failed("write the zone metadata", &e);
         return zone.state().targets.values().map(|t| t.name.clone()).collect();
     }
     let Some((sector, ..)) = newest_system_ids(zone.state()) else { return Vec::new() };
@@ -297,7 +298,7 @@ pub fn publish_all(zone: &mut Zone) -> Vec<String> {
         if !published.as_ref().is_ok_and(|done| done.is_written) {
             behind.push(target.name);
         }
-        dropped("publish a head", published);
+        dropped("publish a head record", published);
     }
     behind
 }
@@ -325,7 +326,7 @@ fn next_head(
         (Some(only), None) | (None, Some(only)) => only,
         (None, None) => (0, Digest([0; 32])),
     };
-    let n = last_n.checked_add(1).ok_or(ZoneError::State { what: "there is no number left for a head" })?;
+    let n = last_n.checked_add(1).ok_or(ZoneError::State { what: "the head record numbers are exhausted" })?;
     let payload = HeadPayload {
         n,
         previous,
@@ -338,7 +339,7 @@ fn next_head(
         voters,
     };
     let text = serde_json::to_string(&payload);
-    let payload = text.map_err(|_| ZoneError::State { what: "the head cannot be written" })?;
+    let payload = text.map_err(|_| ZoneError::State { what: "the head record cannot be written" })?;
     Ok(Command::PublishHead { n, payload_hash: sha256(&[payload.as_bytes()]), payload, sector, checkpoint })
 }
 
@@ -362,7 +363,7 @@ fn handovers_of(state: &State) -> &[Handover] {
 /// Collects the signatures of a head. It needs a majority of its voters. If the voters have changed, a majority of the
 /// former ones signs too, and so hands over.
 pub(crate) fn signed(zone: &mut Zone, head: &Head) -> Result<PointerFile, ZoneError> {
-    let electorate = Electorate::of(&head.payload).ok_or(ZoneError::State { what: "the head" })?;
+    let electorate = Electorate::of(&head.payload).ok_or(ZoneError::State { what: "the head record" })?;
     let own = |how: SignatureMode| (zone.node(), STANDARD.encode(zone.signer().sign(&how.message(&head.payload))));
     let mut signatures = Vec::from_iter(zone.assent(&electorate.voters).map(own));
     // The owner may have begun another generation since this head was made. That signature does not cover this head.

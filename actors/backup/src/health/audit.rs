@@ -46,8 +46,8 @@ use crate::health::{identify, parity_repair};
 const SAMPLES_PROVED: u64 = 2;
 
 /// The message for a target that holds a whole copy but answers its challenge wrongly.
-const MISPROVED: &str =
-    "asked about all of it, its target gave a wrong answer, though every byte was right when it was read";
+const MISPROVED: &str = "its target answered an integrity challenge for the entire copy incorrectly, although every byte was correct \
+     when read";
 
 /// Copies of one target that are audited together.
 pub(crate) struct AuditBatch {
@@ -141,7 +141,7 @@ pub(crate) fn audit(
         // The target may have lost its head and key files too. Once that is on record, they are written again. After a
         // failure, the next copy that is missing there causes another try.
         if let Err(e) = verify_head(zone, target) {
-            zoneward_zone::util::failure_log::failed("put back what lies beside the sectors", &e);
+            zoneward_zone::util::failure_log::failed("rewrite a target's head record and key files", &e);
         }
     }
     if stopped { Err(ZoneError::Interrupted) } else { Ok(()) }
@@ -239,7 +239,7 @@ impl Auditor<'_> {
             if may_be_away(target) {
                 return Ok(None);
             }
-            let why = t!("its target cannot be reached from any device");
+            let why = t!("its target is unreachable from all nodes");
             return Ok(Some(AuditResult::Silent { why }));
         };
         let mut answer_is_right = None;

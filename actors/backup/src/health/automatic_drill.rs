@@ -95,5 +95,5 @@ fn lack_of_memory() -> Option<WorkloadError> {
     if kib >= MEMORY_KIB_MIN {
         return None;
     }
-    Some(WorkloadError::Missing(t!("this device has too little free memory for it")))
+    Some(WorkloadError::Missing(t!("this node does not have enough free memory for it")))
 }

@@ -236,13 +236,13 @@ impl Checker<'_> {
         let path = self.zone.home.owner_key();
         let kept = fsx::read_limited(&path, files::OWNER_KEY.len_max).map_err(|e| Text::of(&e));
         if let Err(why) = kept.and_then(|b| OwnerKeyFile::from_bytes(&b).map(|_| ()).map_err(|e| Text::of(&e))) {
-            let what = t!("{}: {why}; a target has it too, as owner-key.json", path.display());
+            let what = t!("{}: {why}; a copy is stored on a target as owner-key.json", path.display());
             self.find(None, None, None, what, true);
         }
         for path in [path, self.zone.home.recovery_kit()] {
             let mode = std::fs::metadata(&path).map(|m| m.permissions().mode()).unwrap_or(0);
             if mode & 0o077 != 0 {
-                let what = t!("{} can be read by others: chmod 600 it", path.display());
+                let what = t!("{} is readable by other users: run chmod 600 on it", path.display());
                 self.find(None, None, None, what, true);
             }
         }

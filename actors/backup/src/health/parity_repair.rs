@@ -83,6 +83,6 @@ fn note(zone: &Zone, told: &BTreeMap<TargetId, Vec<RepairedFile>>) {
         known.files = repaired.iter().chain(older).copied().take(FILES_MAX).collect();
     }
     if all != before {
-        dropped("note the damage of a disk", file(zone.home.dir()).store(&all));
+        dropped("record damage on a disk", file(zone.home.dir()).store(&all));
     }
 }

@@ -102,7 +102,7 @@ fn ask(program: &Path, disk: &HardwareDisk) -> Option<Value> {
     let mut said = Vec::new();
     // Its exit code is not 0 for a failing disk, so only the answer counts.
     zoneward_zone::util::log::dropped(
-        "ask a disk for its health",
+        "query the health of a disk",
         tool.close_input().take(ANSWER_LEN_MAX).read_to_end(&mut said),
     );
     let answer: Value = serde_json::from_slice(&said).ok()?;
@@ -136,13 +136,13 @@ fn sign(answer: &Value) -> Option<Text> {
         attribute("Current_Pending_Sector").max(attribute("Offline_Uncorrectable")).max(number(&nvme["media_errors"]));
     let replaced = attribute("Reallocated_Sector_Ct").max(number(&answer["scsi_grown_defect_list"]));
     if answer["smart_status"]["passed"] == false {
-        Some(t!("it fails its own health check"))
+        Some(t!("it failed its SMART health check"))
     } else if unread > 0 {
-        Some(t!("it could not read {unread} of its blocks"))
+        Some(t!("it has {unread} unreadable blocks"))
     } else if replaced >= REPLACED_MIN {
-        Some(t!("it has replaced {replaced} bad blocks"))
+        Some(t!("it has reallocated {replaced} bad blocks"))
     } else if number(&nvme["percentage_used"]) >= 100 {
-        Some(t!("it has taken all the writes that it was made for"))
+        Some(t!("it has reached its rated write endurance"))
     } else {
         None
     }

@@ -46,7 +46,7 @@ pub fn examine(zone: &mut Zone, suspects: &Suspects, stop: &AtomicBool) -> Resul
     }
     for id in lacking {
         if let Err(e) = verify_head(zone, id) {
-            failure_log::failed("put back what lies beside the sectors", &e);
+            failure_log::failed("rewrite a target's head record and key files", &e);
         }
     }
     Ok(marked)

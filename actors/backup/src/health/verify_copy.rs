@@ -73,9 +73,9 @@ impl<'a> ExaminedCopy<'a> {
         }
         let comparing = reader.comparing(opener.fingerprint_key())?;
         let index: IndexJson = serde_json::from_slice(&reader.index_json()?)
-            .map_err(|_| SectorReadError::Other("its index is not the JSON it should be"))?;
+            .map_err(|_| SectorReadError::Other("its index is not the expected JSON"))?;
         if index.sector != copy.sector {
-            return Err(SectorReadError::Other("its index names another sector"));
+            return Err(SectorReadError::Other("its index belongs to a different sector"));
         }
         let examined = Self::new(Access::Open(Box::new(comparing)), opener);
         examined.verified.lock().insert(0, (header.bytes().len() as u64, crc(header.bytes())));
@@ -115,7 +115,7 @@ impl<'a> ExaminedCopy<'a> {
         }
         if let Some(crc) = self.crc_of_all(copy.stored_len) {
             dropped(
-                "make the parity of a sector",
+                "compute the parity of a sector",
                 target.upkeep().parity(copy.alias, ParityWork::Protect { copy: copy.id, crc }),
             );
         }

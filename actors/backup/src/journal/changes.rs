@@ -261,7 +261,7 @@ impl TimelineSectors {
 }
 
 fn unknown() -> NoReadableCopy {
-    damage(t!("the catalog names an unknown sector"))
+    damage(t!("the catalog refers to an unknown sector"))
 }
 
 fn entries(lines: &mut [CatalogLine]) -> impl Iterator<Item = &mut Entry> {

@@ -78,7 +78,7 @@ impl FoldedTask {
             let step = ContinuousStep::Folded { layer: self.task.layer, runs: self.runs };
             zone.propose(Command::Continuous { checkpoint, source: self.task.source, step })?;
         }
-        Ok(self.failure.map(|why| t!("some of its earlier moments cannot be kept: {why}")))
+        Ok(self.failure.map(|why| t!("some of its earlier recovery points cannot be kept: {why}")))
     }
 
     /// Adds a run's moments, as far as they can be read and fit.

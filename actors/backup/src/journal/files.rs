@@ -185,7 +185,7 @@ impl JournalKeys {
         let signer = header.verify(&self.owner)?;
         let alias = header.core().alias;
         if header.core().copy != self.id {
-            return Err(SectorReadError::Other("its header names another copy"));
+            return Err(SectorReadError::Other("its header belongs to a different copy"));
         }
         let root = self.roots.iter().find(|root| header.check_commitment(&dek_of(root, alias)).is_ok());
         let dek = match root {
@@ -485,7 +485,7 @@ pub(super) fn list_copies(
         let mut found = match listed {
             Ok(found) => found,
             Err(e) => {
-                let why = t!("the journals on {name} cannot be listed: {}", chain(&e));
+                let why = t!("cannot list the journals on {name}: {}", chain(&e));
                 doubts.push(NoReadableCopy { why, damage: false, owner_only: false });
                 continue;
             }

@@ -32,7 +32,7 @@ const SPACE_MIN: u64 = 1 << 20;
 /// fold and the backup.
 const SPACE_FACTOR: u64 = 3;
 
-pub(crate) const GIVEN_UP: &str = "no target had room for them after the owner's prune, so they are given up";
+pub(crate) const GIVEN_UP: &str = "no target had space for them even after the owner's prune, so they were discarded";
 
 /// The complete prunes with the owner's consent that still count.
 fn owners_prunes(state: &State) -> impl Iterator<Item = &Checkpoint> {

@@ -189,7 +189,7 @@ impl JournalWriter {
         let journal = &self.journal;
         let mut after = self.after.lock();
         let write = || -> io::Result<()> {
-            let previous = after.take().ok_or_else(|| io::Error::other(t!("an earlier write has failed")))?;
+            let previous = after.take().ok_or_else(|| io::Error::other(t!("an earlier write failed")))?;
             let note = RecordNote { after: previous, source, body: body_hash(&body), sector, moment };
             let signed = note.signed(journal.id, zone.signer())?;
             let number = journal.records.lock().len() as u32;
@@ -299,7 +299,7 @@ impl JournalSpool {
         let id = CopyId::random();
         let folder = files::JOURNAL.path(&self.home);
         let root =
-            zone.keys().record_deks(id).into_iter().next().ok_or(ZoneError::State { what: "the zone's secret" })?;
+            zone.keys().record_deks(id).into_iter().next().ok_or(ZoneError::State { what: "the zone secret" })?;
         let dek = dek_of(&root, zone.keys().alias(HOME));
         let path = path_in(&self.home, id);
         let header = mint_header(zone, (HOME, id), CLASS_LOG2, &dek);
@@ -383,7 +383,7 @@ impl JournalSpool {
         for journal in journals {
             all.0.entry(journal.id).or_default().extend(journal.sent.lock().clone());
         }
-        dropped("note what targets have of the journals", SentLengths::file(&self.home).store(&all));
+        dropped("record which journal data the targets have", SentLengths::file(&self.home).store(&all));
     }
 
     pub(super) fn remove(&self, id: CopyId) -> io::Result<()> {

@@ -101,9 +101,9 @@ impl Timeline {
                 journal.damaged.insert(target);
             }
             let why = if is_there {
-                t!("journal {id} has lost its end on {name}")
+                t!("journal {id} is truncated on {name}")
             } else {
-                t!("journal {id} is gone from {name}")
+                t!("journal {id} is missing from {name}")
             };
             missing.push(NoReadableCopy { why, damage: true, owner_only: false });
         }

@@ -392,7 +392,7 @@ fn runs_of(
         }
     }
     if let Some(id) = after_hole {
-        let why = t!("journal {id} continues records that are not within reach");
+        let why = t!("journal {id} depends on earlier records that are unreachable");
         doubts.push(NoReadableCopy { why, damage: false, owner_only: false });
     }
     joiner.runs.into_values().collect()

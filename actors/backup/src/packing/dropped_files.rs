@@ -30,7 +30,8 @@ pub(super) fn most_changed(percent: u64) -> Text {
 
 /// The warning for a source that has come to this device in another way than by a restore.
 pub(super) fn maybe_older(seq: u64) -> Text {
-    t!("it may be an older copy: no restore of it is recorded on its new device. Backup {seq} has it as it was before")
+    t!("it may be an outdated copy: there is no record that it was restored on its new node. Checkpoint {seq} has \
+         its previous state")
 }
 
 /// The warnings for a source that held `before` files at its last backup.
@@ -48,24 +49,27 @@ fn left_out(dropped: &DroppedFiles) -> Text {
     }
     let paths = Text::join(names, ", ");
     let why = match dropped.why {
-        DropReason::Mount => "a file system that was mounted there since the last backup hides them",
+        DropReason::Mount => "they are hidden by a file system that was mounted there after the last backup",
         DropReason::Link => {
-            "a link is there now, and links are not followed: if its folder has no backup, add that as a source"
+            "the path is now a symlink, and symlinks are not followed: if the folder it points to is not backed up, \
+             add that as a source"
         }
         DropReason::Skipped(SkipReason::OtherFileSystem) => {
-            "another file system is there now, and the source has --one-file-system"
+            "the path is now on another file system, and the source uses --one-file-system"
         }
         DropReason::Skipped(SkipReason::Cache) => {
-            "a CACHEDIR.TAG marks a cache there, and the source has --exclude-caches"
+            "a CACHEDIR.TAG marks the folder as a cache, and the source uses --exclude-caches"
         }
-        DropReason::Skipped(SkipReason::Kernel) => "a file system that is never read is mounted there",
-        DropReason::Skipped(SkipReason::Restricted) => "from now on, only their own source stores them",
-        DropReason::Skipped(SkipReason::Own) => "they are Zoneward's own",
+        DropReason::Skipped(SkipReason::Kernel) => "a file system of a type that is never backed up is mounted there",
+        DropReason::Skipped(SkipReason::Restricted) => {
+            "from now on, they are backed up only as part of their own source"
+        }
+        DropReason::Skipped(SkipReason::Own) => "they are Zoneward's own files",
         DropReason::Skipped(SkipReason::Excluded | SkipReason::Socket | SkipReason::Database) => {
-            "a pattern leaves them out"
+            "they match an exclude pattern"
         }
     };
-    t!("stored files that are no longer backed up: {} ({paths}): {why:t}", dropped.files)
+    t!("previously stored files that are no longer backed up: {} ({paths}): {why:t}", dropped.files)
 }
 
 /// A full backup compares with nothing, so the files are counted. An unreadable file is not gone.

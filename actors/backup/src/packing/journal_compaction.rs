@@ -45,7 +45,7 @@ impl PendingFolds {
     ) -> Result<Self, ZoneError> {
         // Moments are recorded while no target is at hand, also by a state directory that has not made these layers.
         for planned in sources.iter().filter(|p| p.source.continuous && !p.base.is_empty()) {
-            dropped("keep the catalog of a base", zone.catalogs(&zone.opener()).keep(&planned.base));
+            dropped("save the catalog of a base backup", zone.catalogs(&zone.opener()).keep(&planned.base));
         }
         // A full backup relies on no other, and the record of an offline backup has no place for moments.
         let may_fold = kind != CheckpointKind::Full && !zone.is_offline() && zone.state().has_moments();

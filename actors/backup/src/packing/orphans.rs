@@ -179,7 +179,7 @@ fn take(
     zone.propose(Command::Journals { change })?;
     let state = zone.state();
     let task = state.checkpoints.get(&checkpoint).and_then(|c| c.tasks.iter().find(|task| task.source == *source));
-    let task = task.ok_or(ZoneError::State { what: "a backup that is being made" })?;
+    let task = task.ok_or(ZoneError::State { what: "a backup in progress" })?;
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);
     let mut stats = TaskStats { unread: moment.late_count, ..TaskStats::default() };

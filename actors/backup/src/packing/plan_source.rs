@@ -35,18 +35,18 @@ use crate::packing::sector_provider::SectorGroup;
 use crate::ransomware;
 
 /// The note for a source that could not be compared with its last backup.
-const NO_BASE: &str =
-    "all of it was stored again: only the owner can read its last backup, and this device has no list of those files";
+const NO_BASE: &str = "all its data was stored again: only the owner can read its last checkpoint, and this node has no list of the \
+     files in it";
 /// The note for a source on a new device whose newest catalog is lost or out of reach.
-const NOT_COMPARED: &str = "its last backup cannot be read now, and may have newer files than its new device";
+const NOT_COMPARED: &str =
+    "its last checkpoint cannot be read at present, and may contain newer files than its new node has";
 /// The note for a source whose last catalog no release reads.
-const TOO_LONG: &str =
-    "all of it was stored again: a part of its last catalog is longer than 1 GiB, and cannot be read";
+const TOO_LONG: &str = "all its data was stored again: a part of its last catalog exceeds 1 GiB and cannot be read";
 /// The note for a source that was partly stored again.
 const READ_AGAIN: &str =
-    "no whole copy is left of some stored data: its files are stored again as far as they can be read";
+    "some stored data has no intact copy left: the affected files are stored again if they can still be read";
 /// The note for a source that has left the targets of other sources.
-const OWN_SECTORS: &str = "data that lay together with sources of other targets is stored again";
+const OWN_SECTORS: &str = "data that shared sectors with sources that use other targets is stored again";
 
 /// How sources are surveyed and packed.
 #[derive(Clone, Copy, Debug)]
@@ -242,7 +242,7 @@ pub(crate) fn plan_source(
     };
     if !request.dry_run {
         // The survey reports a part that cannot be fetched.
-        dropped("keep the catalog of a base", zone.catalogs(&opener).keep(&base));
+        dropped("save the catalog of a base backup", zone.catalogs(&opener).keep(&base));
     }
     let entries = zone.catalogs(&opener).entries(&base).map_err(|e| of_base(e.into()))?;
     let purpose = if request.dry_run { PassPurpose::DryRun } else { PassPurpose::Backup };

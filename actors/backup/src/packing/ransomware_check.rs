@@ -32,7 +32,7 @@ pub(super) fn suspect(cause: AlarmCause, files: u64, of: u64) -> AlarmFinding {
 
 /// The note for a comparison that failed. The backup itself is good.
 pub(super) fn not_judged(e: &ZoneError) -> Text {
-    t!("it could not be searched for ruined files: {}", chain(e))
+    t!("could not check it for encrypted or damaged files: {}", chain(e))
 }
 
 /// A source with files, and its catalog in a running checkpoint.

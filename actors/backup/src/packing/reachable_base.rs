@@ -89,15 +89,20 @@ impl ReachableBase {
 }
 
 fn no_room(absent: &TargetRecord) -> Text {
-    t!("a restore of it needs target {}, which is away: there is no room here to store its data again", absent.name)
+    t!(
+        "restoring it requires target {}, which is offline: there is not enough space here to store its data again",
+        absent.name
+    )
 }
 
 fn stored_again(absent: &TargetRecord) -> Text {
-    let said = t!("data that only target {} has is stored again, because that target is away", absent.name);
+    let said = t!("data that exists only on target {} is stored again, because that target is offline", absent.name);
     if !absent.is_disk() {
         return said;
     }
-    let advice =
-        t!("If disks are used in turns, say so for each: zoneward target set {} --swap-every 7d", typed(&absent.name));
+    let advice = t!(
+        "If you rotate disks, set this for each of them: zoneward target set {} --swap-every 7d",
+        typed(&absent.name)
+    );
     t!("{said}. {advice}")
 }

@@ -109,7 +109,7 @@ fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
     all.extend(classes.filter(|(_, class_log2)| *class_log2 < CLASS_LOG2_MAX));
     if all != known {
         // Where it cannot be noted, such a target is named when it lacks copies.
-        zoneward_zone::util::log::dropped("note targets that take no long sectors", file.store(&all));
+        zoneward_zone::util::log::dropped("record which targets reject large sectors", file.store(&all));
     }
     all
 }
@@ -182,7 +182,7 @@ impl<'a> SectorProvider<'a> {
         for (sector, (_, out)) in self.open.drain() {
             out.abandon();
             // If even this cannot be recorded, the next run finds the open sector and gives it up.
-            zoneward_zone::util::log::dropped("give up a sector", self.zone.propose(Command::AbandonSector { sector }));
+            zoneward_zone::util::log::dropped("abandon a sector", self.zone.propose(Command::AbandonSector { sector }));
         }
     }
 
@@ -297,12 +297,12 @@ impl SectorSupply for SectorProvider<'_> {
         }
         let class = self.next_class(estimate, at_least);
         if class > 36 {
-            return Err(PackError::Provider(t!("no class is large enough"), None));
+            return Err(PackError::Provider(t!("no sector size class is large enough"), None));
         }
         if let Some(target) = self.zone.target(self.target) {
             target.connection().prepare_for(estimate);
         }
-        self.open_sector(class).map_err(|e| failed(&t!("a sector cannot be opened"), e))
+        self.open_sector(class).map_err(|e| failed(&t!("cannot open a sector"), e))
     }
 
     fn next_part(&self, layer: LayerId) -> u32 {
@@ -338,12 +338,12 @@ impl SectorSupply for SectorProvider<'_> {
         match stored {
             // The sector has the part too. The next backup fetches it, or says that it cannot and stores all again.
             Err(e) if is_full(&e) => Ok(()),
-            Err(e) => Err(failed(&t!("the catalog cannot be written"), zoneward_zone::home::io_at("write", &path)(e))),
+            Err(e) => Err(failed(&t!("cannot write the catalog"), zoneward_zone::home::io_at("write", &path)(e))),
             Ok(()) => Ok(()),
         }
     }
 
     fn seal(&mut self, sector: SectorId, done: FinishedSector, parts: Vec<PlacedPart>) -> Result<(), PackError> {
-        self.seal_sector(sector, done, parts).map_err(|e| failed(&t!("a sector cannot be sealed"), e))
+        self.seal_sector(sector, done, parts).map_err(|e| failed(&t!("cannot seal a sector"), e))
     }
 }

@@ -129,11 +129,12 @@ pub(super) fn report_of(mut planned: PlannedSource, packed: PackReport, has_fail
     if let Some(e) = &packed.untracked_why {
         notes.push(told(
             &planned.source.path,
-            &t!("changes in its large files take more room, because the home cannot keep their block hashes: {e}"),
+            &t!("changes to its large files use more space, because their block hashes cannot be saved in the state \
+                 directory: {e}"),
         ));
     }
     for untold in &packed.untold {
-        let more = if untold.count > 1 { t!(", like {} more", untold.count - 1) } else { Text::default() };
+        let more = if untold.count > 1 { t!(", as were {} more", untold.count - 1) } else { Text::default() };
         let first = if untold.first.is_empty() { &planned.source.path } else { &untold.first };
         notes.push(told(first, &t!("stored without {:t}{more}: {}", untold.what, untold.why)));
     }
@@ -185,7 +186,7 @@ pub(super) fn base_and_result(
     let opener = zone.opener();
     let known = state.checkpoints.get(&checkpoint);
     let known = known.and_then(|c| Some((c.kind, c.tasks.iter().find(|t| t.source == source)?)));
-    let (kind, task) = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
+    let (kind, task) = known.ok_or(ZoneError::State { what: "a backup in progress" })?;
     let catalogs = zone.catalogs(&opener);
     Ok((catalogs.entries(&state.base_chain(source, kind))?, catalogs.entries(&task.layers)?))
 }
@@ -224,7 +225,7 @@ fn warnings_of(report: &SourceReport) -> Vec<Text> {
     let scan = seen.map(|t| told(&t.path, &t!("cannot {:t}: {}", t.what, t.error)));
     let unread = report.packed.unread.iter().map(|(p, why)| told(p, why));
     let unsteady = report.packed.unsteady.iter().map(|p| match report.doubtful.get(p) {
-        Some(why) => told(p, &t!("this database is in use, and its copy may not open: {why}")),
+        Some(why) => told(p, &t!("this database is in use, so its backup may be unusable: {why}")),
         None => told(p, CHANGED),
     });
     // The notes get their space first: they are few, and none is counted elsewhere.

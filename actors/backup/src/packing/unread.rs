@@ -31,8 +31,8 @@ use crate::packing::SourceReport;
 use crate::packing::sector_provider::{SectorGroup, SectorProvider};
 
 /// The warning for a last version that is not available.
-const NO_LIST: &str = "the last version of what could not be read may be missing: this device cannot read the file \
-    list of the earlier backup";
+const NO_LIST: &str = "the last version of the unreadable files may be missing: this node cannot read the file list \
+     of the previous checkpoint";
 
 /// Paths of a source that could not be read.
 #[derive(Debug, Default)]
@@ -422,7 +422,7 @@ pub(crate) fn keep(
         }
         lacking.packed.new_bytes += report.new_bytes;
         if let Some(why) = report.unmoved_why {
-            lacking.notes.push(t!("the last version of what could not be read stays in older sectors: {why}"));
+            lacking.notes.push(t!("the last version of the unreadable files remains in older sectors: {why}"));
         }
     }
     Ok(made)

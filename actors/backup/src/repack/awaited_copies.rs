@@ -83,7 +83,7 @@ pub(crate) fn give_up_if_refused(zone: &mut Zone, sector: SectorId, target: Targ
         && redundancy::is_awaited(zone.state(), sector, target)
         && let Some(checkpoint) = zone.state().rewriting().map(|rewrite| rewrite.id)
     {
-        dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
+        dropped("abandon a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
     }
 }
 
@@ -93,7 +93,7 @@ pub fn waiting_message(state: &State) -> Option<Text> {
     if names.is_empty() {
         return None;
     }
-    Some(t!("the prune waits until target {names} has the repacked data. The old data stays until then"))
+    Some(t!("the prune is waiting until target {names} has the repacked data. The old data is kept until then"))
 }
 
 /// True if the running prune waits only for rotating disks that are away as planned. That is no failure.

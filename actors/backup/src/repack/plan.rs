@@ -51,8 +51,8 @@ impl PrunePlan {
 
     /// A failure is only logged: the prune may be the way out of a full disk.
     pub fn save(&self, home: &Home) {
-        dropped("note the plan of a prune", fsx::create_dir_all(&files::PRUNE.path(home.dir()), 0o700));
-        dropped("note the plan of a prune", file(home).store(self));
+        dropped("save the prune plan", fsx::create_dir_all(&files::PRUNE.path(home.dir()), 0o700));
+        dropped("save the prune plan", file(home).store(self));
     }
 
     pub fn runs(&self, state: &State) -> LayerRuns {
@@ -77,7 +77,7 @@ impl PrunePlan {
 pub(crate) fn discard(home: &Home) {
     match std::fs::remove_dir_all(files::PRUNE.path(home.dir())) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-        done => dropped("delete the plan of a prune", done),
+        done => dropped("delete the prune plan", done),
     }
 }
 

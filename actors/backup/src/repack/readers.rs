@@ -35,7 +35,7 @@ pub fn any(home: &Home) -> bool {
     let Ok(folder) = File::open(home.catalogs()) else { return false };
     let is_held = matches!(folder.try_lock(), Err(TryLockError::WouldBlock));
     // A child process that is being started shares the lock, so closing the file would not release it.
-    zoneward_zone::util::log::dropped("end a lock", folder.unlock());
+    zoneward_zone::util::log::dropped("release a lock", folder.unlock());
     is_held
 }
 

@@ -42,9 +42,9 @@ use crate::packing::sector_time::SectorTime;
 const PATIENCE_MS: u64 = 24 * 3_600_000;
 /// The most passes for backups that ended meanwhile. Sectors that still later ones name are left to the next prune.
 const CATCH_UPS_MAX: usize = 3;
-const LACKS: &str = "the prune needs the targets and keys that it began with. To give it up: zoneward backup --stop";
-const AWAITS: &str =
-    "the prune waits up to a day for a device or a target that it began with. To give it up: zoneward backup --stop";
+const LACKS: &str = "the prune needs the targets and keys that it started with. To cancel it: zoneward backup --stop";
+const AWAITS: &str = "the prune is waiting, for up to a day, for a node or target that it started with. To cancel it: zoneward backup \
+     --stop";
 /// Chains in one command.
 const CHAINS_EACH: usize = 256;
 
@@ -92,7 +92,7 @@ pub(crate) fn after_failure(zone: &mut Zone, checkpoint: CheckpointId, e: ZoneEr
     let is_permanent = e.is_damage() || matches!(target_error(&e), Some(TargetError::Full { .. }));
     if is_permanent || !has_sealed_lately(zone.state(), checkpoint) {
         // The first failure says more than this one would.
-        zoneward_zone::util::log::dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
+        zoneward_zone::util::log::dropped("abandon a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
         plan::discard(&zone.home);
     }
     e
@@ -143,7 +143,7 @@ pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<()
     let is_packed = zone.state().checkpoints.get(&checkpoint).is_some_and(Checkpoint::has_finished_tasks);
     for sector in plan::sealed(zone.state(), checkpoint).filter(|sector| !is_packed || needed.contains(&sector.id)) {
         if !zone.state().copies.of(sector.id).any(|copy| copy.is_stored()) {
-            let why = t!("sector {} of the prune has no whole copy", sector.id);
+            let why = t!("sector {}, written by the prune, has no intact copy", sector.id);
             return Err(ZoneError::NoCopy(NoReadableCopy { why, damage: true, owner_only: false }));
         }
         opener.sector(zone.table().number(sector.id)).map_err(ZoneError::NoCopy)?;
@@ -214,7 +214,8 @@ fn rewrite(
     progress: &Arc<PackProgress>,
 ) -> Result<RewriteReport, ZoneError> {
     let known = zone.state().checkpoints.get(&checkpoint);
-    let wish: Rewrite = known.and_then(|c| c.rewrite.clone()).ok_or(ZoneError::State { what: "a synthetic backup" })?;
+    let wish: Rewrite =
+        known.and_then(|c| c.rewrite.clone()).ok_or(ZoneError::State { what: "a synthetic checkpoint" })?;
     let is_prune = wish.max_waste.is_some();
     if is_prune {
         await_packer(zone, &progress.stop)?;

@@ -45,7 +45,7 @@ impl CopyYield {
             // Without it, a later backup is told that the state directory is busy.
             match PriorityFlag::Copying.set(home.dir()) {
                 Ok(file) => self.flag = Some(file),
-                failed => dropped("let backups wait", failed),
+                failed => dropped("make backups wait", failed),
             }
         }
         if self.has_left_copies || PriorityFlag::BackupWaits.is_set(home.dir()) {

@@ -182,7 +182,7 @@ pub fn save_settings(zone: &mut Zone) -> Result<(), ZoneError> {
         Work::Copy { sector, .. } => newest.contains(sector),
         work => matches!(work, Work::Publish { .. }),
     });
-    dropped("bring the settings to a target", done);
+    dropped("write the settings to a target", done);
     Ok(())
 }
 
@@ -228,7 +228,7 @@ fn name_unreachable(zone: &Zone, takes: &TargetCapacities, settled: &mut SettleR
     for away in zone.unreachable() {
         let is_swapped = zone.state().targets.get(&away.target).is_some_and(|known| known.is_swapped());
         if !is_swapped && plan_for(zone.state(), takes).iter().any(|work| work.target() == Some(away.target)) {
-            settled.failed.push(t!("target {} cannot be reached and waits for its copies", away.name));
+            settled.failed.push(t!("target {} is unreachable and will receive its copies later", away.name));
         }
     }
 }
@@ -265,8 +265,8 @@ fn extend_locks(zone: &Zone, settled: &mut SettleReport) {
 pub fn lost_sectors(state: &State) -> Vec<Text> {
     let text = |sector| {
         t!(
-            "sector {}: no whole copy is left, and the newest backup needs it: the next zoneward backup stores \
-             its files again if their source still has them",
+            "sector {}: no intact copy is left, and the newest checkpoint needs it: the next zoneward backup stores \
+             the affected files again if they still exist in their source",
             short(sector)
         )
     };
@@ -277,7 +277,7 @@ pub fn lost_sectors(state: &State) -> Vec<Text> {
 pub fn needed_targets(state: &State, checkpoints: &[CheckpointId], absent: &BTreeSet<TargetId>) -> Vec<Text> {
     let tasks = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| &c.tasks);
     let needed = state.needed_by(tasks.filter(|t| t.state == TaskState::Done).flat_map(|t| &t.layers)).0;
-    let text = |name: &str| t!("a part of this backup lies only on target {name}, which is away");
+    let text = |name: &str| t!("part of this checkpoint is stored only on target {name}, which is offline");
     state.targets_with(&(&needed & &state.only_among(absent))).iter().map(|t| text(&t.name)).collect()
 }
 
@@ -307,9 +307,9 @@ fn short(sector: SectorId) -> String {
 pub(super) fn describe(zone: &Zone, work: &Work) -> Text {
     match *work {
         Work::Copy { sector, target } => t!("copying sector {} to {}", short(sector), name(zone, target)),
-        Work::Publish { target } => t!("publishing the head on {}", name(zone, target)),
+        Work::Publish { target } => t!("publishing the head record on {}", name(zone, target)),
         Work::RemoveCopy { target, .. } => t!("removing leftovers on {}", name(zone, target)),
-        Work::WriteSystem { .. } => t!("writing the system data"),
+        Work::WriteSystem { .. } => t!("writing zone metadata"),
         Work::FinishCheckpoint { .. }
         | Work::ResumeCheckpoint { .. }
         | Work::StoreCheckpoint { .. }

@@ -41,7 +41,7 @@ pub fn write_records(zone: &mut Zone) -> Result<BTreeSet<String>, ZoneError> {
             }
         }
         if !is_written {
-            return Err(failure.unwrap_or_else(|| ZoneError::NoTarget(t!("it is not reachable"))));
+            return Err(failure.unwrap_or_else(|| ZoneError::NoTarget(t!("it is unreachable"))));
         }
         zone.propose(Command::FinishCheckpoint { checkpoint: checkpoint.id })?;
     }

@@ -89,7 +89,7 @@ fn finish_synthetic(
         Ok(done) => done,
         Err(e) if unfinished(zone.state()).is_none() => {
             // If even this cannot be recorded, the next run gives the checkpoint up.
-            dropped("give up a backup", give_up_cut(zone));
+            dropped("abandon a backup", give_up_cut(zone));
             return Err(e);
         }
         // Nobody stopped it, so it has given way to a backup.
@@ -126,7 +126,8 @@ fn finish_synthetic(
     Ok(Some(SyntheticReport { checkpoint, seq: seq_of(zone, checkpoint), is_waiting: false, rewritten, settled }))
 }
 
-const NOT_COPIED: &str = "the repacked data could not be copied to every target that needs it, so it is discarded. All backups stay as they are";
+const NOT_COPIED: &str = "the repacked data was discarded, because it could not be copied to every target that needs \
+     it. All checkpoints are unchanged";
 
 /// Makes the copies that a synthetic checkpoint waits for, on the targets at hand, until a backup wants the state
 /// directory.
@@ -156,7 +157,7 @@ fn make_awaited_copies(
             }
             Err(e) if e.is_damage() || zone.state().rewriting().is_none() => {
                 // The first failure says more than this one would.
-                dropped("give up a backup", give_up(zone, checkpoint));
+                dropped("abandon a backup", give_up(zone, checkpoint));
                 return Err(e);
             }
             Err(e) if foreground::is_fault_of_target(&e) => {

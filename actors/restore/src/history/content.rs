@@ -84,5 +84,5 @@ impl ContentQueue {
 }
 
 fn too_short() -> NoReadableCopy {
-    NoReadableCopy { why: t!("a reading thread ended unexpectedly"), damage: false, owner_only: false }
+    NoReadableCopy { why: t!("a reader thread exited unexpectedly"), damage: false, owner_only: false }
 }

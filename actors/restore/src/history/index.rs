@@ -86,7 +86,7 @@ fn checksum(identity: &str, body: &[u8]) -> [u8; SUM_LEN] {
 }
 
 fn unreadable() -> CatalogError {
-    io::Error::other(t!("an index cannot be decoded: delete the files catalogs/*.idx in the home")).into()
+    io::Error::other(t!("cannot decode an index: delete the files catalogs/*.idx in the state directory")).into()
 }
 
 impl PartIndex {

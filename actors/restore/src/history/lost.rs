@@ -20,7 +20,7 @@ pub(super) fn loss(seqs: impl IntoIterator<Item = u64>) -> Option<NoReadableCopy
     if let Some(more) = named.get_mut(NAMED_MAX) {
         "…".clone_into(more);
     }
-    let why = t!("these backups have lost their list of files: {}", Text::join(named.iter(), ", "));
+    let why = t!("the file lists of these checkpoints are lost: {}", Text::join(named.iter(), ", "));
     Some(NoReadableCopy { why, damage: true, owner_only: false })
 }
 

@@ -34,7 +34,7 @@ pub(super) fn build(
     request: &UpdateRequest,
     progress: &RestoreProgress,
 ) -> Result<Option<(RestoreReport, ScanScope)>, MirrorError> {
-    let gone = || MirrorError::Unfit(t!("backup {} is gone", request.version.seq));
+    let gone = || MirrorError::Unfit(t!("checkpoint {} no longer exists", request.version.seq));
     let wanted = || -> Result<_, MirrorError> {
         Ok(stored.entries(request.version)?.ok_or_else(gone)?.map(|entry| entry.map(WantedEntry::from)))
     };
@@ -197,7 +197,7 @@ impl Linking<'_> {
         if path.is_empty() {
             self.differs |= !is_unchanged;
             if kind != EntryKind::Dir {
-                return Err(MirrorError::Unfit(t!("the source is a single file, and only folders have mirrors")));
+                return Err(MirrorError::Unfit(t!("the source is a single file, and only folders can be mirrored")));
             }
             return Ok(());
         }

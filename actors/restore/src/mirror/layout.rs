@@ -82,7 +82,10 @@ pub(super) fn split(path: &Path) -> Result<(&Path, &OsStr), MirrorError> {
     }
     let Some((above, name)) = path.parent().zip(path.file_name()) else { return Err(has_mount(path)) };
     if share_of(above).is_some() {
-        return Err(MirrorError::Unfit(t!("{} lies on a network share, which others may write", path.display())));
+        return Err(MirrorError::Unfit(t!(
+            "{} is on a network share, which others may be able to write to",
+            path.display()
+        )));
     }
     Ok((above, name))
 }
@@ -116,7 +119,7 @@ impl MirrorPlace {
         let is_own = found.st_uid == rustix::process::geteuid().as_raw();
         let others_may_write = found.st_mode & 0o022 != 0;
         if !is_own || others_may_write {
-            return Err(MirrorError::Unfit(t!("{} must be this user's alone", work.path.display())));
+            return Err(MirrorError::Unfit(t!("{} must be private to the current user", work.path.display())));
         }
         Ok(Self { around, name, work })
     }
@@ -214,7 +217,7 @@ impl MirrorPlace {
 
 fn sync(tree: &DiskTree, how: fn(OwnedFd) -> rustix::io::Result<()>) -> Result<(), MirrorError> {
     let root = tree.root()?;
-    gate(FileCall::Sync).and_then(|()| how(root).map_err(io::Error::from)).map_err(failed("make durable", &tree.path))
+    gate(FileCall::Sync).and_then(|()| how(root).map_err(io::Error::from)).map_err(failed("flush", &tree.path))
 }
 
 /// Puts files aside: moves them into a new folder, under the paths that they had. The folder is made at the first use.

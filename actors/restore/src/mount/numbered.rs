@@ -62,7 +62,7 @@ impl NumberedBranch {
 
     /// The entry of a number, with its place as its path.
     pub fn entry(&self, number: u64) -> Result<Entry, CatalogError> {
-        let no_root = || io::Error::new(io::ErrorKind::InvalidData, t!("its catalog does not name its root"));
+        let no_root = || io::Error::new(io::ErrorKind::InvalidData, t!("its catalog has no root entry"));
         let found = match number {
             ROOT => self.branch.row(&self.top)?.ok_or_else(no_root)?,
             MADE_UP.. => return Ok(self.plain_dir(self.place(number)?)),

@@ -203,8 +203,8 @@ impl HeldSource {
         let link = path.ancestors().skip(1).find(|p| p.is_symlink()).unwrap_or(&path);
         let link = show_path(link.as_os_str().as_bytes());
         Some(t!(
-            "the link {link} leads to where {other} lies, and one would replace the other: restore it with --to, or put \
-             a folder in the link's place"
+            "the symlink {link} points to the location of {other}, so one would overwrite the other: restore it with \
+             --to, or replace the symlink with a folder"
         ))
     }
 }

@@ -69,7 +69,7 @@ pub fn pending(home: &Path) -> Result<Option<PendingRecovery>, ZoneError> {
     }
     HomeFile::of(&files::RECOVERY, home).load().map_err(|e| match e {
         LoadError::Read(e) => e.into(),
-        LoadError::Damaged(_) => ZoneError::State { what: "the note on its recovery" },
+        LoadError::Damaged(_) => ZoneError::State { what: "the record of its recovery" },
     })
 }
 
@@ -102,7 +102,7 @@ pub fn take_over(
     let home = Arc::new(Home::create(dir).map_err(ZoneError::from)?);
     clear_unfinished(&home)?;
     let node = NodeId::random();
-    let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State(t!("it tells of no zone")))?;
+    let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State(t!("it describes no zone")))?;
     let keys = ZoneKeys::derive(zone.id, found.secret.clone(), zone.secret_epoch);
     let head = found.head.as_ref().zip(found.head_text.as_ref()).map(|(head, text)| head_record(head, text));
     let newest = found.state.complete().last().map(|c| c.seq);

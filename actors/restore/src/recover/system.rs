@@ -86,12 +86,12 @@ pub(crate) fn open_sector(
     let header = read_header(&*input)?;
     let core = header.core();
     if exact && (core.copy != copy || core.alias != open.alias) {
-        return Err(SectorReadError::Other("its header names another copy"));
+        return Err(SectorReadError::Other("its header belongs to a different copy"));
     }
     header.verify(owner.public().sign_public())?;
     let dek = owner
         .unwrap(&core.owner_fingerprint, header.wrapped(), &core.label().0)
-        .map_err(|_| SectorReadError::Other("its key is not wrapped for this owner"))?;
+        .map_err(|_| SectorReadError::Other("its key is not encrypted for this owner"))?;
     let reader = SectorReader::open(input, &header, owner.public().sign_public(), &dek, expected)?;
     Ok((header, dek, reader))
 }
@@ -120,7 +120,7 @@ pub(super) fn read_system(
     head: &HeadPayload,
     owner: &OwnerKeys,
 ) -> Result<SystemData, RecoverError> {
-    let mut why = t!("it lies on other targets");
+    let mut why = t!("it is stored on other targets");
     for named in &head.copies {
         let Some(open) = opened.get(&named.target) else { continue };
         let expected = ExpectedSector {
@@ -256,16 +256,16 @@ pub(super) fn system_in(
     let state = state_in(reader, at, base)?;
     let secret = zeroize::Zeroizing::new(reader.read_tar(at.secret.0, at.secret.1, SECRET_LEN_MAX)?);
     let secret = ZoneSecrets::from_json(&secret).map_err(ZoneError::from)?;
-    let zone = state.zone.as_ref().ok_or_else(|| bad(&t!("it tells of no zone")))?;
+    let zone = state.zone.as_ref().ok_or_else(|| bad(&t!("it describes no zone")))?;
     if STANDARD.decode(&zone.owner_sign_public).ok().as_deref() != Some(&owner.public().sign_public()[..]) {
-        return Err(bad(&t!("it is another owner's")));
+        return Err(bad(&t!("it belongs to a different owner")));
     }
     roster::check(&state, false).map_err(|e| RecoverError::State(Text::of(&e)))?;
     let keys = ZoneKeys::derive(zone.id, secret.clone(), zone.secret_epoch);
     if keys.alias(target) != alias {
         return Err(match state.targets.keys().find(|id| keys.alias(**id) == alias) {
             Some(right) => RecoverError::WrongMarker { found: target, right: *right },
-            None => bad(&t!("it belongs to another place")),
+            None => bad(&t!("it belongs to a different storage location")),
         });
     }
     // Unreadable notice channels do not fail a recovery. Empty bytes tell the caller that they are lost.
@@ -287,11 +287,11 @@ pub(super) fn system_in(
 
 fn members_of(reader: &SectorReader) -> Result<(IndexSystem, Option<IndexBase>), RecoverError> {
     let bad = |what: &Text| RecoverError::State(what.to_owned());
-    let index: SystemIndex = serde_json::from_slice(&reader.index_json()?)
-        .map_err(|_| bad(&t!("its index is not the JSON it should be")))?;
+    let index: SystemIndex =
+        serde_json::from_slice(&reader.index_json()?).map_err(|_| bad(&t!("its index is not the expected JSON")))?;
     match index.common.system {
         Some(at) if reader.trailer().system => Ok((at, index.base)),
-        _ => Err(bad(&t!("it is no system sector"))),
+        _ => Err(bad(&t!("it is not a metadata sector"))),
     }
 }
 
@@ -331,11 +331,11 @@ fn read_base(
             }
         }
     }
-    Err(RecoverError::State(t!("it builds on sector {}, which is missing or damaged", base.sector)))
+    Err(RecoverError::State(t!("it depends on sector {}, which is missing or damaged", base.sector)))
 }
 
 pub(super) fn keys_of(system: &SystemData) -> Result<ZoneKeys, RecoverError> {
-    let zone = system.state.zone.as_ref().ok_or_else(|| RecoverError::State(t!("it tells of no zone")))?;
+    let zone = system.state.zone.as_ref().ok_or_else(|| RecoverError::State(t!("it describes no zone")))?;
     Ok(ZoneKeys::derive(zone.id, system.secret.clone(), zone.secret_epoch))
 }
 

@@ -252,7 +252,7 @@ impl RollbackLog {
         let bad = |why: Text| RollbackError::IntentLog { path: file.path().to_owned(), why };
         match file.load() {
             Ok(Some(intent_log)) if intent_log.format != FORMAT => {
-                Err(bad(t!("its form {} is not known here", intent_log.format)))
+                Err(bad(t!("its format {} is not supported by this version", intent_log.format)))
             }
             Ok(intent_log) => Ok(intent_log),
             Err(LoadError::Read(e)) => Err(e.into()),

@@ -167,7 +167,7 @@ impl<'a> Candidate<'a> {
         let me = places.zone.node();
         let Some(held) = held.iter().find(|held| held.source == source.id) else { return Err(SkipCause::NotHeld) };
         if state.bucket_of(&source.path).is_some() {
-            return Err(SkipCause::Here(t!("it is a bucket, and needs zoneward restore with --in-place")));
+            return Err(SkipCause::Here(t!("it is a bucket: use zoneward restore with --in-place")));
         }
         if source.workload().is_some() {
             return Err(SkipCause::Workload);
@@ -176,7 +176,7 @@ impl<'a> Candidate<'a> {
             return Err(SkipCause::Elsewhere(state.readers(source).filter(|node| *node != me).collect()));
         }
         let Some(location) = places.of(source.id) else {
-            return Err(SkipCause::Here(t!("it lies nowhere on this device")));
+            return Err(SkipCause::Here(t!("it has no path on this node")));
         };
         // A link is followed to its present target, unless somebody else may have changed it.
         match &location.led {
@@ -260,18 +260,18 @@ fn plan_source(
     others: &[&Candidate<'_>],
 ) -> Result<OrReason<PlannedSwap>, RollbackError> {
     if !closed(zone, &candidate.held.layers).is_empty() {
-        return Ok(Err(t!("it is write-only, and only the owner's key reads it: add --with-owner-key")));
+        return Ok(Err(t!("it is write-only and can be read only with the owner key: add --with-owner-key")));
     }
     let is_part = |source: &Source| task_of(zone.state(), checkpoint, source.id).is_some_and(|it| it.stats.is_part());
     let mut nested = others.iter().filter(|other| other.real.starts_with(&candidate.real));
     if is_part(candidate.source) || nested.any(|other| is_part(other.source)) {
-        return Ok(Err(t!("the backup holds only a part of it")));
+        return Ok(Err(t!("the checkpoint contains only part of it")));
     }
     let Some(mut root) = root_of(candidate)? else {
-        return Ok(Err(t!("the backup holds nothing of it")));
+        return Ok(Err(t!("it is not in the checkpoint")));
     };
     if candidate.places.is_foreign(candidate.source.id)? && !WithoutRights::default().pass(b"", &mut root) {
-        return Ok(Err(t!("it is a special file, as in /dev, that another device stored")));
+        return Ok(Err(t!("it is a special file (as in /dev) that was backed up by another node")));
     }
     let swap = match swap_of(zone, seq, candidate, &root, others) {
         Ok(swap) => swap,
@@ -288,7 +288,7 @@ fn plan_source(
     let mut notes = notes(&swap, preserved::preview(zone, checkpoint, &swap)?, task);
     let is_link = live_path(zone.state(), zone.node(), &candidate.source.path).is_some_and(|place| place.is_symlink());
     if is_link {
-        notes.push(t!("it is a link, and its current destination goes back: {}", candidate.real.display()));
+        notes.push(t!("it is a symlink, so its current destination is rolled back: {}", candidate.real.display()));
     }
     Ok(Ok(PlannedSwap { swap, as_of_ms: task.map_or(0, |task| task.as_of_ms), notes, needs: counts.needs }))
 }
@@ -306,15 +306,17 @@ fn notes(swap: &Swap, (spared, has_gaps): (Vec<Vec<u8>>, bool), task: Option<&Ta
         names.push("…".into());
     }
     if !names.is_empty() {
-        notes.push(t!("not backed up, so these stay as they are: {}", Text::join(names.iter(), ", ")));
+        notes.push(t!("not backed up, so left unchanged: {}", Text::join(names.iter(), ", ")));
     }
     if has_gaps {
-        notes.push(t!("it is not known which paths the backup left out, so all files that it lacks stay"));
+        notes.push(t!(
+            "it is not known which paths the backup excluded, so all files that are not in the checkpoint are kept"
+        ));
     }
     if let Some(unread) = task.map(|task| task.stats.unread)
         && unread > 0
     {
-        notes.push(t!("the backup lacks {unread} of its paths: they could not be read then"));
+        notes.push(t!("{unread} of its paths are not in the checkpoint: they could not be read during the backup"));
     }
     notes
 }
@@ -331,7 +333,7 @@ fn swap_of(
     let mut ours = own_places(zone);
     ours.extend(homes_in(place).map_err(|e| Text::of(&e))?);
     if let Some(around) = ours.iter().find(|own| place.starts_with(own)) {
-        return Err(t!("it lies in {}, which is the zone's own", around.display()));
+        return Err(t!("it is inside {}, which holds the zone's own files", around.display()));
     }
     let new_swap = |dir: &Path, only: Option<PathBytes>, folder: String| Swap {
         source: candidate.source.id,
@@ -354,17 +356,17 @@ fn swap_of(
         // The directory stays, and its entries are swapped.
         require_same_disk(zone, candidate, place, false)?;
         let stay = names_that_stay(candidate, &ours, others)?;
-        let before = Some(DirAttributes::read(place).map_err(|e| t!("it cannot be looked at: {e}"))?);
+        let before = Some(DirAttributes::read(place).map_err(|e| t!("cannot read its attributes: {e}"))?);
         Swap { stay, before, ..new_swap(place, None, format!("{FOLDER_PREFIX}{seq}")) }
     } else {
         // The source is swapped as one name in its parent.
-        let name = place.file_name().ok_or("its place has no name of its own")?.as_bytes().to_vec();
-        let dir = place.parent().ok_or("its place has no folder above it")?.to_owned();
+        let name = place.file_name().ok_or("its path does not end in a name")?.as_bytes().to_vec();
+        let dir = place.parent().ok_or("its path has no parent folder")?.to_owned();
         if !dir.is_dir() {
-            return Err(t!("the folder above it, {}, is not there", dir.display()));
+            return Err(t!("its parent folder {} does not exist", dir.display()));
         }
         if ours.iter().any(|own| own.starts_with(place)) {
-            return Err(t!("the zone's own files lie in it"));
+            return Err(t!("it contains the zone's own files"));
         }
         require_same_disk(zone, candidate, &dir, true)?;
         let id = candidate.source.id.to_string();
@@ -377,7 +379,7 @@ fn swap_of(
     refuse_mounts(&swap, place)?;
     refuse_other_rollback(&swap)?;
     access(&dir, Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|e| t!("{} cannot be written to: {}", dir.display(), std::io::Error::from(e)))?;
+        .map_err(|e| t!("cannot write to {}: {}", dir.display(), std::io::Error::from(e)))?;
     Ok(swap)
 }
 
@@ -428,7 +430,7 @@ fn require_same_disk(zone: &Zone, candidate: &Candidate<'_>, dir: &Path, is_pare
     };
     match difference {
         Some((at, was, now)) => {
-            Err(t!("{} was {was} at the last backup and is {now} now: is the right disk mounted?", at.display()))
+            Err(t!("{} was {was} at the last backup, but is now {now}: is the right disk mounted?", at.display()))
         }
         None => Ok(()),
     }
@@ -440,9 +442,9 @@ fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candi
     let place = &candidate.real;
     let is_excluded = left_out(candidate.source).map_err(|e| Text::of(&e))?;
     let mut stay = BTreeSet::new();
-    for entry in std::fs::read_dir(place).map_err(|e| t!("it cannot be listed: {e}"))? {
-        let entry = entry.map_err(|e| t!("it cannot be listed: {e}"))?;
-        let is_dir = entry.file_type().map_err(|e| t!("it cannot be listed: {e}"))?.is_dir();
+    for entry in std::fs::read_dir(place).map_err(|e| t!("cannot list its contents: {e}"))? {
+        let entry = entry.map_err(|e| t!("cannot list its contents: {e}"))?;
+        let is_dir = entry.file_type().map_err(|e| t!("cannot list its contents: {e}"))?.is_dir();
         let name = entry.file_name().into_vec();
         if !name.starts_with(FOLDER_PREFIX.as_bytes()) && is_excluded(&name, is_dir) {
             stay.insert(PathBytes(name));
@@ -452,7 +454,7 @@ fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candi
     for own in ours {
         let Some(inside) = strictly_inside(place, own) else { continue };
         if inside.components().count() != 1 {
-            return Err(t!("the zone's own files lie in it, at {}: they cannot be moved aside", inside.display()));
+            return Err(t!("it contains the zone's own files at {}, which cannot be moved aside", inside.display()));
         }
         stay.insert(PathBytes(inside.as_os_str().as_bytes().to_vec()));
     }
@@ -469,7 +471,7 @@ fn names_that_stay(candidate: &Candidate<'_>, ours: &[PathBuf], others: &[&Candi
         }
         let is_in_excluded_folder = (0..inside.len()).any(|i| inside[i] == b'/' && is_excluded(&inside[..i], true));
         if is_in_excluded_folder || is_excluded(inside, true) {
-            return Err(t!("the source {} lies in it and is left out of it", show_path(&other.source.path)));
+            return Err(t!("the source {} is inside it but excluded from it", show_path(&other.source.path)));
         }
     }
     Ok(stay.into_iter().collect())
@@ -482,14 +484,14 @@ fn strictly_inside<'p>(dir: &Path, path: &'p Path) -> Option<&'p Path> {
 
 /// Refuses to move a mount point, or a folder that contains one.
 fn refuse_mounts(swap: &Swap, place: &Path) -> OrReason<()> {
-    let mounts = mounts_in(place, swap.only.is_some()).map_err(|e| t!("the list of mounts cannot be read: {e}"))?;
+    let mounts = mounts_in(place, swap.only.is_some()).map_err(|e| t!("cannot read the list of mounts: {e}"))?;
     for mount in &mounts {
         let stays = match first_name_in(place, mount) {
             Some(first) if swap.only.is_none() => !swap.moves(&first),
             _ => false,
         };
         if !stays {
-            return Err(t!("something is mounted on {}: unmount it first", mount.display()));
+            return Err(t!("a file system is mounted on {}: unmount it first", mount.display()));
         }
     }
     Ok(())
@@ -502,10 +504,10 @@ fn refuse_other_rollback(swap: &Swap) -> OrReason<()> {
         Some(_) => name == swap.folder.as_bytes(),
         None => is_of_rollback(name),
     };
-    for e in std::fs::read_dir(&dir).map_err(|e| t!("{} cannot be listed: {e}", dir.display()))? {
-        let name = e.map_err(|e| t!("{} cannot be listed: {e}", dir.display()))?.file_name();
+    for e in std::fs::read_dir(&dir).map_err(|e| t!("cannot list {}: {e}", dir.display()))? {
+        let name = e.map_err(|e| t!("cannot list {}: {e}", dir.display()))?.file_name();
         if is_of_other(name.as_bytes()) {
-            return Err(t!("{} belongs to another rollback: end that one first", dir.join(name).display()));
+            return Err(t!("{} belongs to another rollback: finish that one first", dir.join(name).display()));
         }
     }
     Ok(())

@@ -274,7 +274,7 @@ fn spare(swap: &mut Swap, mut path: Vec<u8>, other: &Path, warnings: &mut Vec<Te
         // Nothing can be renamed out of a subvolume.
         if is_replaced_by_file || present.dev() != device {
             let path = at(&place, &path);
-            warnings.push(t!("{} is in no backup, and was moved aside with its folder", path.display()));
+            warnings.push(t!("{} is not in any checkpoint and was moved aside with its folder", path.display()));
             return None;
         }
         if present.uid() != geteuid().as_raw() && is_denied(&at(&place, &folder), Access::WRITE_OK) {

@@ -50,7 +50,7 @@ fn delete_folder(swap: &Swap, dir: &Path, place: &OwnedFd) -> Result<(), Rollbac
     let at = swap.kept();
     let name = CString::new(swap.folder.as_str()).map_err(|e| failed("delete", &at)(io::Error::from(e)))?;
     tree(place.as_fd(), &name, device, &at)?;
-    gate(FileCall::Sync).and_then(|()| Ok(rustix::fs::fsync(place)?)).map_err(failed("make durable", dir))
+    gate(FileCall::Sync).and_then(|()| Ok(rustix::fs::fsync(place)?)).map_err(failed("flush", dir))
 }
 
 /// Deletes a name and all below it, on the file system `device` only. `at` is its path, for errors.

@@ -55,7 +55,7 @@ pub(super) fn fits(needs: SpaceAndEntries, free: SpaceAndEntries) -> bool {
 
 /// The space that this user has on a directory's file system.
 fn free(dir: &Path) -> Result<SpaceAndEntries, RollbackError> {
-    let stats = statvfs(dir).map_err(failed("ask for the room at", dir))?;
+    let stats = statvfs(dir).map_err(failed("check the free space in", dir))?;
     // File systems that allocate inodes on demand report 0.
     let entries = if stats.f_files == 0 { u64::MAX } else { stats.f_favail };
     Ok(SpaceAndEntries { bytes: stats.f_bavail.saturating_mul(stats.f_frsize), entries })

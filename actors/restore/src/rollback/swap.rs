@@ -294,12 +294,12 @@ fn carry(
     let has_subfolders = !swap.held.is_empty();
     carry_entries(intent_log, index, &sides, (from, to), effects)?;
     if has_subfolders {
-        return sync_all(&sides.place).map_err(failed("make durable", &sides.dir));
+        return sync_all(&sides.place).map_err(failed("flush", &sides.dir));
     }
     for side in [to, from] {
         gate(FileCall::Sync)
             .and_then(|()| Ok(rustix::fs::fsync(sides.fd(side))?))
-            .map_err(failed("make durable", &sides.dir))?;
+            .map_err(failed("flush", &sides.dir))?;
     }
     Ok(())
 }
@@ -363,7 +363,7 @@ fn carry_one(
             Some(Errno::EXIST | Errno::NOTEMPTY) => {
                 sides.move_to_late(name).map_err(failed("move aside", &at()))?;
                 effects.told.push(t!(
-                    "{} was created again meanwhile: it is now in {}",
+                    "{} was recreated in the meantime: it has been moved to {}",
                     at().display(),
                     swap_mut(intent_log, index)?.kept().join(LATE).display()
                 ));
@@ -402,10 +402,10 @@ fn carry_closed(
     let name_bytes = PathBytes(join(&sides.below, name.to_bytes()));
     swap_mut(intent_log, index)?.ajar = Some(UnlockedDir { name: name_bytes, ino: stat.st_ino, mode, from, to });
     effects.save(intent_log)?;
-    set_mode(&fd, mode | OWNER_WRITES).map_err(failed("open for its move", &at))?;
+    set_mode(&fd, mode | OWNER_WRITES).map_err(failed("temporarily add write permission to", &at))?;
     (effects.pass)("rollback-ajar")?;
     let moved = rename_free(sides.fd(from), name, sides.fd(to), name);
-    set_mode(&fd, mode).map_err(failed("close after its move", &at))?;
+    set_mode(&fd, mode).map_err(failed("restore the permissions of", &at))?;
     moved.map_err(failed("move", &at))?;
     swap_mut(intent_log, index)?.ajar = None;
     Ok(())
@@ -450,7 +450,7 @@ fn set_attributes(
         }
     }
     let synced = if swap.held.is_empty() { fsx::sync_dir(&dir) } else { sync_all(&fd) };
-    synced.map_err(failed("make durable", &dir))
+    synced.map_err(failed("flush", &dir))
 }
 
 /// Whether programs created files again during the swap.

@@ -139,13 +139,13 @@ impl<'a> Owners<'a> {
                 Ok(stored) => stored,
                 Err(e) if self.mapping == OwnerMapping::All => return Err(e),
                 Err(e) => {
-                    self.warnings.insert(t!("the names of the owners in {source} cannot be read: {}", chain(&e)));
+                    self.warnings.insert(t!("cannot read the names of the file owners in {source}: {}", chain(&e)));
                     SystemAccounts::default()
                 }
             };
             if self.mapping == OwnerMapping::All && stored.is_empty() {
                 self.warnings
-                    .insert(t!("this backup of {source} has no names of owners: its files keep their numbers"));
+                    .insert(t!("this checkpoint has no owner names for {source}: its files keep their numeric IDs"));
             }
             let is_local_folder = held.path.starts_with(b"/");
             let mapping = match self.mapping {

@@ -216,7 +216,7 @@ impl InheritedAccess {
             around = openat(&around, name, flags, Mode::empty())?;
             if is_made {
                 // Some disks have no owners or modes. The restore reports that for its files.
-                dropped("give a new folder its owner", self.give(&around));
+                dropped("set the owner of a new folder", self.give(&around));
             }
         }
         Ok(())

@@ -88,8 +88,8 @@ impl HeldSource {
         let link: PathBuf = place.ancestors().find(is_restored)?.into();
         let link = show_path(link.as_os_str().as_bytes());
         Some(t!(
-            "a restore made the link {link}, and nothing is written through it: restore it with --to, or put a folder in \
-             the link's place"
+            "the symlink {link} was created by a restore, so nothing is written through it: restore it with --to, or \
+             replace the symlink with a folder"
         ))
     }
 }

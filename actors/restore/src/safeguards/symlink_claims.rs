@@ -212,7 +212,7 @@ impl Tree {
             Ok(lacks) => lacks,
             failed => {
                 // If that source is restored too, its own report names the error.
-                dropped("learn what is stored where a link leads", failed);
+                dropped("check what is stored at a symlink's destination", failed);
                 false
             }
         }

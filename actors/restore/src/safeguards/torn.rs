@@ -130,7 +130,7 @@ impl<'a> TornFiles<'a> {
             report.warn(&path, why.into());
         }
         for (path, why) in self.unread {
-            report.warn(&path, t!("its earlier versions cannot be read: {why}"));
+            report.warn(&path, t!("cannot read its earlier versions: {why}"));
         }
     }
 

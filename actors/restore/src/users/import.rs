@@ -111,7 +111,7 @@ pub fn go_on(
                 continue;
             }
             let held = held.iter().find(|held| held.source == imported.held);
-            let held = held.ok_or(UserError::NotAnExport("it no longer holds one of the sources"))?;
+            let held = held.ok_or(UserError::NotAnExport("it no longer contains one of the sources"))?;
             let report = restore_beside(&from, plan, imported, held, as_stored, threads, progress)?;
             total.add(&report);
             if report.failed_count > 0 {
@@ -179,14 +179,14 @@ fn require_space(from: &Zone, held: &[HeldSource], plan: &ImportPlan) -> Result<
         let Some(held) = held.iter().find(|held| held.source == imported.held) else { continue };
         let place = imported.place();
         let dir = parent(&place)?;
-        let device = rustix::fs::stat(dir).map_err(|e| failed("cannot look at", dir)(e.into()))?.st_dev;
+        let device = rustix::fs::stat(dir).map_err(|e| failed("cannot inspect", dir)(e.into()))?.st_dev;
         let (_, sum) = by_device.entry(device).or_insert_with(|| (dir.to_owned(), SpaceAndEntries::default()));
         for entry in from.catalogs(&opener).entries(&held.layers).map_err(ZoneError::from)? {
             sum.add(SpaceAndEntries::of(&entry.map_err(ZoneError::from)?));
         }
     }
     for (dir, needs) in by_device.into_values() {
-        let stats = statvfs(&dir).map_err(|e| failed("cannot ask for the room at", &dir)(e.into()))?;
+        let stats = statvfs(&dir).map_err(|e| failed("cannot check the free space in", &dir)(e.into()))?;
         let free = stats.f_bavail.saturating_mul(stats.f_frsize);
         let with_overhead = needs.bytes.saturating_add(needs.bytes / 100);
         if with_overhead > free {
@@ -214,7 +214,7 @@ fn restore_beside(
     let settings = RestoreSettings { threads, verify: true, fresh, fingerprint_key: *from.keys().fingerprint_key() };
     let opener = from.opener();
     let entries = from.catalogs(&opener).entries(&held.layers).map_err(ZoneError::from)?;
-    let around = rustix::fs::stat(dir).map_err(|e| failed("cannot look at", dir)(e.into()))?;
+    let around = rustix::fs::stat(dir).map_err(|e| failed("cannot inspect", dir)(e.into()))?;
     let filter = WithoutRights::owned_by(around.st_uid, around.st_gid);
     let safeguards = Safeguards {
         foreign: ForeignParts { filter, ..ForeignParts::all_if(!as_stored, &name) },
@@ -244,12 +244,12 @@ fn put_in_place(plan: &ImportPlan, imported: &ImportedSource) -> Result<(), User
     match from.symlink_metadata() {
         // An earlier run has renamed it: nothing else removes a staged source.
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(e) => return Err(failed("cannot look at", &from)(e)),
+        Err(e) => return Err(failed("cannot inspect", &from)(e)),
         Ok(_) => {}
     }
     match rename_free(CWD, &from, CWD, &to) {
         Err(Errno::EXIST | Errno::NOTEMPTY) => return Err(UserError::Taken(to)),
-        renamed => renamed.map_err(|e| failed("cannot put into its place", &to)(e.into()))?,
+        renamed => renamed.map_err(|e| failed("cannot move the imported data to", &to)(e.into()))?,
     }
     let dir = parent(&to)?;
     fsx::sync_dir(dir).map_err(failed("cannot sync", dir))

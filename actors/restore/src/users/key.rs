@@ -22,7 +22,7 @@ pub fn make(
     size: RsaSize,
     passphrase: Option<&str>,
 ) -> Result<(UserKey, Words), ZoneError> {
-    let owner = OwnerKeys::generate(size).map_err(|_| ZoneError::State { what: "no key could be made" })?;
+    let owner = OwnerKeys::generate(size).map_err(|_| ZoneError::State { what: "a key could not be generated" })?;
     let words = Words::generate();
     let file = OwnerKeyFile::seal(&owner, &words, passphrase).map_err(|e| ZoneError::Sector(Text::of(&e)))?;
     Ok((adopt(zone, user, &owner, &file), words))

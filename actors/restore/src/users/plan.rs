@@ -51,20 +51,22 @@ pub struct OfferedSource {
 /// Reads the offer of a state that was found on a target. Fails if that state is no export.
 pub fn offer(state: &State) -> Result<ExportOffer, UserError> {
     let not_an_export = UserError::NotAnExport;
-    let zone = state.zone.as_ref().ok_or(not_an_export("it tells of no zone"))?;
+    let zone = state.zone.as_ref().ok_or(not_an_export("it describes no zone"))?;
     let user = match state.users.values().next() {
         Some(user) if state.users.len() == 1 => user,
         _ => {
-            return Err(not_an_export("it is a zone, not one user's part of one: zoneward recover brings a zone back"));
+            return Err(not_an_export(
+                "it is an entire zone, not one user's data: to recover a zone, use zoneward recover",
+            ));
         }
     };
     let complete = state.complete();
-    let newest: &Checkpoint = complete.last().ok_or(not_an_export("it holds no backup"))?;
+    let newest: &Checkpoint = complete.last().ok_or(not_an_export("it contains no checkpoint"))?;
     let mut sources = Vec::new();
     for task in newest.tasks.iter().filter(|task| !task.layers.is_empty()) {
-        let source = state.source_ever(task.source).ok_or(not_an_export("it holds data of an unknown source"))?;
+        let source = state.source_ever(task.source).ok_or(not_an_export("it contains data from an unknown source"))?;
         if !user.sources.contains(&task.source) {
-            return Err(not_an_export("it holds data that is not the user's"));
+            return Err(not_an_export("it contains data that does not belong to the user"));
         }
         sources.push(OfferedSource {
             name: state.full_name(source),
@@ -74,7 +76,7 @@ pub fn offer(state: &State) -> Result<ExportOffer, UserError> {
         });
     }
     if sources.is_empty() || sources.len() > USER_SOURCES_MAX {
-        return Err(not_an_export("it holds no source, or too many"));
+        return Err(not_an_export("it contains no sources, or too many"));
     }
     sources.sort_by(|a, b| a.name.cmp(&b.name));
     let mut schedules = state.policy.schedules.clone();
@@ -174,7 +176,7 @@ pub fn plan(state: &State, node: NodeId, offer: &ExportOffer, asked: &ImportOpti
     if let Some(quota) = granted.quota_bytes
         && total > quota
     {
-        said.clashes.push(t!("their data would be {total} bytes here, and they may have {quota}"));
+        said.clashes.push(t!("the user's data would take {total} bytes here, but their quota is {quota}"));
     }
     let mut sources = Vec::new();
     for offered in &offer.sources {
@@ -185,7 +187,7 @@ pub fn plan(state: &State, node: NodeId, offer: &ExportOffer, asked: &ImportOpti
     for path in asked.at.keys() {
         let is_offered = offer.sources.iter().any(|offered| offered.name == *path);
         if !is_offered {
-            said.clashes.push(t!("the export holds no source {}", show_path(path)));
+            said.clashes.push(t!("the export does not contain the source {}", show_path(path)));
         }
     }
     refuse_nested(&sources, &mut said);
@@ -213,34 +215,35 @@ pub fn plan(state: &State, node: NodeId, offer: &ExportOffer, asked: &ImportOpti
 fn compare_user(state: &State, known: Option<&User>, name: &str, offer: &ExportOffer, said: &mut ImportFindings) {
     let Some(user) = known else {
         if state.users.len() >= USERS_MAX {
-            said.clashes.push(t!("the zone has as many users as it can have"));
+            said.clashes.push(t!("the zone has reached the maximum number of users"));
         }
         return;
     };
     if user.locked {
-        said.clashes.push(t!("the user {name} is locked here"));
+        said.clashes.push(t!("the user {name} is locked in this zone"));
     }
     match &user.key {
         Some(key) if key.fingerprint != offer.fingerprint => said
             .clashes
-            .push(t!("the user {name} of this zone has another key than the one of this export: is it somebody else?")),
-        _ => said.notes.push(t!("{name} is a user here already: the import is added to their data")),
+            .push(t!("the user {name} in this zone has a different key than the user in this export: is it a \
+                 different person?")),
+        _ => said.notes.push(t!("{name} is already a user in this zone: the import is added to their data")),
     }
     if user.sources.len() + offer.sources.len() > USER_SOURCES_MAX {
-        said.clashes.push(t!("the user {name} would have more sources than one can have"));
+        said.clashes.push(t!("the user {name} would exceed the maximum number of sources"));
     }
 }
 
 fn compare_rights(had: &Rights, granted: &Rights, said: &mut ImportFindings) {
     if granted.priority_max < had.priority_max {
-        said.fewer.push(t!("priorities up to {}: they had up to {}", granted.priority_max, had.priority_max));
+        said.fewer.push(t!("priorities up to {}: previously up to {}", granted.priority_max, had.priority_max));
     }
     if granted.copies_max < had.copies_max {
-        said.fewer.push(t!("up to {} copies: they had up to {}", granted.copies_max, had.copies_max));
+        said.fewer.push(t!("up to {} copies: previously up to {}", granted.copies_max, had.copies_max));
     }
     match (granted.quota_bytes, had.quota_bytes) {
-        (Some(q), None) => said.fewer.push(t!("{q} bytes: they had any number")),
-        (Some(q), Some(h)) if q < h => said.fewer.push(t!("{q} bytes: they had {h}")),
+        (Some(q), None) => said.fewer.push(t!("{q} bytes: previously unlimited")),
+        (Some(q), Some(h)) if q < h => said.fewer.push(t!("{q} bytes: previously {h}")),
         _ => {}
     }
 }
@@ -259,7 +262,7 @@ fn place_one(
         Some(asked_place) => real_parent(asked_place),
         None if names::SourceName::parse(was).has_scheme() => {
             said.clashes.push(t!(
-                "{} needs a place here: --at {}=PATH",
+                "{} needs a path on this node: use --at {}=PATH",
                 show_path(was),
                 zoneward_zone::util::paths::typed(&show_path(was))
             ));
@@ -271,7 +274,7 @@ fn place_one(
         said.clashes.push(t!("{}: {why}", show_path(was)));
     }
     if let Err(e) = Excludes::new(&offered.source.excludes, false) {
-        said.clashes.push(t!("{}: a pattern of its excludes cannot be used: {e}", show_path(was)));
+        said.clashes.push(t!("{}: one of its exclude patterns is invalid: {e}", show_path(was)));
     }
     let Source { priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =
         offered.source.clone();
@@ -289,16 +292,16 @@ fn place_one(
     };
     let lowered = granted.lowered(source.clone());
     if lowered.priority != source.priority {
-        said.fewer.push(t!("{}: priority {} becomes {}", show_path(was), source.priority, lowered.priority));
+        said.fewer.push(t!("{}: priority changes from {} to {}", show_path(was), source.priority, lowered.priority));
     }
     let wanted = state.copies_wanted(&source);
     let gets = state.copies_wanted(&lowered);
     if wanted != gets {
-        said.fewer.push(t!("{}: {wanted} copies become {gets}", show_path(was)));
+        said.fewer.push(t!("{}: the number of copies changes from {wanted} to {gets}", show_path(was)));
     }
     let targets = state.usable_targets().count();
     if usize::from(gets) > targets {
-        said.notes.push(t!("{}: {gets} copies are wanted, and this zone has {targets} targets", show_path(was)));
+        said.notes.push(t!("{}: {gets} copies are configured, but this zone has {targets} targets", show_path(was)));
     }
     Some(ImportedSource {
         held: offered.source.id,
@@ -323,14 +326,14 @@ fn in_the_way(state: &State, node: NodeId, place: &Path) -> Option<Text> {
     let shown = place.display();
     let parent = place.parent()?;
     if place.symlink_metadata().is_ok() {
-        return Some(t!("something is at {shown} already, and nothing is written over: --at gives it another place"));
+        return Some(t!("{shown} already exists and will not be overwritten: choose another path with --at"));
     }
     if !parent.is_dir() {
-        return Some(t!("there is no folder {}: make it, or give another place with --at", parent.display()));
+        return Some(t!("the folder {} does not exist: create it, or choose another path with --at", parent.display()));
     }
     let there = state.sources_at(place.as_os_str().as_encoded_bytes());
     if there.iter().any(|source| source.is_on(node) || !state.separates_devices()) {
-        return Some(t!("{shown} is a source of this zone already"));
+        return Some(t!("{shown} is already a source in this zone"));
     }
     None
 }
@@ -343,7 +346,7 @@ fn refuse_nested(sources: &[ImportedSource], said: &mut ImportFindings) {
             let other_place = other.place();
             if one_place.starts_with(&other_place) || other_place.starts_with(&one_place) {
                 said.clashes.push(t!(
-                    "{} and {} would lie in one another: --at gives one of them another place",
+                    "{} and {} would be nested: choose another path for one of them with --at",
                     show_path(&one.was),
                     show_path(&other.was)
                 ));
@@ -372,7 +375,7 @@ fn schedules_here(
         let now = if taken(name) { free.take(1000).find(|n| !taken(n)) } else { Some(name.clone()) };
         let Some(now) = now else { continue };
         if now != *name {
-            said.notes.push(t!("the schedule {name} is called {now} here: there is one of this name"));
+            said.notes.push(t!("the schedule {name} is renamed to {now}, because its name is already in use"));
         }
         out.insert(now, Schedule { sources: theirs, ..schedule.clone() });
     }

@@ -292,7 +292,8 @@ fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeE
     }
     let path = list(home);
     if all.len() > COMMANDS_MAX {
-        let why = io::Error::other(t!("it names {COMMANDS_MAX} commands already: remove it and allow them again"));
+        let why =
+            io::Error::other(t!("it already lists {COMMANDS_MAX} commands: remove it and allow the commands again"));
         return Err(io_at("write", &path)(why));
     }
     write(home, all)

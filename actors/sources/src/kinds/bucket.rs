@@ -87,7 +87,7 @@ pub fn overlaps(state: &State, name: &[u8], target: &Url) -> bool {
 }
 
 fn overlap(target: &str) -> WorkloadError {
-    WorkloadError::Unfit(t!("it overlaps the target {target}. Use another folder of the bucket"))
+    WorkloadError::Unfit(t!("it overlaps the target {target}. Use another folder in the bucket"))
 }
 
 /// A backup would store the last one again, and a restore could delete it.
@@ -105,7 +105,7 @@ fn bucket_store(zone: &Zone) -> Result<String, WorkloadError> {
         Some(address) if runs_store => address,
         _ => {
             return Err(WorkloadError::Missing(t!(
-                "only a device that runs the store reaches its buckets: zoneward store ls"
+                "the store's buckets are accessible only from a node that runs the store: zoneward store ls"
             )));
         }
     };
@@ -138,7 +138,7 @@ pub(crate) fn is_down(objects: &Objects) -> bool {
 
 pub(crate) struct BucketKind;
 
-const UNFILLED: &str = "the store has made the bucket again, and its objects are not restored yet";
+const UNFILLED: &str = "the store has recreated the bucket, and its objects have not been restored yet";
 
 fn awaits_its_objects(zone: &Zone, source: &Source) -> bool {
     source.name().dfs_name().and_then(|name| zone.state().objects_to_restore(name)).is_some()
@@ -185,7 +185,7 @@ impl SourceKind for BucketKind {
         let why = if counts.gone > 0 && awaits_its_objects(zone, source) {
             UNFILLED
         } else if counts.files == 0 && files_of(state, source.id) > 0 {
-            "the bucket had objects to store, and has none now"
+            "the bucket previously had objects to back up, but now has none"
         } else {
             return Ok(());
         };

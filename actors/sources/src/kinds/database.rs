@@ -201,7 +201,7 @@ trait DatabaseEngine: Sync {
 
 fn engine_of(source: &Source) -> Result<&'static dyn DatabaseEngine> {
     let Some(Workload::Database(family)) = source.workload() else {
-        return Err(WorkloadError::Unfit(t!("it is no database server")));
+        return Err(WorkloadError::Unfit(t!("it is not a database server")));
     };
     Ok(match family {
         DatabaseFamily::Postgres => &postgres::Postgres,

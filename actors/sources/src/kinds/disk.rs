@@ -74,11 +74,13 @@ impl SourceKind for Disk {
         }
         if let Some((end, ..)) = FORMATS.iter().find(|(.., magic)| head.starts_with(magic)) {
             warnings.push(t!(
-                "it is stored byte for byte. To store the disk in it, name it through a link that ends with .{end}"
+                "it is backed up byte for byte. To back up the disk that it contains, specify it through a symlink \
+                 that ends in .{end}"
             ));
         }
         if ["/dev/sd", "/dev/nvme"].iter().any(|start| path.to_string_lossy().starts_with(start)) {
-            warnings.push(t!("this name may mean another disk after a restart: prefer one in /dev/disk/by-id"));
+            warnings
+                .push(t!("this name may refer to a different disk after a reboot: prefer a name in /dev/disk/by-id"));
         }
         Ok(warnings)
     }
@@ -155,7 +157,8 @@ fn format_of(path: &Path) -> &'static str {
 
 fn in_use(path: &Path) -> WorkloadError {
     WorkloadError::Failed(t!(
-        "{} is mounted or in use, so its image would be torn: unmount it, back up its files, or add its machine as vm://NAME",
+        "{} is mounted or in use, so its image would be inconsistent: unmount it, back up its files instead, or add \
+         its virtual machine as vm://NAME",
         path.display()
     ))
 }
@@ -164,7 +167,7 @@ fn in_use(path: &Path) -> WorkloadError {
 fn open_unused(path: &Path) -> Result<Option<BlockDevice>> {
     match BlockDevice::open(path, OFlags::RDONLY)? {
         None if !is_logical_volume(path) => Err(in_use(path)),
-        Some(device) if device.len == 0 => Err(WorkloadError::Failed(t!("{} has no bytes", path.display()))),
+        Some(device) if device.len == 0 => Err(WorkloadError::Failed(t!("{} has a size of zero", path.display()))),
         device => Ok(device),
     }
 }
@@ -222,7 +225,8 @@ fn open(
     let mut free = FreeSpace::default();
     let mut notes = Vec::new();
     if is_base {
-        notes.push(t!("a QEMU reads this image: if its machine writes to an overlay, those writes are not stored"));
+        notes.push(t!("a QEMU process is reading this image: if its virtual machine writes to an overlay, those \
+             writes are not backed up"));
     }
     let mut look = || -> Result<()> {
         let window = || FuseWindow::open(served(&socket, ""), 0..size, false, socket.with_file_name(IMAGE), patience);
@@ -233,13 +237,13 @@ fn open(
         let disk = ExaminedDisk { path: raw, sandbox: &sandbox, folder: &folder, patience };
         for partition in about.layout.partitions.iter().filter(|partition| about.layout.is_apart(partition)) {
             if let Err(e) = free.add(disk, partition) {
-                notes.push(t!("the free space of partition {} is stored too: {e}", partition.number));
+                notes.push(t!("the free space of partition {} is backed up too: {e}", partition.number));
             }
         }
         Ok(())
     };
     if let Err(e) = look() {
-        notes.push(t!("its free space is stored too: {e}"));
+        notes.push(t!("its free space is backed up too: {e}"));
     }
     let of_device = || SourceFacts::of_identity(format!("{size}/{:?}", birth_of(path)));
     let was_examined = !about.layout.partitions.is_empty();

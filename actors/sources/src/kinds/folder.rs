@@ -99,11 +99,13 @@ pub fn not_storable(place: &Path) -> Option<&'static str> {
     let kind = place.metadata().ok()?.file_type();
     if kind.is_block_device() {
         return Some(
-            "it is a disk, and only files and folders are stored: mount it and name its folder, or add it whole with zoneward source add disk://NAME --from DEVICE",
+            "it is a disk, not a file or folder: mount it and specify its folder, or add the entire disk with \
+             zoneward source add disk://NAME --from DEVICE",
         );
     }
-    (!kind.is_dir() && !kind.is_file())
-        .then_some("it is a device, pipe or socket, and only files and folders are stored: write its content to a file")
+    (!kind.is_dir() && !kind.is_file()).then_some(
+        "it is a device, pipe or socket, and only files and folders can be backed up: write its content to a file",
+    )
 }
 
 /// The current path of a source on a node: all links are followed, its own too.

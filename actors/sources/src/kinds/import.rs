@@ -33,8 +33,8 @@ use crate::ready::{ReadySource, SourceChanges, SourceShape, SourceVerdict};
 use crate::survey::{ScanFindings, Survey, SurveyBase};
 use crate::{Pass, ReadingDevice, source_path};
 
-const MOVED: &str = "the old backups were renamed or changed during the import, so this date was not stored. Stop the \
-    program that makes them, and run the same command again";
+const MOVED: &str = "the old backups were renamed or changed during the import, so the backup of this date was not \
+     imported. Stop the program that creates them, and run the same command again";
 
 /// A folder as it was when its date was taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +98,7 @@ fn note_of(home: &Path, source: &Source) -> Result<Note, ZoneError> {
     let unreadable = |why| ZoneError::Source { path: source_path(source), source: why };
     match file(home, source.id).load().map_err(|e| unreadable(e.into()))? {
         Some(note) if Some(note.taken_ms) == source.taken_ms => Ok(note),
-        _ => Err(unreadable(io::Error::other(t!("its import has not ended: run zoneward source import again")))),
+        _ => Err(unreadable(io::Error::other(t!("its import has not finished: run zoneward source import again")))),
     }
 }
 
@@ -117,7 +117,7 @@ impl SourceKind for Import {
         let unreadable = |why| ZoneError::Source { path: folder.clone(), source: why };
         // An import of many dates can take a day.
         if folder.canonicalize().map_err(unreadable)? != folder {
-            return Err(unreadable(io::Error::other(t!("a link has taken its place"))));
+            return Err(unreadable(io::Error::other(t!("it has been replaced by a symlink"))));
         }
         stamps.iter().try_for_each(FolderStamp::check)?;
         Ok(Box::new(OldTree { tree: FolderTree::of_old_backup(pass, source, folder)?, stamps }))

@@ -51,7 +51,7 @@ use crate::survey::Survey;
 use crate::{Pass, PassPurpose, ReadingDevice, files_of};
 
 /// The note of a backup whose computer fell asleep.
-pub const CUT: &str = "it stopped answering. What has come is stored, and the next backup fetches the rest";
+pub const CUT: &str = "it stopped responding. The data received so far is stored, and the next backup fetches the rest";
 
 pub fn parse(protocol: Protocol, from: &str) -> Result<RemoteAddress, AddressError> {
     match protocol {
@@ -112,7 +112,7 @@ fn refusal(line: &RemoteConnections, fault: RemoteFault) -> WorkloadError {
         _ if line.is_stopped() => WorkloadError::Stopped,
         RemoteFault::Silent(_) => WorkloadError::Asleep(fault.to_string()),
         RemoteFault::Refused(why) => WorkloadError::Failed(why),
-        fault => WorkloadError::Failed(t!("its folder cannot be listed: {fault}")),
+        fault => WorkloadError::Failed(t!("cannot list its folder: {fault}")),
     }
 }
 
@@ -155,7 +155,7 @@ impl AdmissionChecks for RemoteKind {
     fn check(&self, here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
         let met = here.state.targets.values().find(|t| t.url.parse().is_ok_and(|url| overlaps(source, &url)));
         met.map_or(Ok(()), |target| {
-            Err(unfit(source, t!("it overlaps the target {}. Exclude that folder, or name another one", target.name)))
+            Err(unfit(source, t!("it overlaps the target {}. Exclude that folder, or choose another one", target.name)))
         })
     }
 }
@@ -173,7 +173,8 @@ impl SourceKind for RemoteKind {
         let address = address_of(source).ok_or_else(|| unfit(source, "its address cannot be used"))?;
         let open = |sealed: &String| open_credentials(pass.zone.keys(), seal_id(&seal_text(source)), sealed);
         let credentials = source.reading.credentials.as_ref().map(open).transpose();
-        let credentials = credentials.map_err(|_| unfit(source, "its credentials were given for another address"))?;
+        let credentials =
+            credentials.map_err(|_| unfit(source, "its credentials were provided for a different address"))?;
         let home = pass.zone.home.dir();
         let credentials = encryption::requiring(home, &address, credentials.unwrap_or_default())?;
         let prepared = begin_workload(pass, source)?;
@@ -200,7 +201,7 @@ impl SourceKind for RemoteKind {
         // A full backup has no base, and finds nothing gone.
         let had_files = counts.gone > 0 || (counts.unread == 0 && files_of(zone.state(), source.id) > 0);
         match counts.files == 0 && had_files {
-            true => Err(WorkloadError::Empty("it had files to store, and has none now").of(&source.path)),
+            true => Err(WorkloadError::Empty("it previously had files to back up, but now has none").of(&source.path)),
             false => Ok(()),
         }
     }

@@ -47,7 +47,7 @@ impl SourceKind for Stream {
                 None => Box::new(input::take(&home, id, patience)?),
             };
             Ok(CheckedStream::new(content, move |tail: &[u8]| match tail.is_empty() && !allow_empty {
-                true => Err(WorkloadError::Empty("the stream has no bytes")),
+                true => Err(WorkloadError::Empty("the stream is empty")),
                 false => Ok(()),
             }))
         });

@@ -143,8 +143,10 @@ fn describe(source: &Source, home: &Path, patience: &WaitLimits) -> Result<(Mach
         (MachineAccess::Socket(socket), None) => {
             let seen = last_seen(home, source).load_if_readable().filter(|seen| seen.0 == socket);
             let (_, mut machine) =
-                seen.ok_or_else(|| WorkloadError::Failed(t!("no machine answers on {}", socket.display())))?;
-            machine.warnings.push(t!("the machine is off, so the disks that it had when it last answered are read"));
+                seen.ok_or_else(|| WorkloadError::Failed(t!("no virtual machine responds on {}", socket.display())))?;
+            machine
+                .warnings
+                .push(t!("the virtual machine is off, so the disks that it had when it last responded are backed up"));
             machine
         }
     };
@@ -159,7 +161,7 @@ fn describe(source: &Source, home: &Path, patience: &WaitLimits) -> Result<(Mach
         && let Some(used) = machine.disks.iter().flat_map(open_unused).find(|device| device.has_users(true))
     {
         return Err(WorkloadError::Failed(t!(
-            "no machine answers on {}, but a QEMU uses {}",
+            "no virtual machine responds on {}, but a QEMU process is using {}",
             socket.display(),
             used.path.display()
         )));
@@ -169,7 +171,8 @@ fn describe(source: &Source, home: &Path, patience: &WaitLimits) -> Result<(Mach
             machine.disks.iter().find_map(|disk| Some((disk, overlay_on(disk.path.as_ref()?)?)))
     {
         return Err(WorkloadError::Failed(t!(
-            "the machine is off, and its disk {} has gone on in {} since it last answered: start it, and back up again",
+            "the virtual machine is off, and writes to its disk {} have moved to {} since it last responded: start \
+             it and run the backup again",
             disk.name,
             overlay.display()
         )));
@@ -225,7 +228,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 fn open_unused(disk: &MachineDrive) -> Result<BlockDevice> {
     let no_file = || {
         WorkloadError::Failed(t!(
-            "disk {} is no plain file or device, and can be read only while the machine runs",
+            "disk {} is not a regular file or block device, and can be read only while the virtual machine is running",
             disk.name
         ))
     };

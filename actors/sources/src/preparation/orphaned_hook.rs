@@ -47,10 +47,10 @@ pub(super) fn await_end(note: &Path, limit: Duration) {
     let begun = Instant::now();
     while let Some(pid) = running(&text) {
         if begun.elapsed() >= limit {
-            dropped("end a command of a killed backup", kill_process_group(pid, Signal::KILL));
+            dropped("terminate a command left by a killed backup", kill_process_group(pid, Signal::KILL));
             break;
         }
         std::thread::sleep(LOOK);
     }
-    dropped("remove the note of a command", fsx::remove_file(note));
+    dropped("remove the record of a command", fsx::remove_file(note));
 }

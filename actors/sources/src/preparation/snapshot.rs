@@ -143,7 +143,7 @@ pub fn take(home: &Path, kind: SnapshotKind, path: &Path, apart: bool) -> Result
         SnapshotKind::Btrfs => btrfs::plan(path, &name, apart)?,
         SnapshotKind::Zfs => zfs::plan(path, &name)?,
         SnapshotKind::Lvm => lvm::plan(path, &name, &dir.join(&name))?,
-        _ => return Err(SnapshotError::Unfit(t!("this kind makes no snapshot"))),
+        _ => return Err(SnapshotError::Unfit(t!("this method does not create a snapshot"))),
     };
     make(home, &name, planned)
 }
@@ -179,7 +179,7 @@ fn record(home: &Path, made: SnapshotRecord) -> Result<TakenSnapshot, SnapshotEr
 
 fn make(home: &Path, name: &str, planned: PlannedSnapshot) -> Result<TakenSnapshot, SnapshotError> {
     let dir = records(home);
-    fsx::create_dir_all(&dir, 0o700).map_err(io_at("cannot make", &dir))?;
+    fsx::create_dir_all(&dir, 0o700).map_err(io_at("cannot create", &dir))?;
     let record = dir.join(format!("{name}.json"));
     let file = record_at(&record);
     let made = planned.made.clone();
@@ -200,8 +200,8 @@ fn refuse_mounts_below(path: &Path) -> Result<(), SnapshotError> {
     let all = mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
     match first_below(&all, path) {
         Some(p) => Err(SnapshotError::Unfit(t!(
-            "{} is mounted inside it, and a snapshot would leave it out: --one-file-system leaves it out, or make it a \
-             source of its own",
+            "{} is mounted inside it and would be missing from a snapshot: exclude it with --one-file-system, or add \
+             it as a separate source",
             p.display()
         ))),
         None => Ok(()),
@@ -215,7 +215,7 @@ pub fn sweep(home: &Path) -> Vec<Text> {
     let _alone = SWEEPING.lock();
     let dir = records(home);
     let all = match fsx::list(&dir) {
-        Err(e) => return vec![t!("{} cannot be listed: {e}", dir.display())],
+        Err(e) => return vec![t!("cannot list {}: {e}", dir.display())],
         Ok(all) => all,
     };
     let mut failed = Vec::new();
@@ -229,14 +229,14 @@ pub fn sweep(home: &Path) -> Vec<Text> {
             && let Err(e) = command.run_late(home, &record)
         {
             failed.push(t!(
-                "the command after a backup of {} that was killed has failed, and is not tried again: {}",
+                "a backup of {} was killed, and its --after command failed and will not be retried: {}",
                 command.live.display(),
                 zoneward_zone::util::log::chain(&e)
             ));
         }
         let done = made.and_then(|made| made.map_or(Ok(()), |m| m.remove())).and_then(|()| forget(&record));
         if let Err(e) = done {
-            failed.push(t!("a snapshot of an earlier run is still there: {}", zoneward_zone::util::log::chain(&e)));
+            failed.push(t!("a snapshot from an earlier run still exists: {}", zoneward_zone::util::log::chain(&e)));
         }
     }
     failed

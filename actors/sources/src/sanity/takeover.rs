@@ -22,12 +22,13 @@ use crate::kinds::folder::mounts::holds;
 use crate::survey::Survey;
 use crate::{files_of, source_path};
 
-pub(super) const UNRESTORED: &str = "it lacks most of its stored data on its new device: restore it first";
-const HALF_RESTORED: &str = "some of its stored files are not back on its new device: restore them first";
-const OLDER_COPY: &str = "some of its files on its new device are older than the stored ones: restore them first";
-const UNDATED_COPY: &str =
-    "most of its files on its new device have lost their times, so they may be an older copy: restore them first";
-const CLOSED_BACKUP: &str = "only the owner can compare it with its last backup, so it may be an older copy: restore it first, with --with-owner-key";
+pub(super) const UNRESTORED: &str = "most of its backed-up data is missing on its new node: restore it first";
+const HALF_RESTORED: &str = "some of its backed-up files have not been restored on its new node: restore them first";
+const OLDER_COPY: &str = "some of its files on its new node are older than the backed-up versions: restore them first";
+const UNDATED_COPY: &str = "most of its files on its new node have lost their original timestamps, so they may be an outdated copy: restore \
+     them first";
+const CLOSED_BACKUP: &str = "it may be an outdated copy, and only the owner can compare it with its last checkpoint: \
+     restore it first, with --with-owner-key";
 
 /// Whether this device has never backed a source up. One that all devices share is new only after a recovery.
 pub(super) fn is_new_here(zone: &Zone, source: &Source) -> bool {

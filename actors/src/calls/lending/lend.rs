@@ -44,7 +44,7 @@ impl LendingPurpose {
             let purpose = [Self::Look, Self::Recall, Self::Call].into_iter().find(|p| *p as u8 == *first)?;
             rest.split_first_chunk().map(|(id, call)| (purpose, TargetId(*id), call))
         });
-        parts.ok_or_else(|| CallRefusal::new(CallRetry::Never, "the call for a target cannot be read"))
+        parts.ok_or_else(|| CallRefusal::new(CallRetry::Never, "cannot read the request for a target"))
     }
 }
 
@@ -84,7 +84,7 @@ fn answer(node: &Arc<RunningNode>, from: NodeId, body: &[u8]) -> Result<Vec<u8>,
     if !super::sharers(&view).contains(&from) {
         return Err(CallRefusal::new(
             CallRetry::Operator,
-            "a witness or a device that is marked as faulty gets no target",
+            "a witness or a node marked as faulty cannot use another node's targets",
         ));
     }
     let target = match purpose {
@@ -114,15 +114,15 @@ fn forbidden(state: &State, target: TargetId, call: &LenderCall<'_>) -> Option<&
         | LenderRequest::Discard { .. }
         | LenderRequest::PutObject { .. }
         | LenderRequest::Guard { purge: true, .. } => {
-            Some("only a device that has the target at hand deletes or replaces anything on it: do this there")
+            Some("only a node with direct access to the target can delete or replace data on it: do this on that node")
         }
         LenderRequest::Open { copy, .. } if state.copies.get(&copy).is_some_and(|c| !c.is_open()) => {
-            Some("the copy is finished")
+            Some("the copy is already complete")
         }
-        LenderRequest::Open { epoch: Some(epoch), .. } if has_ended(state, epoch) => Some("the lease has ended"),
+        LenderRequest::Open { epoch: Some(epoch), .. } if has_ended(state, epoch) => Some("the lease has expired"),
         LenderRequest::Reserve | LenderRequest::Protection => None,
         _ if matches!(call.ask, LenderRequest::ListZones) || !is_ours() => {
-            Some("other zones on the target are not lent")
+            Some("other zones on the target cannot be accessed through this node")
         }
         _ => None,
     }
@@ -132,7 +132,7 @@ impl RunningNode {
     /// Answers a call from a target that is open here, so a call makes one hop at most. A refusal tells the caller to
     /// look for the target elsewhere.
     pub(super) fn lend(self: &Arc<Self>, from: NodeId, id: TargetId, call: &[u8]) -> Result<Vec<u8>, CallRefusal> {
-        let gone = || CallRefusal::new(CallRetry::Later, "the target is no longer there");
+        let gone = || CallRefusal::new(CallRetry::Later, "the target is no longer available");
         let view = self.cluster.view();
         let mut target = self.reached().remove(&id).ok_or_else(gone)?;
         // The borrower keeps the limits up to here. From here to a server the bytes would go in bursts.
@@ -145,7 +145,7 @@ impl RunningNode {
         let done = LenderCall::parse(call).and_then(|call| match forbidden(&view, id, &call) {
             Some(why) => Err(LenderError::Lost(why.into())),
             None if self.needs_journal(id, &call) => {
-                Err(LenderError::Lost(t!("the journal has moments that no backup holds")))
+                Err(LenderError::Lost(t!("the journal has recovery points that are not in any checkpoint")))
             }
             None => self.lent.answer(&*target, from, call),
         });

@@ -189,7 +189,7 @@ fn measure(node: &Arc<RunningNode>) -> bool {
             true
         }
         Ok(Err(e)) => {
-            failure_log::failed("measure the dead data", &e);
+            failure_log::failed("measure the unused data", &e);
             false
         }
         // The gate has stopped the measurement.

@@ -27,30 +27,31 @@ use crate::node::RunningNode;
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreRefusal {
-    #[error("{WAITING_MAX} restores wait already")]
+    #[error("{WAITING_MAX} restores are already queued")]
     Full,
     #[error("the folder must be an absolute path without . and ..")]
     NotAbsolute,
     #[error(transparent)]
     Destination(#[from] BadDestination),
-    #[error("the restored files would lie in a source, or over one")]
+    #[error("the restored files would be inside a source, or would overwrite one")]
     InSource,
-    #[error("no complete backup has this id")]
+    #[error("no complete checkpoint has this id")]
     NoCheckpoint,
-    #[error("a path lies in no source of the backup")]
+    #[error("a path is not in any source of the checkpoint")]
     NotHeld,
-    #[error("the folder must be new, and this name is taken")]
+    #[error("the folder must be new, but this name already exists")]
     NotNew,
-    #[error("this device may not make a folder in {0}")]
+    #[error("this node has no permission to create a folder in {0}")]
     NotWritable(String),
-    #[error("{0} is there already, and is not a folder")]
+    #[error("{0} already exists and is not a folder")]
     NotFolder(String),
-    #[error("this restore is done, or has not ended")]
+    #[error("this restore is either already complete or has not ended yet")]
     NothingLeft,
-    #[error("files are put back only into a folder that this device backs up")]
+    #[error("files can be restored in place only to a folder that this node backs up")]
     NotOwn,
     #[error(
-        "this device writes for another one only in its allowed paths, and only if its console allows that: use a token that was made on this device"
+        "this node restores on behalf of another node only to its allowed paths, and only if that is enabled in its \
+         console: use a token that was created on this node"
     )]
     Foreign,
 }

@@ -37,7 +37,7 @@ impl NewFolder {
         if is_made && rustix::process::geteuid().is_root() {
             // A service runs as root, and the person must be able to open their files. Some disks have no owners.
             let around = folder.path().join("..").metadata()?;
-            dropped("give a new folder its owner", fchown(&folder.open, Some(around.uid()), Some(around.gid())));
+            dropped("set the owner of a new folder", fchown(&folder.open, Some(around.uid()), Some(around.gid())));
         }
         Ok(folder)
     }

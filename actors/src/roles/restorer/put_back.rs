@@ -111,7 +111,7 @@ impl RpcHandler for PutBackHandler {
             if !keeps_data || node.parts.is_none() {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,
-                    "only a device that keeps the zone's data may ask for this",
+                    "only a node that holds the zone's data may request this",
                 ));
             }
             let call: PutBackCall = question(&body, "the restore")?;

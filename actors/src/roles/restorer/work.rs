@@ -59,7 +59,7 @@ pub(crate) fn run(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
         Ok(folder) => folder,
         Err(e) => {
             warn!(restore = %job.id, error = %e.kind(), "restore given up: its folder cannot be made");
-            let why = t!("the new folder cannot be made: {e}");
+            let why = t!("cannot create the new folder: {e}");
             return Ok(queue.change_and_save(job.id, |j| j.set_stage(RestoreStage::Failed, Some(why))));
         }
     };
@@ -92,7 +92,9 @@ fn open_new_folder(node: &RunningNode, job: &RestoreJob) -> std::io::Result<Opti
 /// The reason why a restore must not begin.
 fn obstacle(node: &RunningNode, job: &RestoreJob) -> Option<Text> {
     if job.crashes >= CRASHES_MAX {
-        return Some(t!("the daemon crashed {CRASHES_MAX} times during this restore: read its log, then ask again"));
+        return Some(t!(
+            "the daemon crashed {CRASHES_MAX} times during this restore: check its log, then start the restore again"
+        ));
     }
     missing_disk(job).or_else(|| admit::check(node, &job.ask).err().map(|e| Text::of(&e)))
 }
@@ -163,7 +165,7 @@ fn stage_after(
     is_node_stopping: bool,
 ) -> (RestoreStage, Option<Text>) {
     match done {
-        Ok(()) if found_nothing => (RestoreStage::Failed, Some(t!("the backup holds none of these paths"))),
+        Ok(()) if found_nothing => (RestoreStage::Failed, Some(t!("the checkpoint contains none of these paths"))),
         Ok(()) if failed_count == 0 => (RestoreStage::Done, None),
         // A node that stops also loses its links, so any failure may come from that.
         _ if is_node_stopping => (RestoreStage::Waiting, None),

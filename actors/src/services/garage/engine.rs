@@ -21,11 +21,11 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 pub enum GarageError {
     #[error("{}: {source}", .path.display())]
     Io { path: PathBuf, source: std::io::Error },
-    #[error("Garage refuses {call}: {why}")]
+    #[error("Garage rejected {call}: {why}")]
     Refused { call: &'static str, status: u16, why: Text },
-    #[error("Garage gives no answer to {call}: {why}")]
+    #[error("Garage did not respond to {call}: {why}")]
     Silent { call: &'static str, why: Text },
-    #[error("Garage's list of blocks cannot be read: {0}")]
+    #[error("cannot read Garage's block list: {0}")]
     Records(#[from] rusqlite::Error),
     #[error(transparent)]
     Program(#[from] WorkloadError),

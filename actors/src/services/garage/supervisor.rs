@@ -209,7 +209,7 @@ impl Post<'_> {
             require_disks(&run.settings)?;
             free = self.look_at_space(run, &free)?;
             if !engine.runs().map_err(GarageError::from)? {
-                return Err(GarageFault::Other(t!("the engine has ended")));
+                return Err(GarageFault::Other(t!("the engine has exited")));
             }
             // Its errors may name objects, and would hide the cause of a later end.
             engine.take_errors().map_err(|e| GarageError::from(WorkloadError::from(e)))?;

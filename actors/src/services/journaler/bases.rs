@@ -36,7 +36,7 @@ impl OfflineStateCache {
             Ok(at) if cached_at == Some(at) || node.makes_offline_backup() => {}
             Ok(at) => match offline_state::read(home) {
                 Ok(state) => *known = Some((at, Arc::new(state.unwrap_or_default()))),
-                Err(e) => dropped::<(), _>("read the side backups", Err(e)),
+                Err(e) => dropped::<(), _>("read the offline backups", Err(e)),
             },
         }
         known.as_ref().map(|(_, state)| state.clone())

@@ -70,8 +70,8 @@ pub(super) fn run(node: &Arc<RunningNode>, spool: &Arc<JournalSpool>, (): (), st
     while stop.nap(node, TICK) {
         folding.leave_damaged();
         folding.fold_stranded();
-        dropped("delete spent journals", folding.tidy());
-        dropped("begin a fold", folding.fold());
+        dropped("delete journals that are no longer needed", folding.tidy());
+        dropped("start compacting the journal", folding.fold());
     }
 }
 

@@ -28,9 +28,9 @@ use crate::services::StopSignal;
 
 /// The pause after a failure doubles up to this, or is twice as long as the try. A new base ends it.
 const AGAIN_MAX: Duration = Duration::from_secs(30);
-const NO_BASE: &str = "it waits for its first backup on this device";
-const BASE_AWAY: &str = "the targets at hand lack the backup that they build on";
-const ROLLBACK: &str = "this device is restoring its files";
+const NO_BASE: &str = "it is waiting for its first backup on this node";
+const BASE_AWAY: &str = "the reachable targets lack the checkpoint that the recovery points are based on";
+const ROLLBACK: &str = "this node is restoring its files";
 
 /// A source without the fields that backups change.
 fn settings(source: &Source) -> Source {
@@ -184,7 +184,7 @@ impl Thread<'_> {
         }
         if self.kept != layers && !zone.targets().is_empty() {
             // Another device may have written these layers, and the targets may be gone in a minute.
-            dropped("keep the catalog of a base", zone.catalogs(&zone.opener()).keep(&layers));
+            dropped("save the catalog of a base backup", zone.catalogs(&zone.opener()).keep(&layers));
             self.kept.clone_from(&layers);
         }
         let (_, follower, recorder) = match &mut self.at_work {
@@ -239,7 +239,10 @@ impl Thread<'_> {
     fn end_run(&mut self) {
         if let Some((_, _, mut recorder)) = self.at_work.take() {
             // Without the mark, the gap only begins earlier.
-            dropped("end a run of moments", self.node.zone_at_hand(None).and_then(|zone| recorder.write_mark(&zone)));
+            dropped(
+                "end a series of recovery points",
+                self.node.zone_at_hand(None).and_then(|zone| recorder.write_mark(&zone)),
+            );
         }
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn run(node: &Arc<RunningNode>, spool: &Arc<JournalSpool>, (): (), st
     let mut audited = Instant::now();
     while stop.nap(node, LOOK_EVERY) {
         if node.cluster.is_linked_with_majority() {
-            dropped("tell the zone of a journal", note(node, spool, &mut news_since));
+            dropped("register a journal with the zone", note(node, spool, &mut news_since));
             dropped("audit the journals", audit(node, &mut audited));
         }
     }

@@ -63,9 +63,9 @@ fn send(node: &Arc<RunningNode>, sender: &mut JournalSender, id: TargetId) -> Re
     let zone = node.zone(None).map_err(|e| chain(&e))?;
     let Some(known) = zone.state().usable_targets().find(|t| t.id == id) else { return Ok(JournalSupport::None) };
     let name = &known.name;
-    let target = zone.target(id).ok_or_else(|| t!("target {name} is not reachable"))?;
+    let target = zone.target(id).ok_or_else(|| t!("target {name} is unreachable"))?;
     if target.journals().support() == JournalSupport::None {
-        return Err(t!("target {name} takes no journals, and gets the moments each hour"));
+        return Err(t!("target {name} does not accept journals, so it receives the recovery points hourly"));
     }
     // Journals are small, and a laptop on battery is where they matter.
     let cost = WorkCost { uses_line: !known.is_disk() || target.connection().through().is_some(), is_heavy: false };
@@ -75,7 +75,7 @@ fn send(node: &Arc<RunningNode>, sender: &mut JournalSender, id: TargetId) -> Re
     };
     let Ok(sent) = node.unless(|| node.hold(cost).is_some(), send) else {
         return Err(match node.hold(cost) {
-            Some(HoldReason::Metered) => t!("the line to target {name} is metered"),
+            Some(HoldReason::Metered) => t!("the connection to target {name} is metered"),
             _ => t!("transfers are paused"),
         });
     };

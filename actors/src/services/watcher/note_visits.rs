@@ -79,7 +79,7 @@ impl Visits {
             visited.begun = Some(Instant::now());
             match thread {
                 Ok(thread) => visited.running = Some(thread),
-                Err(e) => log::dropped::<(), _>("visit the note on a target", Err(e)),
+                Err(e) => log::dropped::<(), _>("check the address record on a target", Err(e)),
             }
         }
         next
@@ -116,7 +116,7 @@ impl Visits {
             let nth = |n| self.targets.values().filter_map(move |visited| visited.found.get(id)?.get(n));
             let mut seen = BTreeSet::<&String>::new();
             let places: Vec<String> = (0..ADDRESSES_MAX).flat_map(nth).filter(|p| seen.insert(*p)).cloned().collect();
-            log::dropped("note where a device is", node.cluster.endpoint().set_hints(*id, HintOrigin::Note, &places));
+            log::dropped("record a node's address", node.cluster.endpoint().set_hints(*id, HintOrigin::Note, &places));
         }
     }
 }

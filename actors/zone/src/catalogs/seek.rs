@@ -141,7 +141,7 @@ impl SeekLayer {
         let bytes = self.shared.fetch(|opener| fetch_part(opener, part))?;
         if self.may_keep {
             dropped(
-                "keep a catalog part",
+                "save a catalog part",
                 keep_part(&self.shared.home, self.record.id, part, &bytes, CacheLimit::Budget),
             );
         }

@@ -157,6 +157,6 @@ impl DeviceSettings {
             let plain = Zeroizing::new(GcmKey::new(&key).open(NONCE, &[], &STANDARD.decode(text).ok()?).ok()?);
             serde_json::from_slice(&plain).ok()
         };
-        opened().ok_or(ZoneError::State { what: "the settings of a lost device" })
+        opened().ok_or(ZoneError::State { what: "the settings of a lost node" })
     }
 }

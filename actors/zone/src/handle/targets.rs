@@ -63,7 +63,7 @@ pub fn open_target(
     if let Url::File(dir) = &url {
         if probe::is_silent(dir) {
             let what = record.url.clone();
-            let reason = t!("its file system sends no data");
+            let reason = t!("its file system returns no data");
             return Err(TargetError::Unreachable { op: Op::OpenTarget, what, reason }.into());
         }
         if probe::may_hang(dir) {
@@ -131,7 +131,8 @@ impl Zone {
             return None;
         }
         let name = device_name(&self.state, *reached_by.first()?);
-        Some(t!("{name} had it last, and this device can use it through {name} while zoneward up runs on both"))
+        Some(t!("it was last reachable from {name}, and this node can use it through {name} while zoneward up is \
+             running on both"))
     }
 
     /// The targets that this device could not open by itself, also those that it uses through another one.
@@ -146,9 +147,9 @@ impl Zone {
             let device = self.target(borrowed.target)?.connection().through()?;
             let is_folder = self.state.targets.get(&borrowed.target)?.url.starts_with("file:");
             if is_folder {
-                Some(t!("target {name} is attached to {device}; this device uses it through {device}"))
+                Some(t!("target {name} is attached to {device}; this node uses it through {device}"))
             } else {
-                Some(t!("this device uses target {name} through {device}, because it {}", borrowed.error))
+                Some(t!("this node uses target {name} through {device}, because it {}", borrowed.error))
             }
         };
         self.borrowed.iter().filter_map(line).collect()

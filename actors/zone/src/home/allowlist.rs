@@ -256,7 +256,7 @@ impl Consent<'_> {
         match read(&file) {
             Ok(notes) => notes.unwrap_or_default(),
             failed => {
-                dropped("read the notes of other homes", failed);
+                dropped("read the records of other state directories", failed);
                 Grants::new()
             }
         }
@@ -267,7 +267,7 @@ impl Consent<'_> {
         if let Some(file) = self.notes()
             && !grants.is_empty()
         {
-            dropped("leave a note for other homes on this machine", add_notes(&file, &grants));
+            dropped("leave a record for other state directories on this machine", add_notes(&file, &grants));
         }
     }
 

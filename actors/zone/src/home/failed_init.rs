@@ -69,7 +69,7 @@ impl Drop for FreshHome {
         }
         for path in self.new_files.iter().filter(|path| !is_free(path)) {
             let gone = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
-            crate::util::log::dropped("remove the files of an unfinished home", gone);
+            crate::util::log::dropped("remove the files of an incomplete state directory", gone);
         }
         remove_empty(&self.folders);
     }

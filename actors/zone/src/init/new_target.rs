@@ -59,7 +59,7 @@ impl Drop for NewTargetGuard {
                 }
                 remove_empty(&[shards]);
             }
-            crate::util::log::dropped("take back a target that no zone uses", target.unmake(self.alias));
+            crate::util::log::dropped("undo the setup of an unused target", target.unmake(self.alias));
         }
         remove_empty(&self.folders);
     }

@@ -95,7 +95,7 @@ fn decrypt(key: &Secret32, path: &Path, bytes: &[u8]) -> Option<Zeroizing<Vec<u8
 }
 
 fn cannot_open(path: &Path) -> ZoneError {
-    ZoneError::Sealed(t!("{} is damaged, or sealed under another key", path.display()))
+    ZoneError::Sealed(t!("{} is damaged, or was sealed with a different key", path.display()))
 }
 
 fn encrypt(key: &Secret32, path: &Path, plain: &[u8]) -> Vec<u8> {

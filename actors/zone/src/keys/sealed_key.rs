@@ -34,10 +34,11 @@ use crate::home::{Home, files};
 /// The size of the largest key file, in bytes.
 pub const KEY_LEN_MAX: u64 = files::OWNER_KEY.len_max;
 /// The warning for a file that is kept.
-pub const KEPT: &str = "a key file that this device does not know is kept, because newer 24 words may open it. Run \
-    zoneward key passphrase with the newest words. If nobody changed the keys: zoneward key show-recovery";
-const NO_KEY_FILE: &str = "the 24 words would not open it, because this device lacks the owner's newest key file. Copy \
-    owner-key.json from another device or target into the home";
+pub const KEPT: &str = "a key file unknown to this node was kept, because a newer set of 24 recovery words may open \
+     it. Run zoneward key passphrase with the newest words. If nobody changed the keys, run: zoneward key \
+     show-recovery";
+const NO_KEY_FILE: &str = "the 24 recovery words would not open it, because this node lacks the newest owner key \
+     file. Copy owner-key.json from another node or target into the state directory";
 /// Another writer gets ten seconds, which is enough for a slow disk.
 const BUSY_TRIES: u32 = 100;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -274,11 +275,11 @@ impl KeyFileFaults {
         self.slots.iter().rev().find_map(|slot| {
             let what = match &slot.bytes {
                 Some(_) if slot.bytes == self.right => return None,
-                Some(bytes) if bytes.is_empty() => "something else in place of the owner's sealed key",
-                Some(_) => "another sealed key of the owner than was written there",
+                Some(bytes) if bytes.is_empty() => "other data instead of the encrypted owner key",
+                Some(_) => "an encrypted owner key that differs from the one written to it",
                 // Targets that an earlier release filled have one file.
                 None if slot.name == ObjectName::SecondOwnerKey => return None,
-                None => "no sealed key of the owner",
+                None => "no encrypted owner key",
             };
             Some(t!("{what:t} ({})", slot.name.file_name()))
         })
@@ -374,7 +375,7 @@ pub fn look(
     if let Some(bytes) = right {
         // A failed write is retried at the next check, and with the next head.
         let repaired = repair(target, alias, &found.slots, &bytes, &retired(home, state));
-        crate::util::log::dropped("put the owner's key back on a target", repaired);
+        crate::util::log::dropped("rewrite the owner key on a target", repaired);
     }
     Some(Command::Misshown { target: id, wrote: known.pointer?.hash, what: found.message()? })
 }

@@ -223,7 +223,7 @@ impl SectorOpener {
 
     fn id(&self, number: u32) -> Result<SectorId, NoReadableCopy> {
         let unknown =
-            || NoReadableCopy { why: t!("the catalog names an unknown sector"), damage: true, owner_only: false };
+            || NoReadableCopy { why: t!("the catalog refers to an unknown sector"), damage: true, owner_only: false };
         self.0.table.id(number).ok_or_else(unknown)
     }
 

@@ -31,9 +31,12 @@ pub(crate) fn open(
     match learned {
         Some(dialect) => {
             let write = || fsx::write_plainly(&path, dialect.as_bytes(), 0o600);
-            dropped("keep a target's lessons", fsx::create_dir_all(&home.dialect(), 0o700).and_then(|()| write()));
+            dropped(
+                "save a target's detected S3 behaviour",
+                fsx::create_dir_all(&home.dialect(), 0o700).and_then(|()| write()),
+            );
         }
-        None => dropped("forget a target's lessons", fsx::remove_file(&path)),
+        None => dropped("delete a target's detected S3 behaviour", fsx::remove_file(&path)),
     }
     opened
 }

@@ -49,13 +49,13 @@ pub enum CommandOutcome {
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("there is no zone yet")]
+    #[error("no zone exists yet")]
     NoZone,
-    #[error("there is a zone already")]
+    #[error("a zone already exists")]
     ZoneExists,
     #[error("{0} is unknown")]
     Unknown(&'static str),
-    #[error("{0} exists already")]
+    #[error("{0} already exists")]
     Exists(&'static str),
     #[error("{0} is in the wrong state for this change")]
     State(&'static str),
@@ -65,17 +65,17 @@ pub enum Refusal {
     Differs(&'static str),
     #[error("two copies of one sector cannot share a target or a failure domain")]
     SameTarget,
-    #[error("another node holds this work")]
+    #[error("this work is assigned to another node")]
     Held,
-    #[error("the lease has ended: another node may have taken over this work")]
+    #[error("the lease has expired: another node may have taken over this work")]
     Lease,
     #[error("the signature is not the owner's")]
     Signature,
     #[error("only the owner may do this")]
     Owner,
-    #[error("only a full member of the zone may do this, and this node is none")]
+    #[error("only a full member of the zone may do this, and this node is not one")]
     Member,
-    #[error("the zone is in maintenance: a node is rolling its sources back")]
+    #[error("the zone is in maintenance: a node is rolling back its sources")]
     Maintenance,
 }
 

@@ -26,9 +26,11 @@ pub struct CommandEntry {
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    #[error("an entry has feature level {0}, this zoneward speaks up to {LEVEL}: use a newer one")]
+    #[error(
+        "a consensus log entry has feature level {0}, but this zoneward supports up to {LEVEL}: use a newer version"
+    )]
     Level(u32),
-    #[error("an entry of the log cannot be understood: {0}: is this zoneward older than the one that wrote it?")]
+    #[error("cannot parse a consensus log entry: {0}: is this zoneward older than the one that wrote it?")]
     Body(Text),
     #[error("a command of {0} bytes is longer than the limit of {COMMAND_LEN_MAX}")]
     TooLong(usize),

@@ -83,7 +83,7 @@ pub(crate) fn set(change: &mut StateChange<'_>, sets: &[StripeSet]) -> ApplyResu
             STANDARD.decode(&set.answers).is_ok_and(|bytes| bytes.len() == ROUNDS as usize * ANSWER_LEN);
         let numbers_overflow = set.first.checked_add(ROUNDS).is_none();
         if sets.len() > CLAIM_AUDITS_MAX || !has_all_answers || numbers_overflow {
-            return Err(Refusal::Range("the answers of a copy"));
+            return Err(Refusal::Range("the set of precomputed audit answers for a copy"));
         }
         if !copy.is_stored() {
             return Err(Refusal::State("the copy"));

@@ -88,9 +88,9 @@ pub fn behind(state: &State, mandates: &[Mandate], mut signers: BTreeSet<NodeId>
 /// Records the sender's mandate.
 pub(crate) fn give(change: &mut StateChange<'_>, mandate: &Mandate) -> ApplyResult {
     let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
-    let roster = zone.roster.as_ref().ok_or(Refusal::Unknown("the list of devices"))?;
+    let roster = zone.roster.as_ref().ok_or(Refusal::Unknown("the node list"))?;
     if mandate.voters.is_empty() || mandate.voters.iter().any(|id| roster.seat(*id).is_none()) {
-        return Err(Refusal::Range("the voters"));
+        return Err(Refusal::Range("the voting nodes"));
     }
     let is_current = last_word(zone) == Some((mandate.serial, mandate.generation));
     if mandate.node != change.node || !is_current || !mandate.counts(zone) {

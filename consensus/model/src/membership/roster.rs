@@ -62,27 +62,27 @@ pub struct Roster {
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Forgery {
-    #[error("it lacks the list of devices that the owner signed")]
+    #[error("it lacks the node list signed by the owner")]
     Missing,
-    #[error("its list of devices does not have the owner's signature")]
+    #[error("its node list is not signed by the owner")]
     Signature,
-    #[error("its list of devices is older than the one known here")]
+    #[error("its node list is older than the one on this node")]
     Older,
-    #[error("it has other keys of the owner than the owner signed")]
+    #[error("its owner keys are not the ones that the owner signed")]
     Keys,
-    #[error("it has the device {0}, which the owner did not let in, or not in that role")]
+    #[error("it includes node {0}, which the owner did not admit, or admitted in a different role")]
     Node(NodeId),
-    #[error("it has an order of the owner without the owner's signature")]
+    #[error("it contains an owner command that the owner did not sign")]
     Word,
-    #[error("it shortens the grace of forgotten backups without the owner")]
+    #[error("it shortens the grace period of forgotten checkpoints without the owner's approval")]
     Grace,
-    #[error("it gives up backup {0} before its grace can be over")]
+    #[error("it permanently deletes checkpoint {0} before its grace period can have ended")]
     Checkpoint(u64),
-    #[error("it gives up data that backups still need")]
+    #[error("it releases data that checkpoints still need")]
     Data,
-    #[error("it forgets more than anybody but the owner may")]
+    #[error("it deletes more than is allowed without the owner's approval")]
     Limits,
-    #[error("it is older than the state that this device has")]
+    #[error("it is older than this node's state")]
     Behind,
 }
 
@@ -135,7 +135,7 @@ impl Roster {
         let seat =
             |n: &Node| RosterEntry { node: n.id, public_key: n.public_key.clone(), role: state.role_by_record(n) };
         Ok(Self {
-            serial: serial.ok_or(Refusal::Range("the number of the list of devices"))?,
+            serial: serial.ok_or(Refusal::Range("the serial number of the node list"))?,
             owner_fingerprint: zone.owner_fingerprint,
             owner_file: zone.owner_file(),
             seats: state.nodes.values().map(seat).collect(),

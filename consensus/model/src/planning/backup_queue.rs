@@ -84,14 +84,14 @@ impl WaitReason {
     /// The reason as text, for the device with this name.
     pub fn text(self, device: &str) -> Text {
         match self {
-            Self::Off => t!("{device} is off"),
-            Self::NoTarget => t!("{device} reaches no target"),
+            Self::Off => t!("{device} is offline"),
+            Self::NoTarget => t!("{device} cannot reach any target"),
             Self::Unasked => t!("{device} was not asked"),
-            Self::Draining => t!("{device} takes no new work"),
+            Self::Draining => t!("{device} is not accepting new work"),
             Self::Standby => t!("{device} is on standby"),
             Self::Faulty => t!("{device} is marked as faulty"),
-            Self::Nobody => t!("no device of the zone reads it any more"),
-            Self::Busy => t!("{device} is still making an earlier backup"),
+            Self::Nobody => t!("no node in the zone reads it any more"),
+            Self::Busy => t!("{device} is still running an earlier backup"),
             Self::RollingBack => t!("{device} is being rolled back"),
         }
     }

@@ -247,7 +247,10 @@ fn import(base: Option<State>, json: &[u8]) -> io::Result<State> {
     }
     let doc: Document = serde_json::from_slice(json)?;
     if !(OLDEST_LEVEL..=FORMAT).contains(&doc.format) {
-        return Err(io::Error::other(t!("the state has format {}, this program knows up to {FORMAT}", doc.format)));
+        return Err(io::Error::other(t!(
+            "the state has format {}, but this program supports up to {FORMAT}",
+            doc.format
+        )));
     }
     let level = doc.zone.as_ref().map_or(OLDEST_LEVEL, |zone| zone.feature_level);
     if level > LEVEL {
@@ -315,7 +318,7 @@ fn refuse_doubled<K: TableKey + Display>(what: &'static str, ids: impl Iterator<
     let mut seen = BTreeSet::new();
     for id in ids {
         if !seen.insert(id) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, t!("the {what:t} {id} is in the state twice")));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, t!("the {what:t} {id} appears twice in the state")));
         }
     }
     Ok(())

@@ -201,7 +201,7 @@ pub(crate) fn vouch(change: &mut StateChange<'_>, word: &FirstVoterVoucher) -> A
         && known.generation == word.generation
         && known.node != word.node
     {
-        return Err(Refusal::Exists("the owner's word for this generation"));
+        return Err(Refusal::Exists("the owner's signature for this generation"));
     }
     if !owner_said(zone, word) {
         return Err(Refusal::Signature);
@@ -238,23 +238,23 @@ pub(crate) fn vouch_anew(change: &mut StateChange<'_>, word: &FirstVoterVoucher)
 
 /// Records the newest head as one that changed the voters.
 pub(crate) fn hand_over(change: &mut StateChange<'_>, n: u64, signatures: &[(NodeId, String)]) -> ApplyResult {
-    let old_voters = speakers(change.state).ok_or(Refusal::State("what the owner vouched for"))?;
+    let old_voters = speakers(change.state).ok_or(Refusal::State("the owner's approval of the voting nodes"))?;
     let generation = change.state.zone.as_ref().map_or(0, |z| z.generation);
-    let head = change.state.head.as_ref().filter(|h| h.n == n).ok_or(Refusal::Unknown("the head"))?;
+    let head = change.state.head.as_ref().filter(|h| h.n == n).ok_or(Refusal::Unknown("the head record"))?;
     let is_recorded = head.handovers.last().is_some_and(|last| last.payload == head.payload);
     if is_recorded {
         return Ok(());
     }
-    let named = Electorate::of(&head.payload).ok_or(Refusal::State("the head"))?;
+    let named = Electorate::of(&head.payload).ok_or(Refusal::State("the head record"))?;
     if named.n != n || named.generation != generation || named.voters == old_voters {
-        return Err(Refusal::State("the head"));
+        return Err(Refusal::State("the head record"));
     }
     let signed = signers(change.state, &head.payload, signatures);
     if !is_majority(&old_voters, &signed) || !is_majority(&named.voters, &signed) {
         return Err(Refusal::Signature);
     }
     if head.handovers.len() >= HANDOVERS_MAX {
-        return Err(Refusal::Range("the number of changes of voters"));
+        return Err(Refusal::Range("the number of changes to the voting nodes"));
     }
     let mut handover = Handover { payload: head.payload.clone(), signatures: Vec::new() };
     for (node, signature) in signatures {

@@ -31,11 +31,11 @@ pub fn default_copies(priority: i32) -> u8 {
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum NoSuchCheckpoint {
-    #[error("there is no finished backup yet")]
+    #[error("there is no completed checkpoint yet")]
     None,
-    #[error("no backup is called {0:?}")]
+    #[error("no checkpoint matches {0:?}")]
     Unknown(String),
-    #[error("{0:?} matches several backups: give more of its id")]
+    #[error("{0:?} matches several checkpoints: give a longer id prefix")]
     Ambiguous(String),
 }
 

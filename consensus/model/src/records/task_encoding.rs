@@ -171,7 +171,7 @@ impl ReadCheckpoints {
                 WrittenTasks::Compact(compact) => table.get(&compact.after).and_then(|before| compact.expand(before)),
             };
             let Some(tasks) = tasks else {
-                return Err(t!("the record of backup {} does not fit the one before it", written.seq));
+                return Err(t!("the record of checkpoint {} is inconsistent with the previous one", written.seq));
             };
             table.insert_sharing(written.id, written.with_tasks(tasks), known);
         }

@@ -50,19 +50,20 @@ pub fn new_password_fields(v: &Visit, fault: Option<&PersonFault>) -> Markup {
     let least = LENGTH.start();
     let most = LENGTH.end();
     let weak = match fault {
-        Some(PersonFault::Weak(WeakPassword::Length)) => Some(say!(v, "It needs {least} to {most} characters.")),
-        Some(PersonFault::Weak(WeakPassword::Guessable)) => {
-            Some(say!(v, "This is too easy to guess. Leave out names, common passwords and rows of keys."))
+        Some(PersonFault::Weak(WeakPassword::Length)) => {
+            Some(say!(v, "The password must have {least} to {most} characters."))
         }
-        Some(PersonFault::Unchanged) => Some(say!(v, "This is the old password.")),
+        Some(PersonFault::Weak(WeakPassword::Guessable)) => {
+            Some(say!(v, "This password is too easy to guess. Avoid names, common passwords and keyboard patterns."))
+        }
+        Some(PersonFault::Unchanged) => Some(say!(v, "This is the same as the old password.")),
         _ => None,
     };
-    let differs = (fault == Some(&PersonFault::Differs)).then(|| html! { (say!(v, "The two passwords differ.")) });
-    let hint =
-        say!(v, "At least {least} characters. Five random words are good. Do not use the passphrase of the keys.");
+    let differs = (fault == Some(&PersonFault::Differs)).then(|| html! { (say!(v, "The passwords do not match.")) });
+    let hint = say!(v, "At least {least} characters. Five random words work well. Do not reuse the zone's passphrase.");
     html! {
         (Field::new("password", say!(v, "New password")).hint(hint).fault(weak.map(|text| html! { (text) })).new_password())
-        (Field::new("again", say!(v, "Once more")).fault(differs).new_password())
+        (Field::new("again", say!(v, "Enter it again")).fault(differs).new_password())
     }
 }
 
@@ -70,27 +71,27 @@ fn page(v: &Visit, person: &PersonView, outcome: Option<Result<(), &PersonFault>
     let fault = outcome.and_then(Result::err);
     let old = match fault {
         Some(PersonFault::Old(wait @ SignInRefusal::Wait { .. })) => Some(login::fault(v, *wait, true)),
-        Some(PersonFault::Old(_)) => Some(say!(v, "This is not your password.")),
+        Some(PersonFault::Old(_)) => Some(say!(v, "The password is incorrect.")),
         _ => None,
     };
     let second = match &person.expires {
         _ if person.is_expired => {
-            say!(v, "Your password has expired. Choose a new one to go on.")
+            say!(v, "Your password has expired. Choose a new one to continue.")
         }
-        Some(at) => say!(v, "Your password holds until {day}.", day = v.day(at)),
-        None => say!(v, "Pages lock after 15 minutes without use."),
+        Some(at) => say!(v, "Your password is valid until {day}.", day = v.day(at)),
+        None => say!(v, "The console locks after 15 minutes of inactivity."),
     };
     let body = html! {
         (heading(html! { (say!(v, "You are signed in as ")) (name(&person.profile.name)) }, second))
-        @if outcome == Some(Ok(())) { p role="status" { (state(StatusColor::Good, say!(v, "The password is saved."))) } }
+        @if outcome == Some(Ok(())) { p role="status" { (state(StatusColor::Good, say!(v, "Password saved."))) } }
         div.row { (parts::post(v, "account/out", say!(v, "Sign out"), true, &[])) }
         form.card method="post" action=(v.to("account")) {
-            (Field::new("old", say!(v, "Present password")).fault(old.map(|text| html! { (text) })).input("password", ""))
+            (Field::new("old", say!(v, "Current password")).fault(old.map(|text| html! { (text) })).input("password", ""))
             (new_password_fields(v, fault))
             div { button { (say!(v, "Change the password")) } }
         }
     };
-    Page::new(if v.is_owner() { MenuEntry::Setup } else { MenuEntry::Account }, say!(v, "My sign-in"), body)
+    Page::new(if v.is_owner() { MenuEntry::Setup } else { MenuEntry::Account }, say!(v, "My account"), body)
 }
 
 #[cfg(test)]

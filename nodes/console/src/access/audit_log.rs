@@ -56,11 +56,11 @@ fn act(v: &Visit, act: ConsoleAct) -> String {
         ConsoleAct::Download => say!(v, "Download"),
         ConsoleAct::Preview => say!(v, "Preview"),
         ConsoleAct::Restore => say!(v, "Restore"),
-        ConsoleAct::PutBack => say!(v, "Putting back"),
+        ConsoleAct::PutBack => say!(v, "Restoring to the original location"),
         ConsoleAct::StopRestore => say!(v, "Stopping a restore"),
         ConsoleAct::BackUp => say!(v, "Starting a backup"),
         ConsoleAct::StopBackup => say!(v, "Stopping a backup"),
-        ConsoleAct::PutOff => say!(v, "Putting a reminder off"),
+        ConsoleAct::PutOff => say!(v, "Postponing a reminder"),
         ConsoleAct::AddSource => say!(v, "Adding a source"),
         ConsoleAct::ChangeSource => say!(v, "Changing a source"),
         ConsoleAct::RemoveSource => say!(v, "Removing a source"),
@@ -68,25 +68,27 @@ fn act(v: &Visit, act: ConsoleAct) -> String {
         ConsoleAct::TestTarget => say!(v, "Testing a target"),
         ConsoleAct::ChangeTarget => say!(v, "Changing a target"),
         ConsoleAct::RemoveTarget => say!(v, "Removing a target"),
-        ConsoleAct::ChangeDevice => say!(v, "Changing a device"),
-        ConsoleAct::ChangeSchedule => say!(v, "Changing when backups run"),
+        ConsoleAct::ChangeDevice => say!(v, "Changing a node"),
+        ConsoleAct::ChangeSchedule => say!(v, "Changing the backup schedule"),
         ConsoleAct::AddPerson => say!(v, "Adding a person"),
         ConsoleAct::ChangePerson => say!(v, "Changing a person"),
         ConsoleAct::RemovePerson => say!(v, "Removing a person"),
         ConsoleAct::ChangePassword => say!(v, "Changing a password"),
-        ConsoleAct::ChangeRules => say!(v, "Changing which backups are kept"),
-        ConsoleAct::ChangeBackup => say!(v, "Keeping, labelling or deleting a backup"),
-        ConsoleAct::ChangeNotices => say!(v, "Changing who is warned"),
-        ConsoleAct::TestNotices => say!(v, "Sending a test"),
+        ConsoleAct::ChangeRules => say!(v, "Changing the retention policy"),
+        ConsoleAct::ChangeBackup => say!(v, "Keeping, labelling or deleting a checkpoint"),
+        ConsoleAct::ChangeNotices => say!(v, "Changing notifications"),
+        ConsoleAct::TestNotices => say!(v, "Sending a test notification"),
         ConsoleAct::Check => say!(v, "Starting or stopping a check"),
         ConsoleAct::ChangeChecks => say!(v, "Changing how often backups are checked"),
-        ConsoleAct::BeginJob => say!(v, "An undo, a drill, a copy or load of a database, or a change of a mirror"),
+        ConsoleAct::BeginJob => {
+            say!(v, "Undoing damage, running a drill, starting or loading a database, or changing a mirror")
+        }
         ConsoleAct::ThatWasMe => say!(v, "Answering an alarm with “That was me”"),
         ConsoleAct::Pause => say!(v, "Pausing all transfers"),
-        ConsoleAct::Resume => say!(v, "Ending a pause"),
-        ConsoleAct::StopJob => say!(v, "Stopping work on a source"),
-        ConsoleAct::LetPhoneIn => say!(v, "Letting a phone in"),
-        ConsoleAct::ShutPhonesOut => say!(v, "Closing the console to the network"),
+        ConsoleAct::Resume => say!(v, "Resuming transfers"),
+        ConsoleAct::StopJob => say!(v, "Stopping a job on a source"),
+        ConsoleAct::LetPhoneIn => say!(v, "Allowing a phone to sign in"),
+        ConsoleAct::ShutPhonesOut => say!(v, "Turning off network access to the console"),
     }
 }
 
@@ -94,7 +96,7 @@ fn row(v: &Visit, entry: &AuditEntry) -> Markup {
     html! {
         tr {
             th scope="row" {
-                strong { @match &entry.person { Some(person) => (name(person)), None => (say!(v, "Owner without a name")) } }
+                strong { @match &entry.person { Some(person) => (name(person)), None => (say!(v, "Unnamed owner")) } }
                 (say!(v, ": ")) (act(v, entry.act))
                 @if !entry.object.is_empty() { span.hush { (name(&entry.object)) } }
                 @if entry.refused { div { (state(StatusColor::Warn, say!(v, "Refused"))) } }
@@ -105,13 +107,15 @@ fn row(v: &Visit, entry: &AuditEntry) -> Markup {
 }
 
 fn page(v: &Visit, all: &[AuditEntry], skip: usize) -> Page {
-    let title = say!(v, "Who did what");
-    let second =
-        say!(v, "Sign-ins, changes and fetched files in this device's console. Commands and tokens are not listed.");
+    let title = say!(v, "Audit log");
+    let second = say!(
+        v,
+        "Sign-ins, changes and file access in this node's console. Commands and token requests are not listed."
+    );
     let body = html! {
         (back(v, "people", say!(v, "People")))
         (heading(&title, second))
-        @if all.is_empty() { p.card { (say!(v, "Nothing is listed here.")) } }
+        @if all.is_empty() { p.card { (say!(v, "There are no entries.")) } }
         @else { table { tbody { @for entry in all.iter().take(ENTRIES) { (row(v, entry)) } } } }
         @if all.len() > ENTRIES { p { a href=(v.to(format!("deeds?skip={}", skip + ENTRIES))) { (say!(v, "Older")) } } }
     };

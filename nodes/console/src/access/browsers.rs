@@ -95,17 +95,19 @@ fn password(v: &Visit, is_set: bool, outcome: Outcome) -> Markup {
         section {
             h2 { (say!(v, "Password")) }
             @if is_set {
-                @if outcome == Some(Ok(())) { p role="status" { (parts::state(parts::StatusColor::Good, say!(v, "The password is saved."))) } }
-                p { (say!(v, "A password is set for this device. Pages lock after 15 minutes without use.")) }
+                @if outcome == Some(Ok(())) { p role="status" { (parts::state(parts::StatusColor::Good, say!(v, "Password saved."))) } }
+                p { (say!(v, "A password is set for this node. The console locks after 15 minutes of inactivity.")) }
                 div.row { (parts::post(v, "browsers/lock", say!(v, "Lock now"), true, &[])) }
                 details open[matches!(outcome, Some(Err(_)))] {
                     summary { (say!(v, "Change or remove the password")) }
-                    p.hush { (say!(v, "Changing or removing it signs out all other browsers that have no person's name.")) }
+                    p.hush { (say!(v, "Changing or removing it signs out all other browsers, except those signed in \
+                         to a personal account.")) }
                     (password_form(v, true, outcome))
                     form method="post" action=(v.to("browsers/no-password")) { button.quiet.danger { (say!(v, "Remove the password")) } }
                 }
             } @else {
-                p { (say!(v, "With a password you can sign in without a terminal, and pages lock after 15 minutes without use.")) }
+                p { (say!(v, "With a password you can sign in without a terminal, and the console locks after 15 \
+                     minutes of inactivity.")) }
                 (password_form(v, false, outcome))
             }
         }
@@ -119,7 +121,8 @@ fn page(v: &Visit, all: &BrowsersView, own: &str, outcome: Outcome) -> Page {
     };
     let second = say!(
         v,
-        "An owner's browser can read all backed-up files through this device. A sign-in ends after 30 days without use."
+        "An owner's browser can read all backed-up files through this node. A session expires after 30 days of \
+         inactivity."
     );
     let body = html! {
         (back(v, "setup", say!(v, "Setup")))
@@ -133,7 +136,7 @@ fn page(v: &Visit, all: &BrowsersView, own: &str, outcome: Outcome) -> Page {
             tbody { @for browser in &all.items { (row(v, browser, browser.id == own)) } }
         }
         (password(v, all.password, outcome))
-        p { a href=(v.to("phones")) { (say!(v, "Let a phone in")) } }
+        p { a href=(v.to("phones")) { (say!(v, "Connect a phone")) } }
     };
     Page::new(MenuEntry::Setup, say!(v, "Browsers"), body)
 }

@@ -114,9 +114,11 @@ pub fn fault(v: &Visit, refusal: SignInRefusal, password: bool) -> String {
         SignInRefusal::Spent(SpentCode::Used) => say!(v, "This code was already used."),
         SignInRefusal::Spent(SpentCode::Expired) => say!(v, "This code has expired."),
         SignInRefusal::Wrong if password => {
-            say!(v, "This is neither the password nor a valid code.")
+            say!(v, "The password or code is incorrect.")
         }
-        SignInRefusal::Wrong => say!(v, "This device does not know this code. It may have restarted since."),
+        SignInRefusal::Wrong => {
+            say!(v, "This node does not recognise this code. It may have restarted since the code was created.")
+        }
         SignInRefusal::Wait { seconds } => {
             say!(v, "Too many wrong passwords. Try again in {span}, or use a code.", span = v.span(seconds))
         }
@@ -132,7 +134,7 @@ fn field(v: &Visit, entrance: &LoginInfo, form: &LoginForm) -> Markup {
                 label for="name" { (say!(v, "Your name")) }
                 input #name name="name" value=(form.name) autocomplete="username" autocapitalize="none" spellcheck="false"
                     autofocus[form.name.is_empty()] aria-describedby="no-name";
-                p #no-name .hush { (say!(v, "A code or the device's own password needs no name.")) }
+                p #no-name .hush { (say!(v, "Leave this empty if you use a code or the node's own password.")) }
             }
         }
         div.field {
@@ -154,23 +156,24 @@ pub fn page(v: &Visit, entrance: &LoginInfo, form: &LoginForm) -> Page {
             div.heading {
                 @if form.locked {
                     h1 { (zone) (say!(v, " is locked")) }
-                    p { (say!(v, "Backups and restores go on meanwhile.")) }
+                    p { (say!(v, "Backups and restores keep running.")) }
                 } @else {
                     h1 { (say!(v, "Sign in to ")) (zone) }
                 }
             }
             @if form.unsent {
-                (callout(StatusColor::Warn, html! { p { (say!(v, "Your last step was not carried out. Do it again once you are in.")) } }))
+                (callout(StatusColor::Warn, html! { p { (say!(v, "Your last action was not carried out. Repeat it after you sign in.")) } }))
             }
             form.card method="post" action=(v.to(action)) {
                 (field(v, entrance, form))
                 button { @if form.locked { (say!(v, "Unlock")) } @else { (title) } }
             }
             @if form.code.is_empty() && form.is_of_recovery {
-                p.hush { (say!(v, "The terminal of the recovery shows a new link.")) }
+                p.hush { (say!(v, "The terminal that runs the recovery shows a new link.")) }
             } @else if form.code.is_empty() {
                 div.stack {
-                    p.hush { (say!(v, "Without a code, open “Zoneward Assistant” from the menu of that computer, or type this there:")) }
+                    p.hush { (say!(v, "If you have no code, open “Zoneward Assistant” from that computer's \
+                         application menu, or run this there:")) }
                     (command(v, "zoneward ui"))
                 }
             }

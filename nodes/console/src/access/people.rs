@@ -60,7 +60,7 @@ async fn remove(api: Data<Api>, v: Visit, id: Path<String>, own: ReqData<SignedI
 }
 
 fn profile(fields: &Fields) -> Result<Profile, Problem> {
-    let unknown = |field| Problem::value(field, "choose one of those that the page offers");
+    let unknown = |field| Problem::value(field, "choose one of the options on the page");
     let role = ROLES.into_iter().find(|(_, word)| *word == fields.text("role")).ok_or_else(|| unknown("role"))?.0;
     let days = match fields.text("days").as_str() {
         "" => None,
@@ -91,9 +91,9 @@ async fn save(api: &Data<Api>, v: &Visit, id: Option<&str>, own: &SignedIn, fiel
 /// A role's name, and what it may do.
 fn role(v: &Visit, role: PersonRole) -> (String, String) {
     match role {
-        PersonRole::Member => (say!(v, "Member"), say!(v, "Finds and gets back only their own files")),
-        PersonRole::Viewer => (say!(v, "Viewer"), say!(v, "Sees only whether the backups are in order")),
-        PersonRole::Owner => (say!(v, "Owner"), say!(v, "Reads all files, and changes everything")),
+        PersonRole::Member => (say!(v, "Member"), say!(v, "Can find and restore only their own files")),
+        PersonRole::Viewer => (say!(v, "Viewer"), say!(v, "Can only see whether the backups are healthy")),
+        PersonRole::Owner => (say!(v, "Owner"), say!(v, "Can read all files and change all settings")),
     }
 }
 
@@ -115,13 +115,13 @@ fn row(v: &Visit, folders: &[FolderView], person: &PersonView) -> Markup {
 /// `is_person`: the visitor has a sign-in of their own.
 fn list_page(v: &Visit, all: &PeopleView, is_person: bool) -> Page {
     let first = match all.people.len() {
-        0 => say!(v, "Nobody has a sign-in of their own yet"),
-        1 => say!(v, "One person has their own sign-in"),
-        n => say!(v, "{n} people have their own sign-in"),
+        0 => say!(v, "Nobody has their own account yet"),
+        1 => say!(v, "One person has their own account"),
+        n => say!(v, "{n} people have their own account"),
     };
     let second = say!(
         v,
-        "A sign-in holds for this device's console. It does not stop somebody who is root on a device of the zone."
+        "Accounts apply only to this node's console. They do not restrict anyone who is root on a node of the zone."
     );
     let body = html! {
         (back(v, "setup", say!(v, "Setup")))
@@ -129,8 +129,8 @@ fn list_page(v: &Visit, all: &PeopleView, is_person: bool) -> Page {
         section #people data-live { @if !all.people.is_empty() { table { tbody { @for person in &all.people { (row(v, &all.folders, person)) } } } } }
         div.row {
             a.button href=(v.to("people/new")) { (say!(v, "Add a person")) }
-            a.button.quiet href=(v.to("deeds")) { (say!(v, "Who did what")) }
-            @if is_person { a.button.quiet href=(v.to("account")) { (say!(v, "My sign-in")) } }
+            a.button.quiet href=(v.to("deeds")) { (say!(v, "Audit log")) }
+            @if is_person { a.button.quiet href=(v.to("account")) { (say!(v, "My account")) } }
         }
     };
     Page::new(MenuEntry::Setup, say!(v, "People"), body)
@@ -142,8 +142,8 @@ fn folders(v: &Visit, all: &[FolderView], profile: &Profile, fault: Option<&Pers
             legend { (say!(v, "A member's folders")) }
             @if let Some(PersonFault::Inside { folder, inner, outer }) = fault {
                 p.fault role="alert" {
-                    (name(outer)) (say!(v, " would also see ")) (name(folder)) (say!(v, " of ")) (name(inner))
-                    (say!(v, ". If that is right, first tick it for ")) (name(outer)) (say!(v, "."))
+                    (name(outer)) (say!(v, " would also see ")) (name(folder)) (say!(v, " owned by ")) (name(inner))
+                    (say!(v, ". If you intend that, first select it for ")) (name(outer)) (say!(v, "."))
                 }
             }
             @for folder in all {
@@ -152,7 +152,7 @@ fn folders(v: &Visit, all: &[FolderView], profile: &Profile, fault: Option<&Pers
                     span { (name(&folder.path)) (on_devices(v, &folder.devices)) @if folder.is_former { (say!(v, ", no longer backed up")) } }
                 }
             }
-            p.hush { (say!(v, "They see all that lies in these folders. Give each person's folder a source of its own.")) }
+            p.hush { (say!(v, "Members see everything in these folders. Add each person's folder as a separate source.")) }
         }
     }
 }
@@ -163,9 +163,9 @@ fn page(v: &Visit, all: &[FolderView], person: &PersonView, outcome: Option<Resu
     let fault = outcome.and_then(Result::err);
     let is_new = person.id.is_empty();
     let of_name = match fault {
-        Some(PersonFault::Name) => Some(say!(v, "A name has 1 to {NAME_LEN_MAX} characters.")),
-        Some(PersonFault::NameTaken) => Some(say!(v, "Another person has this name.")),
-        Some(PersonFault::TooMany) => Some(say!(v, "A device takes {PEOPLE_MAX} people at most.")),
+        Some(PersonFault::Name) => Some(say!(v, "The name must have 1 to {NAME_LEN_MAX} characters.")),
+        Some(PersonFault::NameTaken) => Some(say!(v, "Another person already has this name.")),
+        Some(PersonFault::TooMany) => Some(say!(v, "A node can have at most {PEOPLE_MAX} accounts.")),
         _ => None,
     };
     let after = DAYS.map(|days| (days.to_string(), say!(v, "After {days} days")));
@@ -174,7 +174,7 @@ fn page(v: &Visit, all: &[FolderView], person: &PersonView, outcome: Option<Resu
     let second = match is_new {
         true => say!(v, "They sign in at this address, with their name and password."),
         false => {
-            say!(v, "Changes hold at once. Leave the password empty to keep it.")
+            say!(v, "Changes take effect immediately. Leave the password empty to keep it.")
         }
     };
     let here = format!("people/{}", if is_new { "new" } else { &person.id });
@@ -199,8 +199,8 @@ fn page(v: &Visit, all: &[FolderView], person: &PersonView, outcome: Option<Resu
         @if !is_new {
             details {
                 summary { (say!(v, "Remove this person")) }
-                p.hush { (say!(v, "Their browsers are signed out. Their backups stay.")) }
-                form method="post" action=(v.to(format!("{here}/remove"))) { button.quiet.danger { (say!(v, "Remove for good")) } }
+                p.hush { (say!(v, "Their browsers will be signed out. Their backups are kept.")) }
+                form method="post" action=(v.to(format!("{here}/remove"))) { button.quiet.danger { (say!(v, "Remove permanently")) } }
             }
         }
     };

@@ -25,7 +25,7 @@ pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
 #[post("/phones")]
 pub async fn let_in(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let whose = Some(fields.text("whose")).filter(|whose| !whose.is_empty());
-    let whose = whose.ok_or_else(|| Problem::value("/whose", "choose one of those that the page offers"))?;
+    let whose = whose.ok_or_else(|| Problem::value("/whose", "choose one of the options on the page"))?;
     // The phone of a person must end with that person.
     let person = if whose == OWNER { own.person.as_ref().map(|person| person.id.clone()) } else { Some(whose) };
     v.show(&api, code_page(&v, &phones::let_in(&api, person).await?)).await
@@ -38,13 +38,14 @@ pub async fn close(api: Data<Api>, v: Visit) -> PageResult {
 }
 
 fn page(v: &Visit, people: &[PersonView], is_open: bool) -> Page {
-    let title = say!(v, "Let a phone in");
+    let title = say!(v, "Connect a phone");
     let second = say!(
         v,
-        "From then on, this computer offers its sign-in page in each network that it is in. Choose one that stays at home."
+        "This computer will then serve its sign-in page on every network it connects to. Choose a computer that \
+         stays at home."
     );
     let mut whose: Vec<_> = people.iter().map(|person| (person.id.clone(), person.profile.name.clone())).collect();
-    whose.push((OWNER.into(), say!(v, "Mine: it may do everything")));
+    whose.push((OWNER.into(), say!(v, "Mine: full access")));
     let body = html! {
         (back(v, "setup", say!(v, "Setup")))
         (heading(&title, second))
@@ -56,7 +57,7 @@ fn page(v: &Visit, people: &[PersonView], is_open: bool) -> Page {
         }
         @if is_open { div.card.last {
             p { (say!(v, "Phones can reach this computer now.")) }
-            (parts::post(v, "phones/close", say!(v, "Shut all phones out"), true, &[]))
+            (parts::post(v, "phones/close", say!(v, "Block all phones"), true, &[]))
         } }
     };
     Page::new(MenuEntry::Setup, title, body)
@@ -72,18 +73,19 @@ fn qr(v: &Visit, text: &str) -> Markup {
 
 fn code_page(v: &Visit, pass: &PhonePass) -> Page {
     let title = say!(v, "Scan this with the phone's camera");
-    let second = say!(v, "The phone must be in the same network. The code works once, within 10 minutes.");
+    let second = say!(v, "The phone must be on the same network. The code works once and expires after 10 minutes.");
     let body = html! {
         (back(v, "phones", say!(v, "Another phone")))
         (heading(&title, second))
         div.card { (qr(v, &pass.link)) (parts::command(v, Text::plain(&pass.link))) }
         div.card { ol.steps {
             @if let Some(print) = pass.fingerprint { li {
-                p { (say!(v, "The phone warns that it does not know this computer. Open the details of the certificate, and go on only if they show this fingerprint:")) }
+                p { (say!(v, "The phone will warn that it does not trust this computer. Open the certificate \
+                     details, and continue only if they show this fingerprint:")) }
                 p { code.print translate="no" { (print.0.map(|byte| format!("{byte:02X}")).join(" ")) } }
             } }
             li { (say!(v, "Press “Sign in”.")) }
-            li { (say!(v, "Keep a bookmark of ")) (name(&pass.url)) }
+            li { (say!(v, "Bookmark ")) (name(&pass.url)) }
         } }
     };
     Page::new(MenuEntry::Setup, title, body)

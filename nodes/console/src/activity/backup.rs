@@ -25,7 +25,7 @@ pub fn page(v: &Visit, b: &BackupDetails) -> Page {
         _ if b.running.as_ref().is_some_and(work::is_waiting) => say!(v, "This backup is waiting"),
         _ if b.running.is_some() => say!(v, "This backup is running"),
         Some(Outcome::Done) => say!(v, "This backup is complete"),
-        Some(Outcome::Partial) => say!(v, "This backup left something out"),
+        Some(Outcome::Partial) => say!(v, "This backup skipped some data"),
         Some(Outcome::Stopped) => say!(v, "This backup was stopped"),
         Some(Outcome::Failed) => say!(v, "This backup failed"),
         None => say!(v, "This backup read no files"),
@@ -35,12 +35,12 @@ pub fn page(v: &Visit, b: &BackupDetails) -> Page {
     let second = match &c.finished {
         Some(end) if c.complete => {
             let took = v.span(end.ms().saturating_sub(c.started.ms()).div_ceil(1000));
-            say!(v, "Number {seq}. It began {at} and took {took}.")
+            say!(v, "Checkpoint {seq}. It started {at} and took {took}.")
         }
         _ if b.running.is_some() => {
-            say!(v, "Number {seq}. It began {at}. You may close this page.")
+            say!(v, "Checkpoint {seq}. It started {at}. You can close this page.")
         }
-        _ => say!(v, "Number {seq}. It began {at}. Earlier backups are untouched."),
+        _ => say!(v, "Checkpoint {seq}. It started {at}. Earlier checkpoints are not affected."),
     };
     let read: Vec<_> = c.sources.iter().filter(|t| t.state == "done" && c.complete).collect();
     let body = html! {
@@ -52,7 +52,7 @@ pub fn page(v: &Visit, b: &BackupDetails) -> Page {
         section #log data-live { (log(v, &b.log)) }
         @if let Some(keeping) = &b.keeping { (super::retention::section(v, &c.id, keeping)) }
     };
-    Page::new(MenuEntry::Activity, say!(v, "Backup {seq}"), body).busy(b.running.is_some())
+    Page::new(MenuEntry::Activity, say!(v, "Checkpoint {seq}"), body).busy(b.running.is_some())
 }
 
 fn progress(v: &Visit, r: &RunningView) -> Markup {
@@ -113,12 +113,12 @@ fn left_out(v: &Visit, b: &BackupDetails) -> Markup {
     html! {
         @for t in c.sources.iter().filter(|t| t.encrypted_files) {
             (callout(StatusColor::Bad, html! {
-                p { strong { (source_name(v, t.name.as_ref())) " " (say!(v, "has files that look encrypted by ransomware in this backup.")) } }
-                p { a href=(v.to(crate::alarm::address(&t.source))) { (say!(v, "Find their good versions")) } }
+                p { strong { (source_name(v, t.name.as_ref())) " " (say!(v, "has files in this checkpoint that appear to be encrypted by ransomware.")) } }
+                p { a href=(v.to(crate::alarm::address(&t.source))) { (say!(v, "Find their intact versions")) } }
             }))
         }
-        @for r in &c.refused { (source(r, StatusColor::Warn, say!(v, "was left out. Earlier backups are untouched."))) }
-        @for r in &c.waiting { (source(r, StatusColor::Plain, say!(v, "follows in a backup of its own."))) }
+        @for r in &c.refused { (source(r, StatusColor::Warn, say!(v, "was skipped. Earlier checkpoints are not affected."))) }
+        @for r in &c.waiting { (source(r, StatusColor::Plain, say!(v, "will be backed up separately."))) }
         @for t in c.sources.iter().filter(|t| t.rest_files > 0) {
             (crate::widgets::work::only_part(v, &t.name.clone().unwrap_or_else(|| removed_source(v)), t.rest_files))
         }
@@ -137,7 +137,7 @@ fn left_out(v: &Visit, b: &BackupDetails) -> Markup {
 fn stored(v: &Visit, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
     let checkpoint = &b.checkpoint.id;
     html! {
-        h2 { (say!(v, "What it holds")) }
+        h2 { (say!(v, "Contents")) }
         table {
             thead { tr {
                 th scope="col" { (say!(v, "Source")) }
@@ -169,9 +169,9 @@ fn stored(v: &Visit, b: &BackupDetails, tasks: &[&TaskView]) -> Markup {
 }
 
 fn log(v: &Visit, lines: &[(u64, RunLogEvent)]) -> Markup {
-    let device_name = |known: &Option<String>| known.clone().unwrap_or_else(|| say!(v, "A former device"));
+    let device_name = |known: &Option<String>| known.clone().unwrap_or_else(|| say!(v, "A former node"));
     let text = |happening: &RunLogEvent| match happening {
-        RunLogEvent::Begun { device } => named(say!(v, "@ began the backup."), &[&device_name(device)]),
+        RunLogEvent::Begun { device } => named(say!(v, "@ started the backup."), &[&device_name(device)]),
         RunLogEvent::Read { source, devices, files, new_bytes } => html! {
             (source_name(v, source.as_ref())) (on_devices(v, devices))
             (say!(v, " was read: {n}, {new} of new data.", n = v.many(*files, "file", "files"), new = bytes(*new_bytes)))
@@ -181,9 +181,9 @@ fn log(v: &Visit, lines: &[(u64, RunLogEvent)]) -> Markup {
             html! { (named(say!(v, "@ could not read @. "), &[&device_name(device), &source])) (english_sentence(v, why)) }
         }
         RunLogEvent::Stored { target, bytes: len } => named(say!(v, "@ has received {n}.", n = bytes(*len)), &[target]),
-        RunLogEvent::Ended { is_complete: true } => html! { (say!(v, "The backup ended.")) },
-        RunLogEvent::Ended { is_complete: false } => html! { (say!(v, "The backup was given up.")) },
-        RunLogEvent::Forgotten => html! { (say!(v, "It was marked to be deleted.")) },
+        RunLogEvent::Ended { is_complete: true } => html! { (say!(v, "The backup finished.")) },
+        RunLogEvent::Ended { is_complete: false } => html! { (say!(v, "The backup was cancelled.")) },
+        RunLogEvent::Forgotten => html! { (say!(v, "The checkpoint was marked for deletion.")) },
     };
     html! {
         h2 { (say!(v, "Log")) }

@@ -21,7 +21,7 @@ pub async fn change(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
         "untag" => KeepingChange::Untag(crate::widgets::retry::untrimmed(&fields, "label")),
         "forget" => KeepingChange::Forget,
         "undelete" => KeepingChange::Undelete,
-        _ => return Err(Problem::value("/do", "choose one of those that the page offers")),
+        _ => return Err(Problem::value("/do", "choose one of the options on the page")),
     };
     let to = format!("activity/{id}#keeping");
     match decide(&api, &id, fate).await {
@@ -33,9 +33,9 @@ pub async fn change(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
 }
 
 fn bad_label(v: &Visit, backup: &str) -> Page {
-    let title = say!(v, "This cannot be a label");
-    let rule = say!(v, "Give a few words without a comma.");
-    let body = html! { (parts::back(v, backup, say!(v, "The backup"))) (parts::heading(&title, rule)) };
+    let title = say!(v, "This label is not valid");
+    let rule = say!(v, "Enter a few words without commas.");
+    let body = html! { (parts::back(v, backup, say!(v, "The checkpoint"))) (parts::heading(&title, rule)) };
     Page::new(MenuEntry::Activity, title, body)
 }
 
@@ -46,18 +46,18 @@ pub fn section(v: &Visit, id: &str, k: &KeepingView) -> Markup {
         |what, label: &dyn Render, tag| parts::post(v, &page, label.render(), true, &[("do", what), ("label", tag)]);
     html! {
         section #keeping {
-            h2 { (say!(v, "Keep or delete it")) }
+            h2 { (say!(v, "Keep or delete this checkpoint")) }
             div #fate .card.last data-live {
                 @if k.is_forgotten {
-                    p { (state(StatusColor::Warn, say!(v, "It goes for good {grace} after it was deleted."))) }
-                    (button("undelete", &say!(v, "Take it back"), ""))
+                    p { (state(StatusColor::Warn, say!(v, "It will be removed permanently {grace} after it was deleted."))) }
+                    (button("undelete", &say!(v, "Undelete"), ""))
                 } @else if k.is_pinned {
-                    p { (state(StatusColor::Good, say!(v, "It is kept, whatever the rules say."))) }
-                    (button("unpin", &say!(v, "Leave it to the rules"), ""))
+                    p { (state(StatusColor::Good, say!(v, "It is kept regardless of the retention policy."))) }
+                    (button("unpin", &say!(v, "Use the retention policy"), ""))
                 } @else {
-                    p { (say!(v, "The rules for old backups decide how long it stays.")) }
+                    p { (say!(v, "The retention policy decides how long it is kept.")) }
                     div.row {
-                        (button("pin", &say!(v, "Keep it for good"), ""))
+                        (button("pin", &say!(v, "Keep it forever"), ""))
                         @if !k.is_newest { (button("forget", &say!(v, "Delete it"), "")) }
                     }
                 }
@@ -69,7 +69,7 @@ pub fn section(v: &Visit, id: &str, k: &KeepingView) -> Markup {
                 } } }
                 form.stack method="post" action=(v.to(&page)) {
                     input type="hidden" name="do" value="tag";
-                    (Field::new("label", say!(v, "A label for it")).hint(say!(v, "A few words without a comma, such as “before the move”.")).input("text", ""))
+                    (Field::new("label", say!(v, "New label")).hint(say!(v, "A few words without a comma, such as “before the move”.")).input("text", ""))
                     div { button.quiet { (say!(v, "Add the label")) } }
                 }
             }

@@ -15,7 +15,7 @@ use crate::widgets::parts::{self, ByteProgress, Icon, icon, moment_warnings, nam
 
 pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
     if found.reading.is_some() {
-        let label = html! { (say!(v, "Each changed file is looked at. This page updates by itself.")) };
+        let label = html! { (say!(v, "Checking each changed file. This page updates automatically.")) };
         let progress = ByteProgress { done: 0, total: None, bytes_per_second: 0, seconds_left: None };
         return parts::running(v, "reading", label, &progress, html! {});
     }
@@ -26,24 +26,26 @@ pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
         (moment_warnings(v, &[], &found.doubts))
         @if found.ruined_count > 0 {
             div.card {
-                p { strong { (say!(v, "First stop whatever did this, or it will ruin them again.")) } }
+                p { strong { (say!(v, "First stop the program that did this, or it will damage the files again.")) } }
                 @if found.in_place && v.is_owner() {
-                    p { (say!(v, "Each of these files gets its newest good version, under its old name. All other files stay as they are. The ruined ones are put aside, and not deleted.")) }
-                    (undo(say!(v, "Undo it")))
-                    details { summary.hush { (say!(v, "Or take a copy of the good versions")) } div.stack { (copies(v, s, found, true)) } }
+                    p { (say!(v, "Each of these files is restored to its newest good version, under its original \
+                         name. Other files are not changed. The damaged files are moved aside, not deleted.")) }
+                    (undo(say!(v, "Undo the damage")))
+                    details { summary.hush { (say!(v, "Or get a copy of the good versions")) } div.stack { (copies(v, s, found, true)) } }
                 } @else {
-                    p { (say!(v, "You get the newest good version of each of these files, and no other file. Copy them to their places, take the ruined ones out, and come back here after the next backup.")) }
+                    p { (say!(v, "You get only the newest good version of each of these files. Copy them to their \
+                         original locations, remove the damaged files, and return to this page after the next backup.")) }
                     @if s.is_elsewhere && v.is_owner() { @if let Some(device) = &s.put_back_on {
-                        p { (named(say!(v, "In the console of @, this page does it with one button."), &[device])) }
+                        p { (named(say!(v, "In the console of @, you can do this with one click on this page."), &[device])) }
                     } }
                     (copies(v, s, found, false))
                 }
-                @if found.more { p { (say!(v, "These are only the first files. Once they are back, this page finds the next ones.")) } }
+                @if found.more { p { (say!(v, "These are only the first files. After they are restored, this page lists the next ones.")) } }
             }
         } @else if can_end && v.is_owner() {
             div.card {
-                p { (say!(v, "If the good files are back in their places, nothing else is left to do.")) }
-                (undo(say!(v, "End the alarm")))
+                p { (say!(v, "If the good files are back in their original locations, there is nothing else to restore.")) }
+                (undo(say!(v, "Clear the alarm")))
             }
         }
     }
@@ -51,17 +53,17 @@ pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
 
 /// A ZIP file, or a new folder on this device.
 fn copies(v: &Visit, s: &AlarmedSource, found: &RuinView, quiet: bool) -> Markup {
-    let hint = say!(v, "It is made on the device of this console, and must not exist yet.");
+    let hint = say!(v, "The folder is created on the node that runs this console, and must not already exist.");
     html! {
         div.row {
-            a.button.quiet[quiet] href=(v.to(address(&s.id) + "/archive")) { (say!(v, "Download them as a ZIP")) }
+            a.button.quiet[quiet] href=(v.to(address(&s.id) + "/archive")) { (say!(v, "Download as ZIP")) }
             span.hush { (bytes(found.bytes)) }
         }
         @if v.is_owner() {
             form.stack method="post" action=(v.to(addresses::new_job(&s.id))) {
                 input type="hidden" name="action" value="undo";
                 (Field::new("to", say!(v, "New folder")).hint(hint).input("text", &found.new_folder))
-                div { button.quiet { (say!(v, "Put them into this folder")) } }
+                div { button.quiet { (say!(v, "Save to this folder")) } }
             }
         }
     }
@@ -75,37 +77,37 @@ fn inside<'a>(s: &AlarmedSource, path: &'a str) -> &'a str {
 pub fn lists(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
     html! {
         @if !found.items.is_empty() {
-            h2 { (say!(v, "The ruined files")) }
+            h2 { (say!(v, "Encrypted or damaged files")) }
             table.ruined {
                 thead { tr { th scope="col" { (say!(v, "Before")) } th scope="col" { (say!(v, "Now")) } } }
                 tbody { @for file in &found.items { (row(v, s, file)) } }
             }
         }
         @if !found.unjudged.is_empty() {
-            h2 { (say!(v, "{files} could not be judged", files = v.many(found.unjudged_count, "file", "files"))) }
+            h2 { (say!(v, "{files} could not be checked for damage", files = v.many(found.unjudged_count, "file", "files"))) }
             div.card {
-                p { (say!(v, "These files may be damaged. An undo leaves them as they are, so try to open them.")) }
+                p { (say!(v, "These files may be damaged. Undo does not change them, so check whether they open.")) }
                 @if found.keeps_alarm && s.is_open {
-                    p { (say!(v, "The alarm stays open and keeps their earlier versions until you end it.")) }
+                    p { (say!(v, "Until you clear the alarm, it stays active and their earlier versions are kept.")) }
                 }
                 ul.paths { @for path in &found.unjudged { li { (name(inside(s, path))) } } }
             }
         }
         @if found.gone_count > 0 {
-            p.card { (say!(v, "Deleted since the last good backup: {files}. An undo does not bring such files back.", files = v.many(found.gone_count, "file", "files"))) }
+            p.card { (say!(v, "Deleted since the last good checkpoint: {files}. Undo does not restore deleted files.", files = v.many(found.gone_count, "file", "files"))) }
         }
-        @if let Some(next) = &found.next { p { a href=(v.to(format!("{}?after={next}#ruined", address(&s.id)))) { (say!(v, "Further files ›")) } } }
+        @if let Some(next) = &found.next { p { a href=(v.to(format!("{}?after={next}#ruined", address(&s.id)))) { (say!(v, "More files ›")) } } }
     }
 }
 
 fn row(v: &Visit, s: &AlarmedSource, file: &RuinedFileView) -> Markup {
     let is_picture = PictureFormat::of_name(&file.path).is_some();
     let harm = match (file.harm, &file.remains) {
-        (FileHarm::OtherName, None) => say!(v, "Gone, or under an unknown name"),
-        (_, None) => say!(v, "Ruined, then deleted"),
+        (FileHarm::OtherName, None) => say!(v, "Missing, or renamed to an unknown name"),
+        (_, None) => say!(v, "Damaged, then deleted"),
         (FileHarm::Emptied, _) => say!(v, "Empty"),
         (FileHarm::Overwritten, _) => say!(v, "Unreadable"),
-        (FileHarm::LongerName | FileHarm::OtherName, _) => say!(v, "Unreadable, and renamed"),
+        (FileHarm::LongerName | FileHarm::OtherName, _) => say!(v, "Unreadable and renamed"),
     };
     html! {
         tr {

@@ -10,39 +10,40 @@ use crate::widgets::parts::{self, StatusColor, named};
 /// The first line of an undo that has run to its end, and the sentence under it.
 pub fn verdict(v: &Visit, job: &JobView, to: Option<&str>) -> (StatusColor, Markup, String) {
     let undone = job.undone.clone().unwrap_or_default();
-    let files = v.many(undone.restored, "good file is", "good files are");
-    let ended = if undone.alarm_ended { say!(v, " The alarm has ended.") } else { String::new() };
+    let files = v.many(undone.restored, "good file was", "good files were");
+    let ended = if undone.alarm_ended { say!(v, " The alarm was cleared.") } else { String::new() };
     match to {
         _ if job.state == JobState::Incomplete => (
             StatusColor::Bad,
-            html! { (say!(v, "Some files may still be ruined")) },
-            say!(v, "{files} back. Look again to find the others."),
+            html! { (say!(v, "Some files may still be encrypted or damaged")) },
+            say!(v, "{files} restored. Scan again to find the rest."),
         ),
-        _ if undone.restored == 0 => {
-            (StatusColor::Good, html! { (say!(v, "Nothing was left to undo")) }, say!(v, "No file was changed.{ended}"))
-        }
+        _ if undone.restored == 0 => (
+            StatusColor::Good,
+            html! { (say!(v, "Nothing was left to undo")) },
+            say!(v, "No files were changed.{ended}"),
+        ),
         Some(to) => (
             StatusColor::Good,
-            named(say!(v, "{files} in @"), &[to]),
+            named(say!(v, "{files} saved to @"), &[to]),
             say!(
                 v,
-                "Copy them to their places, take the ruined ones out, and make a backup. Then look again, and end the alarm."
+                "Copy them to their original locations, remove the damaged files, and run a backup. Then scan again \
+                 and clear the alarm."
             ),
         ),
-        None => (
-            StatusColor::Good,
-            html! { (say!(v, "{files} back")) },
-            say!(v, "All other files are as they were.{ended}"),
-        ),
+        None => {
+            (StatusColor::Good, html! { (say!(v, "{files} restored")) }, say!(v, "No other files were changed.{ended}"))
+        }
     }
 }
 
 /// Where the corrupted files are, and how many stay.
 pub fn notes(v: &Visit, undone: &UndoneView) -> Markup {
     html! {
-        @for folder in &undone.kept_in { p { (named(say!(v, "The ruined files are kept in @"), &[folder])) } }
+        @for folder in &undone.kept_in { p { (named(say!(v, "The damaged files are kept in @"), &[folder])) } }
         @if undone.unjudged > 0 {
-            p { (say!(v, "{files} could not be judged, and may be ruined too.", files = v.many(undone.unjudged, "file", "files"))) }
+            p { (say!(v, "{files} could not be checked, and may also be encrypted or damaged.", files = v.many(undone.unjudged, "file", "files"))) }
         }
     }
 }
@@ -56,7 +57,7 @@ pub fn next(v: &Visit, job: &JobView, to: Option<&str>) -> Markup {
             @if job.state == JobState::Done && to.is_none() && undone.restored > 0 {
                 (parts::post(v, "backups", say!(v, "Back up now"), false, &[("source", &job.source)]))
             }
-            a.button.quiet href=(v.to(address(&job.source))) { (say!(v, "Look again")) }
+            a.button.quiet href=(v.to(address(&job.source))) { (say!(v, "Scan again")) }
         }
     }
 }

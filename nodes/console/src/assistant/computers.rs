@@ -28,15 +28,15 @@ pub struct JoinProgress {
 /// `replaces` is the lost computer that is chosen at first.
 pub fn invite(v: &Visit, c: &Computer, replaces: &str, retry: &FormRetry) -> Page {
     let title = say!(v, "Add a computer");
-    let mut whom = vec![(String::new(), say!(v, "None: it is a further one"))];
+    let mut whom = vec![(String::new(), say!(v, "None: this is an additional computer"))];
     whom.extend(c.lost.iter().map(|lost| (lost.clone(), lost.clone())));
     let body = html! {
         (start(v))
-        (heading(&title, say!(v, "Install Zoneward on it first. Both computers must be on, and in the same network.")))
+        (heading(&title, say!(v, "Install Zoneward on the new computer first. Both computers must be on and connected to the same network.")))
         (retry.notice(v, &["secret"]))
         form.card method="post" action=(v.to("invite")) autocomplete="off" {
-            (Field::new("name", say!(v, "A name for it")).hint(html! { (say!(v, "For example ")) (name("laptop")) }).input("text", &retry.value("name", "")))
-            @if !c.lost.is_empty() { (Field::new("replaces", say!(v, "The lost computer whose place it takes")).select(&whom, &retry.value("replaces", replaces))) }
+            (Field::new("name", say!(v, "Name of the new computer")).hint(html! { (say!(v, "For example ")) (name("laptop")) }).input("text", &retry.value("name", "")))
+            @if !c.lost.is_empty() { (Field::new("replaces", say!(v, "Lost computer that it replaces")).select(&whom, &retry.value("replaces", replaces))) }
             (secret(v, c, retry))
             div { button { (say!(v, "Show the invitation")) } }
         }
@@ -53,13 +53,13 @@ pub fn invitation(v: &Visit, i: &ComputerInvitation, warned: &[Text]) -> Page {
     let waiting = |first: String, second: String| hero(StatusColor::Plain, Icon::Device, first, second, html! {});
     let (top, rest) = match (&i.end, &i.visitor) {
         (Some(Ok(device)), _) => {
-            let second = say!(v, "Go on there: it shows the next step.");
+            let second = say!(v, "Continue on that computer. It shows the next step.");
             let first = named(say!(v, "@ has joined"), &[device]);
             (hero(StatusColor::Good, Icon::Tick, first, second, button(v, "", say!(v, "Done"))), warnings(v, warned))
         }
         (Some(Err(why)), _) => {
             let first = say!(v, "No computer has joined");
-            let second = say!(v, "The invitation no longer works.");
+            let second = say!(v, "The invitation is no longer valid.");
             (
                 hero(StatusColor::Warn, Icon::Triangle, first, second, button(v, "invite", say!(v, "Try again"))),
                 failure(v, why),
@@ -68,22 +68,24 @@ pub fn invitation(v: &Visit, i: &ComputerInvitation, warned: &[Text]) -> Page {
         (None, Some((id, shown))) => (
             waiting(
                 say!(v, "Does the new computer show these words?"),
-                say!(v, "If it shows others or none, a stranger is trying to get in."),
+                say!(v, "If it shows different words or none, someone else is trying to join."),
             ),
-            html! { div.card { (words(shown)) div.row { (answer(say!(v, "Yes, let it in"), false, id)) (answer(say!(v, "No"), true, "")) } } },
+            html! { div.card { (words(shown)) div.row { (answer(say!(v, "Yes, let it join"), false, id)) (answer(say!(v, "No"), true, "")) } } },
         ),
         (None, None) => (
             waiting(
-                say!(v, "Bring this invitation to the new computer"),
-                say!(v, "It lasts an hour. Leave this page open."),
+                say!(v, "Copy this invitation to the new computer"),
+                say!(v, "It is valid for one hour. Keep this page open."),
             ),
             html! {
                 div.card { ol.steps {
                     li {
-                        p { (say!(v, "Send it to yourself by mail or chat, or carry it on a stick. It lets nobody in until you agree here.")) }
+                        p { (say!(v, "Send it to yourself by email or chat, or copy it to a USB drive. No computer \
+                             can join until you approve it here.")) }
                         (command(v, Text::plain(&i.code)))
                     }
-                    li { (say!(v, "Open Zoneward there, choose “Another one has Zoneward already”, and paste it.")) }
+                    li { (say!(v, "On the new computer, open Zoneward, choose “Another computer already has \
+                         Zoneward”, and paste the invitation.")) }
                 } }
                 (answer(say!(v, "Cancel"), true, ""))
             },
@@ -96,15 +98,15 @@ pub fn join(v: &Visit, retry: &FormRetry) -> Page {
     let title = say!(v, "Add this computer");
     let second = say!(
         v,
-        "On the other computer, open “Zoneward Assistant” from the menu of programs, and choose “Add a computer”."
+        "On the other computer, open “Zoneward Assistant” from the applications menu and choose “Add a computer”."
     );
     let body = html! {
         (start(v))
         (heading(&title, second))
         (retry.notice(v, &["code"]))
         form.card method="post" action=(v.to("join")) autocomplete="off" {
-            (Field::new("code", say!(v, "The invitation that it shows")).fault(retry.fault(v, "code", say!(v, "Paste the whole invitation."))).lines(""))
-            div { button { (say!(v, "Go on")) } }
+            (Field::new("code", say!(v, "Invitation from the other computer")).fault(retry.fault(v, "code", say!(v, "Paste the complete invitation."))).lines(""))
+            div { button { (say!(v, "Continue")) } }
         }
     };
     retry.finish(page(title, body))
@@ -113,7 +115,7 @@ pub fn join(v: &Visit, retry: &FormRetry) -> Page {
 pub fn joining(v: &Visit, j: &JoinProgress, warned: &[Text]) -> Page {
     let (top, rest) = match (&j.end, &j.words) {
         (Some(Ok(is_heir)), _) => {
-            let second = say!(v, "Its backups go to the same place as those of the others.");
+            let second = say!(v, "It uses the same backup targets as your other computers.");
             let on = if *is_heir { super::missing(v).2 } else { button(v, "folders", say!(v, "Choose folders")) };
             (hero(StatusColor::Good, Icon::Tick, say!(v, "This computer has joined"), second, on), warnings(v, warned))
         }
@@ -126,15 +128,18 @@ pub fn joining(v: &Visit, j: &JoinProgress, warned: &[Text]) -> Page {
             )
         }
         (None, Some(shown)) => {
-            let second = say!(v, "It asks whether this one shows these words.");
+            let second = say!(v, "Confirm there that this computer shows the same words.");
             (
                 hero(StatusColor::Plain, Icon::Device, say!(v, "Now go to the other computer"), second, html! {}),
                 html! { div.card { (words(shown)) } },
             )
         }
         (None, None) => {
-            let second = say!(v, "It must be on, and in the same network.");
-            (hero(StatusColor::Plain, Icon::Clock, say!(v, "Calling the other computer"), second, html! {}), html! {})
+            let second = say!(v, "It must be on and connected to the same network.");
+            (
+                hero(StatusColor::Plain, Icon::Clock, say!(v, "Connecting to the other computer"), second, html! {}),
+                html! {},
+            )
         }
     };
     live(say!(v, "Add this computer"), html! { (top) div #rest .stack data-live { (rest) } })

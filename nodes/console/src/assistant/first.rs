@@ -12,28 +12,28 @@ use crate::widgets::form::Field;
 use crate::widgets::parts::{Icon, StatusColor, back, callout, heading, hero, name, named, state};
 
 pub fn disk(v: &Visit, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
-    let title = say!(v, "Which disk takes the backups?");
+    let title = say!(v, "Choose a disk for your backups");
     let pick = |disk: &AttachedDisk| {
         let point = disk.point().map(|point| encoded(point.as_os_str().as_encoded_bytes())).unwrap_or_default();
         button(v, &format!("new?disk={point}"), named(say!(v, "Use @"), &[&disk.name]))
     };
     let body = html! {
         (start(v))
-        (heading(&title, say!(v, "They go into a folder of their own. Files that are on the disk stay.")))
+        (heading(&title, say!(v, "Backups are stored in their own folder. Existing files on the disk are not changed.")))
         (disks::list(v, all, pick))
-        p { a href=(v.to("new")) { (say!(v, "I will choose a NAS or online storage afterwards")) } }
+        p { a href=(v.to("new")) { (say!(v, "I will choose a NAS or online storage later")) } }
     };
     live(title, body)
 }
 
 fn new_passphrase(v: &Visit, label: String, retry: &FormRetry) -> Markup {
     let least = LENGTH.start();
-    let weak = say!(v, "This is too short, or too easy to guess.");
+    let weak = say!(v, "This passphrase is too short or too easy to guess.");
     html! {
         (Field::new("passphrase", label)
-            .hint(say!(v, "At least {least} characters. Five random words are good."))
+            .hint(say!(v, "Use at least {least} characters. Five random words are a good choice."))
             .fault(retry.plain_fault("passphrase", weak)).new_password())
-        (Field::new("again", say!(v, "Once more")).fault(retry.plain_fault("again", say!(v, "The two differ."))).new_password())
+        (Field::new("again", say!(v, "Enter it again")).fault(retry.plain_fault("again", say!(v, "The passphrases do not match."))).new_password())
     }
 }
 
@@ -41,20 +41,21 @@ pub fn passphrase(v: &Visit, disk: Option<&AttachedDisk>, retry: &FormRetry) -> 
     let title = say!(v, "Choose a passphrase");
     let second = say!(v, "You need it to add a computer. Backups run without it.");
     let body = html! {
-        (back(v, "disk", say!(v, "Another disk")))
+        (back(v, "disk", say!(v, "Choose another disk")))
         (heading(&title, second))
         (retry.notice(v, &["passphrase", "again"]))
         form.card method="post" action=(v.to("new")) {
             @if let Some((disk, point)) = disk.and_then(|disk| Some((disk, disk.point()?))) {
                 input type="hidden" name="disk" value=(point.to_string_lossy());
-                p { (named(say!(v, "The backups go to @."), &[&disk.name])) " " span.hush { (name(shown(point))) } }
+                p { (named(say!(v, "Backups will be stored on @."), &[&disk.name])) " " span.hush { (name(shown(point))) } }
             }
             (new_passphrase(v, say!(v, "Passphrase"), retry))
             label.tick {
                 input type="checkbox" name="thin" checked[retry.is_ticked("thin", "again", true)];
-                (say!(v, "Save room: of older backups, keep one a day for a week, one a week for five weeks, and one a month for a year."))
+                (say!(v, "Save space: of older checkpoints, keep one a day for a week, one a week for five weeks, \
+                     and one a month for a year."))
             }
-            div { button { (say!(v, "Go on")) } }
+            div { button { (say!(v, "Continue")) } }
         }
     };
     retry.finish(page(title, body))
@@ -64,19 +65,19 @@ pub fn change(v: &Visit, c: &Computer, retry: &FormRetry) -> Page {
     let title = say!(v, "Choose a new passphrase");
     let body = html! {
         (start(v))
-        (heading(&title, say!(v, "The backups and the 24 words stay as they are.")))
+        (heading(&title, say!(v, "Your backups and the 24 recovery words do not change.")))
         (retry.notice(v, &["secret", "passphrase", "again"]))
         form.card method="post" action=(v.to("passphrase")) autocomplete="off" {
             (secret(v, c, retry))
             (new_passphrase(v, say!(v, "New passphrase"), retry))
-            div { button { (say!(v, "Go on")) } }
+            div { button { (say!(v, "Continue")) } }
         }
     };
     retry.finish(page(title, body))
 }
 
 pub fn changed(v: &Visit, warned: &[Text]) -> Page {
-    let title = say!(v, "The new passphrase is set");
+    let title = say!(v, "Your passphrase was changed");
     let second = say!(v, "You need it to add a computer.");
     let top = hero(StatusColor::Good, Icon::Tick, &title, second, button(v, "", say!(v, "Done")));
     page(title, html! { (top) (warnings(v, warned)) })
@@ -84,7 +85,7 @@ pub fn changed(v: &Visit, warned: &[Text]) -> Page {
 
 pub fn folders(v: &Visit, c: &Computer, warned: &[Text], retry: &FormRetry) -> Page {
     let title = say!(v, "What should be backed up?");
-    let second = say!(v, "The first backup begins at once, and then there is one each night.");
+    let second = say!(v, "The first backup starts immediately. After that, one runs every night.");
     let body = html! {
         (start(v))
         (heading(&title, second))
@@ -95,16 +96,16 @@ pub fn folders(v: &Visit, c: &Computer, warned: &[Text], retry: &FormRetry) -> P
         }
         (retry.notice(v, &["other"]))
         form.card method="post" action=(v.to("folders")) {
-            @for folder in &c.folders { p { (state(StatusColor::Plain, named(say!(v, "@ is chosen already"), &[folder]))) } }
+            @for folder in &c.folders { p { (state(StatusColor::Plain, named(say!(v, "@ is already selected"), &[folder]))) } }
             @for folder in &c.suggestions { label.tick {
                 input type="checkbox" name="folder" value=(folder) checked[retry.has_value("folder", folder, "other", c.folders.is_empty())];
                 span { (named(say!(v, "All files of @"), &[folder.rsplit('/').next().unwrap_or_default()])) " " span.hush { (name(folder)) } }
             } }
             (Field::new("other", say!(v, "Another folder"))
                 .hint(html! { (say!(v, "For example ")) (name("/srv/photos")) })
-                .fault(retry.plain_fault("other", say!(v, "Tick a folder, or give one that exists and begins with /.")))
+                .fault(retry.plain_fault("other", say!(v, "Select a folder, or enter the path of an existing folder, starting with /.")))
                 .input("text", &retry.value("other", "")))
-            div { button { (say!(v, "Back them up")) } }
+            div { button { (say!(v, "Start the backup")) } }
         }
     };
     retry.finish(page(title, body))

@@ -8,7 +8,11 @@ use crate::widgets::form::Field;
 use crate::widgets::parts::heading;
 
 fn what(v: &Visit) -> String {
-    say!(v, "If all computers are lost, only its 24 words open the backups. Nobody can replace them.")
+    say!(
+        v,
+        "If you lose all your computers, only the kit's 24 recovery words can unlock the backups. No one can \
+         recover lost words for you."
+    )
 }
 
 /// `asked` has the numbers of the words that prove it. `next` is the page afterwards.
@@ -21,17 +25,19 @@ pub fn print(v: &Visit, asked: &[usize], next: &str, warned: &[Text], retry: &Fo
         (retry.notice(v, &Vec::from_iter(names.iter().map(String::as_str))))
         div.card { ol.steps {
             li {
-                p { (say!(v, "Open the kit, and print all its sheets with Ctrl+P. Without a printer, copy the 24 words by hand.")) }
+                p { (say!(v, "Open the kit and print all its pages with Ctrl+P. If you have no printer, write down \
+                     the 24 recovery words.")) }
                 p { a.button.quiet href=(v.to("sheets")) target="_blank" { (say!(v, "Open the kit")) } }
             }
             li { form.stack method="post" action=(v.to("kit")) autocomplete="off" {
-                p { (say!(v, "Close it, and type these words from the paper. The kit is then deleted from this computer.")) }
+                p { (say!(v, "Close the kit and enter these words from your paper copy. The kit is then deleted from \
+                     this computer.")) }
                 div.fields { @for (n, field) in asked.iter().zip(&names) {
-                    (Field::new(field, say!(v, "Word {n}")).fault(retry.plain_fault(field, say!(v, "The kit has another word."))).input("text", ""))
+                    (Field::new(field, say!(v, "Word {n}")).fault(retry.plain_fault(field, say!(v, "This word does not match the kit."))).input("text", ""))
                 } }
-                div { button { (say!(v, "I have it on paper")) } }
+                div { button { (say!(v, "I have a paper copy")) } }
             } }
-            li { (say!(v, "Keep the paper in another building, where nobody else reads it.")) }
+            li { (say!(v, "Keep the paper copy in another building, where no one else can read it.")) }
         } }
         p { a href=(v.to(next)) { (say!(v, "Remind me later")) } }
     };
@@ -45,14 +51,16 @@ pub fn renew(v: &Visit, retry: &FormRetry) -> Page {
         (heading(&title, what(v)))
         (retry.notice(v, &["secret"]))
         form.card method="post" action=(v.to("words")) autocomplete="off" {
-            (Field::new("secret", say!(v, "The 24 words"))
-                .hint(say!(v, "If they are right, you get the kit again, with today's places of the backups. If the paper is lost, give your passphrase and tick the box."))
-                .fault(retry.fault(v, "secret", say!(v, "This does not open the backups."))).lines(""))
+            (Field::new("secret", say!(v, "The 24 recovery words"))
+                .hint(say!(v, "If the words are correct, you get an updated kit that lists your current targets. If \
+                     you lost the paper copy, enter your passphrase instead and select the checkbox."))
+                .fault(retry.fault(v, "secret", say!(v, "This does not unlock the backups."))).lines(""))
             label.tick {
                 input type="checkbox" name="anew";
-                (say!(v, "Make new words. The old ones stop working, but not on a target that keeps earlier versions: change the login there too."))
+                (say!(v, "Create new recovery words. The old words stop working, except on targets that keep earlier \
+                     versions: change the credentials of those targets too."))
             }
-            div { button { (say!(v, "Go on")) } }
+            div { button { (say!(v, "Continue")) } }
         }
     };
     retry.finish(page(title, body))

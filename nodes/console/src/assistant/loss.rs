@@ -42,11 +42,11 @@ pub fn place(v: &Visit, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
     let title = say!(v, "Where are the backups?");
     let pick = |disk: &AttachedDisk| {
         let point = disk.point().map(|point| encoded(point.as_os_str().as_encoded_bytes())).unwrap_or_default();
-        button(v, &format!("open?place={point}"), named(say!(v, "Look on @"), &[&disk.name]))
+        button(v, &format!("open?place={point}"), named(say!(v, "Search @"), &[&disk.name]))
     };
     let body = html! {
         (start(v))
-        (heading(&title, say!(v, "Have the printed recovery kit at hand. Its second sheet lists the places.")))
+        (heading(&title, say!(v, "Have your printed recovery kit ready. Its second page lists your targets.")))
         (disks::list(v, all, pick))
         p { a href=(v.to("open")) { (say!(v, "They are in another folder, on a NAS or in online storage")) } }
     };
@@ -55,44 +55,51 @@ pub fn place(v: &Visit, all: &Result<Vec<AttachedDisk>, Text>) -> Page {
 
 /// `place` is a folder, a login code, or empty.
 pub fn open(v: &Visit, place: &str, retry: &FormRetry) -> Page {
-    let title = say!(v, "Type the 24 words");
+    let title = say!(v, "Enter the 24 recovery words");
     let body = html! {
-        (back(v, "loss", say!(v, "Another place")))
-        (heading(&title, say!(v, "They are on the first sheet of the recovery kit. Nothing is changed yet.")))
+        (back(v, "loss", say!(v, "Choose a different location")))
+        (heading(&title, say!(v, "They are on the first page of the recovery kit. This step changes nothing.")))
         (retry.notice(v, &["secret", "place"]))
         form.card method="post" action=(v.to("open")) autocomplete="off" {
             (Field::new("place", say!(v, "Folder or login code"))
-                .hint(say!(v, "The last sheet has a login code for each NAS or online storage."))
-                .fault(retry.fault(v, "place", say!(v, "This is no folder and no whole login code."))).lines(place))
-            (Field::new("secret", say!(v, "The 24 words")).fault(retry.fault(v, "secret", say!(v, "This does not open the backups."))).lines(&retry.value("secret", "")))
-            div { button { (say!(v, "Look for my backups")) } }
+                .hint(say!(v, "The last page of the kit has a login code for each NAS or online storage."))
+                .fault(retry.fault(v, "place", say!(v, "This is not a folder or a complete login code."))).lines(place))
+            (Field::new("secret", say!(v, "The 24 recovery words")).fault(retry.fault(v, "secret", say!(v, "This does not unlock the backups."))).lines(&retry.value("secret", "")))
+            div { button { (say!(v, "Find my backups")) } }
         }
     };
     retry.finish(page(title, body))
 }
 
 pub fn found(v: &Visit, found: &FoundZone, warned: &[Text]) -> Page {
-    let title = say!(v, "Your backups are here");
+    let title = say!(v, "Found your backups");
     let second = match found.newest_ms {
         Some(at) => {
-            say!(v, "The newest is from {at}. If you remember a newer one, try another place.", at = v.when(&at))
+            say!(
+                v,
+                "The newest checkpoint is from {at}. If you expect a newer one, try another location.",
+                at = v.when(&at)
+            )
         }
-        None => say!(v, "None of them was completed."),
+        None => say!(v, "None of the backups was completed."),
     };
     let body = html! {
-        (back(v, "loss", say!(v, "Another place")))
+        (back(v, "loss", say!(v, "Choose a different location")))
         (heading(&title, second))
-        p { (say!(v, "The second sheet must have this fingerprint. If it differs, stop: ")) code { (name(&found.fingerprint)) } }
+        p { (say!(v, "Compare this fingerprint with the second page of the kit, and stop if they differ: ")) code { (name(&found.fingerprint)) } }
         (warnings(v, warned))
         @for suspect in &found.alarms { (callout(StatusColor::Warn, html! {
             (alarm::sentences(v, suspect))
             @if suspect.cause == AlarmCause::Ruined {
-                p { (say!(v, "Bring the files back first. Then you are offered the good versions of the ruined ones.")) }
+                p { (say!(v, "Restore the files first. You can then replace the encrypted or damaged ones with their \
+                     good versions.")) }
             } @else {
-                p { (say!(v, "The newest state comes back. Afterwards, the overview leads to the last good backup.")) }
+                p { (say!(v, "The newest state will be restored. Afterwards, you can open the last good checkpoint \
+                     from the Overview page.")) }
             }
         })) }
-        @if !found.away.is_empty() { p.hush { (named(say!(v, "There were backups on @ too. If that still exists, plug it in and go back: it may have newer ones."), &[&found.away.join(", ")])) } }
+        @if !found.away.is_empty() { p.hush { (named(say!(v, "Backups were also stored on @. If you still have it, plug it in and go back: it may have newer \
+             checkpoints."), &[&found.away.join(", ")])) } }
         @if found.newest_ms.is_some() { form.card method="post" action=(v.to("return")) {
             fieldset.stack {
                 legend { (say!(v, "Which computer does this one replace?")) }
@@ -101,8 +108,9 @@ pub fn found(v: &Visit, found: &FoundZone, warned: &[Text]) -> Page {
                     span { strong { (name(computer)) } " " span.hush { (name(folders.join(", "))) } }
                 } }
             }
-            p { (say!(v, "Its files go back to their old places, over any that have the same names. Do this only if none of the old computers still runs Zoneward.")) }
-            div { button { (say!(v, "Bring the files back")) } }
+            p { (say!(v, "Its files are restored to their original locations and overwrite files with the same \
+                 names. Continue only if none of the old computers still runs Zoneward.")) }
+            div { button { (say!(v, "Restore the files")) } }
         } }
     };
     page(title, body)
@@ -110,33 +118,35 @@ pub fn found(v: &Visit, found: &FoundZone, warned: &[Text]) -> Page {
 
 /// `None`: a recovery was interrupted, and nothing works on it now.
 pub fn returning(v: &Visit, r: Option<&ReturnProgress>, warned: &[Text]) -> Page {
-    let again = || parts::post(v, "return", say!(v, "Go on with it"), false, &[]);
+    let again = || parts::post(v, "return", say!(v, "Resume the recovery"), false, &[]);
     let end = r.map_or(Some(&Ok(false)), |r| r.end.as_ref());
     let top = match end {
         None => {
-            let second = say!(v, "The most important come first. Leave the computer on, and stay signed in.");
-            hero(StatusColor::Plain, Icon::Clock, say!(v, "Your files are coming back"), second, html! {})
+            let second =
+                say!(v, "The most important files are restored first. Leave the computer on and stay signed in.");
+            hero(StatusColor::Plain, Icon::Clock, say!(v, "Recovering your files"), second, html! {})
         }
         Some(Ok(true)) if r.is_some_and(|r| r.has_corruption) => hero(
             StatusColor::Warn,
             Icon::Triangle,
-            say!(v, "Your files are back, but some are ruined"),
-            say!(v, "The next step gives them their good versions."),
-            button(v, "rest", say!(v, "Go on")),
+            say!(v, "Your files were restored, but some are encrypted or damaged"),
+            say!(v, "The next step replaces them with their good versions."),
+            button(v, "rest", say!(v, "Continue")),
         ),
         Some(Ok(true)) => {
-            let second = say!(v, "Next comes all else that was lost.");
+            let second = say!(v, "Next, restore everything else that was lost.");
             hero(
                 StatusColor::Good,
                 Icon::Tick,
-                say!(v, "Your files are back"),
+                say!(v, "Your files were restored"),
                 second,
-                button(v, "rest", say!(v, "Go on")),
+                button(v, "rest", say!(v, "Continue")),
             )
         }
         Some(_) => {
-            let second = say!(v, "No backup runs until this has ended. Plug in all backup disks that are left.");
-            hero(StatusColor::Bad, Icon::Octagon, say!(v, "Not everything is back yet"), second, again())
+            let second =
+                say!(v, "Backups do not run until the recovery is finished. Plug in all remaining backup disks.");
+            hero(StatusColor::Bad, Icon::Octagon, say!(v, "Some items are not yet restored"), second, again())
         }
     };
     let mut files = r.and_then(|r| r.files.clone());
@@ -152,7 +162,7 @@ pub fn returning(v: &Visit, r: Option<&ReturnProgress>, warned: &[Text]) -> Page
             (warnings(v, warned))
             @if end.is_none() { @if let Some(files) = files { (running::card(v, files)) } }
             @if matches!(end, Some(Ok(false))) && (r.is_none() || files.is_some()) {
-                p.hush { (say!(v, "If nothing more can be found, this command gives up the rest:")) }
+                p.hush { (say!(v, "If the remaining data cannot be found, this command abandons it:")) }
                 (command(v, "zoneward recover --finish"))
             }
         }

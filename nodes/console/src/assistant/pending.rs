@@ -37,11 +37,12 @@ fn ruined(v: &Visit, c: &Computer, folder: &CorruptedFolder) -> Markup {
     let source = [("source", folder.source.as_str())];
     html! {
         section.card.stack {
-            h2 { span { (named(say!(v, "Undo the ruin in @?"), &[&folder.name])) } }
+            h2 { span { (named(say!(v, "Undo the damage in @?"), &[&folder.name])) } }
             @if let Some(found) = &folder.alarm { (alarm::sentences(v, found)) }
-            p { (say!(v, "The ruined files came back as they were stored. Each gets its newest good version, and all other files stay as they are.")) }
+            p { (say!(v, "The encrypted or damaged files were restored as they were backed up. Undo replaces each \
+                 with its newest good version. Other files are not changed.")) }
             div.row {
-                (parts::post(v, "rest/undo", say!(v, "Undo it"), false, &source))
+                (parts::post(v, "rest/undo", say!(v, "Undo the damage"), false, &source))
                 @if c.runs { a.button.quiet href=(v.to(format!("console?next={}", alarm::address(&folder.source)))) { (alarm::label(v, true)) } }
                 (parts::post(v, "rest/that-was-me", say!(v, "That was me"), true, &source))
             }
@@ -51,7 +52,7 @@ fn ruined(v: &Visit, c: &Computer, folder: &CorruptedFolder) -> Markup {
 
 fn undone(v: &Visit, list: &PendingItems) -> Markup {
     html! { @if let Some(undone) = &list.undone { div.card {
-        p { strong { (say!(v, "{files} back.", files = v.many(undone.restored, "good file is", "good files are"))) } }
+        p { strong { (say!(v, "{files} restored.", files = v.many(undone.restored, "good file was", "good files were"))) } }
         (alarm::undone::notes(v, undone))
     } } }
 }
@@ -63,9 +64,9 @@ fn last_word(offer: String, cost: String, action: Markup) -> Markup {
 
 fn give_up(v: &Visit, row: &str) -> Markup {
     last_word(
-        say!(v, "Do without it"),
-        say!(v, "This list will not offer it again. Its backups stay."),
-        parts::post(v, "rest/give-up", say!(v, "Take it off the list"), true, &[("name", row)]),
+        say!(v, "Do not restore"),
+        say!(v, "It will no longer appear in this list. Its checkpoints are kept."),
+        parts::post(v, "rest/give-up", say!(v, "Remove from the list"), true, &[("name", row)]),
     )
 }
 
@@ -78,9 +79,10 @@ fn wishes(v: &Visit, all: &[ConsentRequest]) -> Markup {
                 @for (option, text) in &wish.details { p { code { (name(format!("{option} {text}"))) } } }
             } } }
             @if all.iter().flat_map(|wish| &wish.details).any(|(option, _)| option.starts_with("--")) {
-                p.hush { (say!(v, "The lost computer had these commands and addresses. Agree only if you know them.")) }
+                p.hush { (say!(v, "These commands and addresses were configured on the lost computer. Agree only if \
+                     you recognize them.")) }
             }
-            (parts::post(v, "rest/agree", say!(v, "Bring all this back"), false, &[]))
+            (parts::post(v, "rest/agree", say!(v, "Restore all of this"), false, &[]))
         }
     }
 }
@@ -94,7 +96,7 @@ fn row(v: &Visit, me: &str, t: &HealthIssue) -> Markup {
         }
         (PendingItemKind::Target, _) => last_word(
             say!(v, "It was destroyed"),
-            say!(v, "Backups that lay only there are given up for good."),
+            say!(v, "Backups that were stored only on this target are permanently lost."),
             parts::post(v, "rest/remove", say!(v, "Remove this target"), true, &[("name", name)]),
         ),
         _ => to_do::commands(v, t).unwrap_or_default(),
@@ -109,18 +111,18 @@ fn row(v: &Visit, me: &str, t: &HealthIssue) -> Markup {
 
 pub fn list(v: &Visit, c: &Computer, list: &PendingItems, warned: &[Text], retry: &FormRetry) -> Page {
     if list.wishes.as_ref().is_some_and(Vec::is_empty) && list.others.is_empty() && list.ruined.is_empty() {
-        let title = say!(v, "Everything is back");
-        let second = say!(v, "Backups go on as before.");
+        let title = say!(v, "Everything is restored");
+        let second = say!(v, "Backups continue as before.");
         let done = button(v, "", say!(v, "Done"));
         return page(
             &title,
             html! { (hero(StatusColor::Good, Icon::Tick, &title, second, done)) (undone(v, list)) (warnings(v, warned)) },
         );
     }
-    let title = say!(v, "This is not back yet");
+    let title = say!(v, "Items not yet restored");
     let body = html! {
         (start(v))
-        (heading(&title, say!(v, "The list stays until each row is back, or you do without it. Its backups stay in either case.")))
+        (heading(&title, say!(v, "Each item stays in this list until you restore it or choose not to. Its checkpoints are kept either way.")))
         (retry.notice(v, &["secret"]))
         @for why in &list.failures { (failure(v, why)) }
         (warnings(v, warned))
@@ -128,9 +130,9 @@ pub fn list(v: &Visit, c: &Computer, list: &PendingItems, warned: &[Text], retry
         @for folder in &list.ruined { (ruined(v, c, folder)) }
         @match &list.wishes {
             None => form.card method="post" action=(v.to("rest")) autocomplete="off" {
-                p { (say!(v, "Some settings of the lost computer open only for the owner.")) }
+                p { (say!(v, "Only the owner can unlock some of the lost computer's settings.")) }
                 (secret(v, c, retry))
-                div { button { (say!(v, "Show them")) } }
+                div { button { (say!(v, "Show these settings")) } }
             },
             Some(all) if all.is_empty() => {},
             Some(all) => (wishes(v, all)),
@@ -142,19 +144,19 @@ pub fn list(v: &Visit, c: &Computer, list: &PendingItems, warned: &[Text], retry
 
 /// `now` names the thing that is being loaded. `None`: the work has ended.
 pub fn working(v: &Visit, now: Option<&str>) -> Page {
-    let title = say!(v, "The rest is coming back");
+    let title = say!(v, "Restoring the remaining items");
     let top = match now {
         Some(now) => {
             let second = html! {
-                @if !now.is_empty() { (named(say!(v, "Now: @. "), &[now])) }
-                (say!(v, "Leave the computer on, and stay signed in."))
+                @if !now.is_empty() { (named(say!(v, "In progress: @. "), &[now])) }
+                (say!(v, "Leave the computer on and stay signed in."))
             };
             hero(StatusColor::Plain, Icon::Clock, &title, second, html! {})
         }
         None => {
-            let first = say!(v, "This step has ended");
-            let second = say!(v, "The list shows whether anything is left.");
-            hero(StatusColor::Plain, Icon::Tick, first, second, button(v, "rest", say!(v, "Go on")))
+            let first = say!(v, "This step is finished");
+            let second = say!(v, "Check the list for any remaining items.");
+            hero(StatusColor::Plain, Icon::Tick, first, second, button(v, "rest", say!(v, "Continue")))
         }
     };
     live(title, top)

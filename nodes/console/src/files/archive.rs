@@ -66,8 +66,8 @@ pub fn page(v: &Visit, view: &PartsView, after: u64) -> Page {
     let folder = parted(&view.of).1;
     let count = view.parts.len();
     let first = match count {
-        0 | 1 => say!(v, "@ as a ZIP"),
-        _ => say!(v, "@ comes in {count} parts"),
+        0 | 1 => say!(v, "Download @ as ZIP"),
+        _ => say!(v, "@ is split into {count} parts"),
     };
     let files = v.many(view.parts.iter().map(|part| part.files).sum(), "file", "files");
     let size = bytes(view.parts.iter().fold(0, |sum, part| part.bytes.saturating_add(sum)));
@@ -97,7 +97,8 @@ fn list(v: &Visit, view: &PartsView, after: u64) -> Markup {
     html! {
         (alarm::notices(v, &view.alarms))
         @if view.parts.len() > 1 {
-            p { (say!(v, "Each part is a ZIP that opens alone. Unpack them all into one folder. If a download breaks, take only that part again. Up to four can run at once.")) }
+            p { (say!(v, "Each part is a separate ZIP file. Extract them all into one folder. If a download is \
+                 interrupted, download only that part again. You can download up to four at a time.")) }
         }
         table.parts {
             thead { tr {
@@ -113,9 +114,9 @@ fn list(v: &Visit, view: &PartsView, after: u64) -> Markup {
                 @if last < view.parts.len() as u64 { a rel="next" href=(v.to(format!("{here}&after={last}"))) { (say!(v, "Next page ›")) } }
             }
         }
-        p.hush { (say!(v, "If files are missing or renamed, a text file beside the folder lists them.")) }
+        p.hush { (say!(v, "If any files are missing or were renamed, a text file next to the folder lists them.")) }
         div.row {
-            span.hush { (say!(v, "Other sizes of parts:")) }
+            span.hush { (say!(v, "Other part sizes:")) }
             @for (size, label) in SIZES {
                 @if size != view.part_size { a.button.quiet.small href=(v.to(address("parts", view, size))) { (label) } }
             }
@@ -130,7 +131,7 @@ fn row(v: &Visit, view: &PartsView, part: &PartView) -> Markup {
         tr {
             th scope="row" {
                 a href=(v.to(format!("{}&part={number}", address("archive", view, view.part_size)))) { (say!(v, "Part {number}")) }
-                @if part.files > 0 { span.hush { (named(say!(v, "Begins with @"), &[&part.first])) } }
+                @if part.files > 0 { span.hush { (named(say!(v, "Starts with @"), &[&part.first])) } }
             }
             td.wide.number { (zoneward_ops::text::units::count(part.files)) }
             td.number { (bytes(part.bytes)) }

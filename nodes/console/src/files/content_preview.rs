@@ -51,7 +51,7 @@ pub async fn thumbnail(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -
 /// `source` is the address of its picture.
 pub fn page(v: &Visit, g: &ContentPreview, source: &str) -> Page {
     let last = parted(&g.path).1;
-    let second = say!(v, "{size}, as it was backed up {when}.", size = bytes(g.size), when = v.when(&g.at));
+    let second = say!(v, "{size}, backed up {when}.", size = bytes(g.size), when = v.when(&g.at));
     let body = html! {
         (back(v, &versions::address(&g.path), say!(v, "All versions")))
         (heading(name(last), second))
@@ -70,13 +70,14 @@ pub fn page(v: &Visit, g: &ContentPreview, source: &str) -> Page {
             PreviewedContent::Text { text, is_cut } => {
                 // A browser drops the first line break of the element.
                 pre.card.content-preview translate="no" { "\n" (text) }
-                @if *is_cut { p.hush { (say!(v, "This is the beginning. Download the file to read all of it.")) } }
+                @if *is_cut { p.hush { (say!(v, "Only the beginning is shown. Download the file to read all of it.")) } }
             },
             PreviewedContent::Unshown(why) => div.card {
                 p { (say!(v, "This file has no preview. Download it to open it.")) }
                 p.hush { (english_sentence(v, why)) }
             },
-            PreviewedContent::Other => p.card { (say!(v, "Only photos, films, PDF files and plain text have a preview. Download the file to open it.")) },
+            PreviewedContent::Other => p.card { (say!(v, "Previews are available only for photos, videos, PDF files and plain text. Download the file to open \
+                 it.")) },
         }
     };
     Page { still: true, ..Page::new(MenuEntry::Files, last, body) }

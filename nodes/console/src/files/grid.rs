@@ -35,9 +35,9 @@ pub fn other_view(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let other = FilesQuery { is_grid: Some(!is_grid), ..a.clone() };
     html! {
         @if is_grid && !f.items.is_empty() {
-            p.hush { a href=(v.to(other.address())) { (say!(v, "Show as a list")) } }
+            p.hush { a href=(v.to(other.address())) { (say!(v, "List view")) } }
         } @else if !a.is_in_image() && f.items.iter().any(|file| format(file).is_some()) {
-            p.hush { a href=(v.to(other.address())) { (say!(v, "Show as pictures")) } }
+            p.hush { a href=(v.to(other.address())) { (say!(v, "Thumbnail view")) } }
         }
     }
 }
@@ -47,8 +47,8 @@ pub fn lacking(v: &Visit, f: &FilesView) -> Markup {
     let packages = Vec::from_iter(f.lacking.iter().map(|converter| converter.package)).join(", ");
     let text = match f.lacking.len() {
         0 => return html! {},
-        1 => say!(v, "Some thumbnails need the package @ on this device."),
-        _ => say!(v, "Some thumbnails need these packages on this device: @."),
+        1 => say!(v, "Some thumbnails require the package @ on this node."),
+        _ => say!(v, "Some thumbnails require these packages on this node: @."),
     };
     html! { p.hush { (named(text, &[&packages])) } }
 }
@@ -83,7 +83,7 @@ pub fn tile(v: &Visit, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64,
             }
             @let is_gone = file.last_seen.is_some();
             @if is_gone && file.left_out {
-                strong { (say!(v, "Left out")) }
+                strong { (say!(v, "Not backed up")) }
             } @else if is_gone && !is_one_loss {
                 strong { (say!(v, "Deleted")) }
             } @else if !file.owner_only {
@@ -100,11 +100,11 @@ pub fn viewer(v: &Visit) -> Markup {
             form.row method="dialog" { p.name translate="no" aria-live="polite" {} button.quiet.small { (say!(v, "Close")) } }
             div.stage {
                 img alt="" draggable="false";
-                p hidden { (say!(v, "This picture cannot be shown. “Get it back” says why.")) }
+                p hidden { (say!(v, "This picture cannot be shown. Click “Restore options” to see why.")) }
             }
             div.row {
                 button.quiet type="button" value="-1" aria-label=(say!(v, "Previous photo")) { "‹" }
-                a.button href=(v.to("files")) { (say!(v, "Get it back")) }
+                a.button href=(v.to("files")) { (say!(v, "Restore options")) }
                 button.quiet type="button" value="1" aria-label=(say!(v, "Next photo")) { "›" }
             }
         }

@@ -52,7 +52,7 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
                         td {}
                         th scope="col" { (say!(v, "Name")) }
                         th scope="col" { (say!(v, "Size")) }
-                        th.wide scope="col" { (say!(v, "Changed")) }
+                        th.wide scope="col" { (say!(v, "Last modified")) }
                         th.wide scope="col" { (say!(v, "Versions")) }
                         td.wide {}
                     } }
@@ -62,10 +62,10 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
                 input type="hidden" name="in" value=(a.prefix());
                 @if can_restore && rows.iter().any(|(file, _)| (file.last_seen.is_none() || before_loss.is_some()) && !file.owner_only) {
                     div.row.ticked {
-                        button { (say!(v, "Restore what is ticked")) }
+                        button { (say!(v, "Restore selected")) }
                         @if a.q.is_empty() && a.at != "/" && before_loss.is_none() {
                             a.button.quiet href=(v.to(addresses::new_restore(a.shown(seq), &a.at))) { (say!(v, "Restore the whole folder")) }
-                            a.button.quiet href=(v.to(addresses::of_version("parts", &a.at, a.shown(seq)))) { (say!(v, "Save the folder as ZIP")) }
+                            a.button.quiet href=(v.to(addresses::of_version("parts", &a.at, a.shown(seq)))) { (say!(v, "Download folder as ZIP")) }
                         }
                     }
                 }
@@ -73,14 +73,15 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
         }
         @if a.is_in_image() && !rows.is_empty() {
             @if InnerPath::below_image(a.at.as_bytes()).is_some() {
-                p.hush { (say!(v, "These files lie in the image of a disk. Download one, or restore the whole folder with this command:")) }
+                p.hush { (say!(v, "These files are in a disk image. Download them one at a time, or restore the \
+                     whole folder with this command:")) }
                 (command(v, t!("zoneward restore {seq}:{} --to restored", typed(&a.at))))
             } @else {
                 p.hush { (say!(v, "Each number is a partition of this disk. Open one to see its files.")) }
             }
         }
         @if !a.q.is_empty() && (f.more || next.is_some()) {
-            p.hush { (say!(v, "These are the first {n}. Type more of the name to see others.", n = rows.len())) }
+            p.hush { (say!(v, "Showing the first {n} results. Enter more of the name to find others.", n = rows.len())) }
         } @else if next.is_some() || a.is_further {
             @let here = (FilesQuery { on: (!a.moments).then_some(seq), is_grid: if is_grid { Some(true) } else { a.is_grid }, ..a.clone() }).address();
             nav.row aria-label=(say!(v, "Pages of this folder")) {
@@ -94,15 +95,16 @@ pub fn list(v: &Visit, a: &FilesQuery, f: &FilesView, seq: u64, taken: usize) ->
 fn nothing(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     html! {
         @if a.q.contains(['*', '/']) {
-            p.card { (say!(v, "A pattern must match a whole name. Try a * at each end.")) }
+            p.card { (say!(v, "A pattern must match the entire name. Try adding * at each end.")) }
         } @else if !a.q.is_empty() {
-            p.card { (say!(v, "Try a shorter part of the name. Case and accents do not matter.")) }
+            p.card { (say!(v, "Try a shorter part of the name. The search ignores case and accents.")) }
         } @else if a.only_deleted {
-            p.card { (say!(v, "The backups know of no file that was deleted here. One that was deleted after the last backup is still among the others.")) }
+            p.card { (say!(v, "No deleted files were found in this folder's backups. Files deleted after the last \
+                 backup are still listed with the other files.")) }
         } @else if f.this.is_some() && f.owner_only.is_empty() {
             p.card { (say!(v, "This folder is empty.")) }
         } @else if f.owner_only.is_empty() {
-            p.card { (say!(v, "This backup does not hold this folder.")) }
+            p.card { (say!(v, "This folder is not in this checkpoint.")) }
         }
     }
 }
@@ -150,10 +152,10 @@ fn row(v: &Visit, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64) -> M
                         @if file.left_out { (say!(v, "No longer backed up, last seen ")) }
                         @else { (say!(v, "Deleted, last seen ")) }
                         span.nowrap { (day) }
-                        @if is_open { (say!(v, ". ")) a.nowrap href=(v.to(&address)) { (say!(v, "Get it back")) } }
+                        @if is_open { (say!(v, ". ")) a.nowrap href=(v.to(&address)) { (say!(v, "Restore options")) } }
                     }
                 }
-                @if file.owner_only && (f.owner_only.is_empty() || !a.q.is_empty()) { span.hush { (say!(v, "Needs the owner’s key")) } }
+                @if file.owner_only && (f.owner_only.is_empty() || !a.q.is_empty()) { span.hush { (say!(v, "Requires the owner’s key")) } }
             }
             td { @if let Some(size) = file.size { (bytes(size)) } }
             td.wide { @if let Some(changed) = &file.changed { (v.moment(changed)) } }

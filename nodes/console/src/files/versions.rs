@@ -48,7 +48,7 @@ pub fn page(v: &Visit, f: &VersionsView) -> Page {
     let second = match &f.put_back_on {
         Some(device) => put_back_effect(v, device),
         None => {
-            html! { (say!(v, "Download a version, or restore it into a new folder. Nothing is replaced.")) }
+            html! { (say!(v, "Download a version, or restore it to a new folder. Nothing is overwritten.")) }
         }
     };
     let top = html! {
@@ -69,10 +69,10 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
     let shut = f.items.iter().find(|version| version.hindrance == Some("owner_only"));
     html! {
         @if let Some(version) = shut {
-            (owner_only(v, say!(v, "Only the owner’s key opens this file"), restore_command(v, version.last.seq, &f.path)))
+            (owner_only(v, say!(v, "The owner’s key is required to open this file"), restore_command(v, version.last.seq, &f.path)))
         } @else if f.closed > 0 {
-            @let backups = v.many(f.closed as u64, "backup", "backups");
-            (owner_only(v, say!(v, "Only the owner’s key opens the names in {backups}"),
+            @let backups = v.many(f.closed as u64, "checkpoint", "checkpoints");
+            (owner_only(v, say!(v, "The owner’s key is required to view the file names in {backups}"),
                 command(v, t!("zoneward --with-owner-key versions {}", typed(&f.path)))))
         }
         (crate::alarm::notices(v, &f.alarms))
@@ -80,8 +80,8 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
         @if !rows.is_empty() {
             table.versions {
                 thead { tr {
-                    th scope="col" { (say!(v, "Changed")) }
-                    th.wide scope="col" { (say!(v, "In the backups")) }
+                    th scope="col" { (say!(v, "Last modified")) }
+                    th.wide scope="col" { (say!(v, "In checkpoints")) }
                     th.wide scope="col" { (say!(v, "Size")) }
                     td {}
                 } }
@@ -96,7 +96,7 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
     let from = v.when(&version.first.started);
     let to = v.when(&version.last.started);
     let span = if let Some(moment) = &version.moment {
-        say!(v, "Moment of {time}", time = v.second(&moment.at))
+        say!(v, "Recovery point from {time}", time = v.second(&moment.at))
     } else if from == to {
         zoneward_ops::i18n::capital(&from)
     } else {
@@ -118,11 +118,11 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
                 @if version.hindrance.is_none() { @if let Some(picture) = super::grid::thumbnail(v, file, &on(version)) { (picture) } }
                 @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
                 span.hush.narrow { (size) }
-                span.hush.narrow { (say!(v, "In the backups: ")) (span) }
+                span.hush.narrow { (say!(v, "In checkpoints: ")) (span) }
                 span.hush.narrow { (kept(v, f, version)) }
                 (earlier(v, f, version))
-                @if version.suspect { div { (state(StatusColor::Warn, say!(v, "After the last good time"))) } }
-                @if version.unsteady { span.hush { (say!(v, "It changed during the backup, and may be incomplete")) } }
+                @if version.suspect { div { (state(StatusColor::Warn, say!(v, "Newer than the last known good state"))) } }
+                @if version.unsteady { span.hush { (say!(v, "The file changed during the backup and may be incomplete")) } }
             }
             td.wide { (span) div.hush { (kept(v, f, version)) } }
             td.wide.number[file.size.is_some()] { (size) }
@@ -144,14 +144,14 @@ fn kept(v: &Visit, f: &VersionsView, version: &VersionView) -> String {
     if version.moment.is_some()
         && let Some(seconds) = f.moments_kept_s
     {
-        return say!(v, "Moments are kept for {long}", long = v.span(seconds.into()));
+        return say!(v, "Recovery points are kept for {long}", long = v.span(seconds.into()));
     }
     match (version.kept, version.kept_until.as_ref().map(|until| v.day(until))) {
-        (Some("forgotten"), Some(day)) => say!(v, "Forgotten, kept until {day}"),
+        (Some("forgotten"), Some(day)) => say!(v, "Marked for deletion, kept until {day}"),
         (_, Some(day)) => say!(v, "Kept at least until {day}"),
-        (Some("until_replaced"), _) => say!(v, "Kept until newer backups replace it"),
+        (Some("until_replaced"), _) => say!(v, "Kept until newer checkpoints replace it"),
         (Some("while_newest"), _) => say!(v, "Kept as long as it is the newest"),
-        _ => say!(v, "Kept with no end date"),
+        _ => say!(v, "Kept indefinitely"),
     }
 }
 
@@ -174,9 +174,9 @@ fn actions(v: &Visit, f: &VersionsView, version: &VersionView, is_file: bool) ->
         Some("away") => state(
             StatusColor::Warn,
             html! {
-                (say!(v, "This version cannot be reached: "))
+                (say!(v, "This version is unavailable: "))
                 (name(version.targets.join(", ")))
-                @if version.targets.len() == 1 { (say!(v, " is away")) } @else { (say!(v, " are away")) }
+                @if version.targets.len() == 1 { (say!(v, " is offline")) } @else { (say!(v, " are offline")) }
             },
         ),
         // One wrong byte spoils a copy, but only the files next to it.

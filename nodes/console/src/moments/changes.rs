@@ -54,11 +54,11 @@ impl TimelineDrawing<'_> {
         rows.truncate(ROWS_MAX);
         rows.sort_by_key(|change| Reverse(change.first.ms()));
         html! {
-            h2 { (say!(v, "When it changed")) }
-            @if rows.is_empty() { p.card { (say!(v, "No change is recorded in this time.")) } }
+            h2 { (say!(v, "Change history")) }
+            @if rows.is_empty() { p.card { (say!(v, "No changes were recorded in this period.")) } }
             @else { table.versions { tbody { @for change in &rows { (self.row(change)) } } } }
             @if rows.len() < self.view.changes.len() {
-                p.hush { (say!(v, "These are the largest and the nearest changes. Click a bar for those around it.")) }
+                p.hush { (say!(v, "These are the largest and the nearest changes. Click a bar to see the changes around it.")) }
             }
         }
     }
@@ -77,7 +77,7 @@ impl TimelineDrawing<'_> {
                 @if !change.names.is_empty() { span.hush { (name(change.names.join(", "))) } }
             }
             td { div.row {
-                @if change.first != change.last { a.button.quiet.small href=(self.to(None, closer)) { (say!(v, "Look closer")) } }
+                @if change.first != change.last { a.button.quiet.small href=(self.to(None, closer)) { (say!(v, "Zoom in")) } }
                 @if let Some(before) = &change.before { a.button.quiet.small href=(self.to(Some(before.ms()), self.asked.range)) { (say!(v, "Just before")) } }
             } }
         } }

@@ -15,27 +15,33 @@ const ROWS_MAX: usize = 100;
 pub fn page(v: &Visit, r: &RecoveryStatus) -> Page {
     let back = r.sources.iter().filter(|s| s.stage == Some(GroupStage::Ended { failed: 0 })).count();
     let all = v.many(r.sources.len() as u64, "source", "sources");
-    let terminal = || say!(v, "The terminal names the next step.");
+    let terminal = || say!(v, "See the terminal for the next step.");
     let (tone, shape, first, second) = match r.ended {
-        Some(true) if r.sources.iter().any(|s| s.is_corrupted) => {
-            (StatusColor::Warn, StatusColor::Warn.icon(), say!(v, "Some files came back ruined"), terminal())
-        }
+        Some(true) if r.sources.iter().any(|s| s.is_corrupted) => (
+            StatusColor::Warn,
+            StatusColor::Warn.icon(),
+            say!(v, "Some restored files are encrypted or damaged"),
+            terminal(),
+        ),
         Some(true) if r.is_part => {
-            (StatusColor::Plain, Icon::Tick, say!(v, "Only the chosen files are back"), terminal())
+            (StatusColor::Plain, Icon::Tick, say!(v, "Only the selected files were restored"), terminal())
         }
-        Some(true) => (StatusColor::Good, Icon::Tick, say!(v, "Your files are back"), terminal()),
-        Some(false) => (StatusColor::Bad, Icon::Octagon, say!(v, "Not everything came back"), terminal()),
+        Some(true) => (StatusColor::Good, Icon::Tick, say!(v, "Your files were restored"), terminal()),
+        Some(false) => (StatusColor::Bad, Icon::Octagon, say!(v, "Some data could not be restored"), terminal()),
         None => (
             StatusColor::Plain,
             Icon::Clock,
-            say!(v, "Recovering: {back} of {all} back"),
-            say!(v, "The most important come first. You may close this page, but not the terminal."),
+            say!(v, "Recovering: {back} of {all} restored"),
+            say!(
+                v,
+                "The most important files are restored first. You can close this page, but keep the terminal open."
+            ),
         ),
     };
     let body = html! {
         (hero(tone, shape, first, second, html! {}))
         div #read-only data-live { @if r.ended.is_none() { (callout(StatusColor::Warn, html! {
-            p { (say!(v, "The zone ")) (name(&r.zone)) (say!(v, " is read-only until the recovery is finished: no backup runs meanwhile.")) }
+            p { (say!(v, "The zone ")) (name(&r.zone)) (say!(v, " is read-only until the recovery is finished. No backups run until then.")) }
         })) } }
         div #running data-live { @if r.ended.is_none() { (card(v, r)) } }
         section #sources data-live { (sources(v, r)) }
@@ -59,8 +65,8 @@ pub fn sources(v: &Visit, r: &RecoveryStatus) -> Markup {
     let others = r.sources.len().saturating_sub(ROWS_MAX);
     html! {
         h2 { span { @match &r.to {
-            Some(to) => { (say!(v, "Into ")) (name(to)) }
-            None => (say!(v, "Into their old places")),
+            Some(to) => { (say!(v, "To ")) (name(to)) }
+            None => (say!(v, "To their original locations")),
         } } }
         table { tbody { @for source in r.sources.iter().skip(skipped).take(ROWS_MAX) {
             tr {
@@ -70,7 +76,8 @@ pub fn sources(v: &Visit, r: &RecoveryStatus) -> Markup {
                         (say!(v, "Priority {n}", n = source.priority))
                         @if let Some(len) = source.bytes { " · " (bytes(len)) }
                         @if source.is_corrupted {
-                            " · " (say!(v, "Files look ruined, as by ransomware. You can undo that afterwards."))
+                            " · " (say!(v, "Some files look encrypted or damaged, possibly by ransomware. You can \
+                                 undo the damage afterwards."))
                         }
                     }
                 }
@@ -84,12 +91,12 @@ pub fn sources(v: &Visit, r: &RecoveryStatus) -> Markup {
 fn standing(v: &Visit, source: &RecoveringSource, is_over: bool) -> Markup {
     match source.stage {
         Some(GroupStage::Ended { failed: 0 }) if source.is_corrupted => {
-            state(StatusColor::Warn, say!(v, "Partly ruined"))
+            state(StatusColor::Warn, say!(v, "Partly damaged"))
         }
         Some(GroupStage::Ended { failed: 0 }) if source.bytes.is_none() => {
-            state(StatusColor::Good, say!(v, "Partly back"))
+            state(StatusColor::Good, say!(v, "Partly restored"))
         }
-        Some(GroupStage::Ended { failed: 0 }) => state(StatusColor::Good, say!(v, "Readable now")),
+        Some(GroupStage::Ended { failed: 0 }) => state(StatusColor::Good, say!(v, "Ready to use")),
         Some(GroupStage::Ended { .. }) => state(StatusColor::Warn, say!(v, "Incomplete")),
         _ if is_over => state(StatusColor::Bad, say!(v, "Not restored")),
         Some(GroupStage::Begun) => state(StatusColor::Plain, say!(v, "Being restored")),

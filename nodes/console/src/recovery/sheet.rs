@@ -26,20 +26,20 @@ pub fn starts(v: &Visit, r: &RecoveryView) -> Markup {
                         (words)
                     }
                     @if target.needs_credentials { span.hush { " · " (name("FILE")) (say!(v, " is the file with its credentials")) } }
-                    @if !target.newest { span.hush { (say!(v, " · lacks the newest backup")) } }
+                    @if !target.newest { span.hush { (say!(v, " · does not have the newest checkpoint")) } }
                 }
                 (command(v, &target.command))
             }
         }
-        @if r.targets.is_empty() { p { strong { (say!(v, "No target holds a backup yet.")) } } }
+        @if r.targets.is_empty() { p { strong { (say!(v, "No target has a checkpoint yet.")) } } }
     }
 }
 
 pub fn page(v: &Visit, r: &RecoveryView) -> Page {
-    let title = say!(v, "If all devices are lost");
+    let title = say!(v, "If all nodes are lost");
     let about = html! {
         (say!(v, "For the zone ")) strong { (name(&r.zone)) }
-        (say!(v, ", as of {day}. This sheet has no secret. Keep it with the recovery kit.",
+        (say!(v, ", as of {day}. This page contains no secrets. Keep it with the recovery kit.",
             day = zoneward_ops::text::units::local_time(v.now_ms).split(' ').next().unwrap_or_default()))
         span.unprinted { (say!(v, " Print it from your browser’s menu.")) }
     };
@@ -47,20 +47,23 @@ pub fn page(v: &Visit, r: &RecoveryView) -> Page {
         (back(v, "recovery", say!(v, "Recovery")))
         (heading(&title, about))
         div.card { ol.steps {
-            li { p { (say!(v, "Install Zoneward on a Linux computer. Do not make a new zone there. With the package, begin each command with ")) (name("sudo")) (say!(v, ".")) } }
+            li { p { (say!(v, "Install Zoneward on a Linux computer. Do not create a new zone there. If you \
+                 installed the package, start each command with ")) (name("sudo")) (say!(v, ".")) } }
             li {
-                p { (say!(v, "Type one of these, for a target that is left. A disk may have another path there. You are asked for the kit’s 24 words.")) }
+                p { (say!(v, "Run one of these commands for a surviving target. A disk may have a different path on \
+                     the new computer. You will be asked for the kit’s 24 recovery words.")) }
                 (starts(v, r))
                 @if let Some(code) = &r.head_code {
-                    p.hush { (say!(v, "To refuse anything older than this sheet, add ")) code translate="no" { span.nowrap { "--head" } " " (code) } }
+                    p.hush { (say!(v, "To reject any state older than this page, add ")) code translate="no" { span.nowrap { "--head" } " " (code) } }
                 }
             }
-            li { p { (say!(v, "Check that the newest backup is the one that you expect.")) } (command(v, "zoneward checkpoints")) }
+            li { p { (say!(v, "Check that the newest checkpoint is the one that you expect.")) } (command(v, "zoneward checkpoints")) }
             li {
-                p { (say!(v, "Bring the files back. The most important come first. After an interruption, type it again.")) }
+                p { (say!(v, "Restore the files. The most important ones are restored first. If the command is \
+                     interrupted, run it again.")) }
                 (command(v, "zoneward recover --in-place"))
             }
-            li { p { (say!(v, "Back up again. If an old device turns up, do not start Zoneward on it.")) } (command(v, "zoneward backup")) }
+            li { p { (say!(v, "Resume backups. If you find one of the old nodes later, do not start Zoneward on it.")) } (command(v, "zoneward backup")) }
         } }
     };
     Page::new(MenuEntry::Recovery, title, body)

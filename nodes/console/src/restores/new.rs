@@ -95,19 +95,19 @@ pub fn put_back_form(v: &Visit, query: &str) -> Markup {
 }
 
 pub fn put_back_button(v: &Visit, on: impl ToString, is_small: bool) -> Markup {
-    html! { button.small[is_small] form="put-back" name="on" value=(on.to_string()) { (say!(v, "Put back")) } }
+    html! { button.small[is_small] form="put-back" name="on" value=(on.to_string()) { (say!(v, "Restore in place")) } }
 }
 
 pub fn put_back_effect(v: &Visit, device: &str) -> Markup {
     html! {
-        (say!(v, "“Put back” brings it to its old place on ")) (name(device))
-        (say!(v, ". A newer file that lies there is kept."))
+        (say!(v, "“Restore in place” restores it to its original location on ")) (name(device))
+        (say!(v, ". If a newer file is there, that file is kept too."))
     }
 }
 
 pub fn nothing(v: &Visit) -> Page {
-    let first = say!(v, "Nothing is ticked");
-    let second = say!(v, "Go back, and tick the files and folders that you want.");
+    let first = say!(v, "Nothing is selected");
+    let second = say!(v, "Go back and select the files and folders that you want to restore.");
     let query = Fields::parse(v.query.as_bytes());
     let on = exact(&query, "on").map(|on| format!("&on={}", encoded(on))).unwrap_or_default();
     let folder = format!("files?at={}{on}", encoded(exact(&query, "in").unwrap_or_default()));
@@ -117,7 +117,7 @@ pub fn nothing(v: &Visit) -> Page {
 
 pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
     let files = v.many(p.files, "file", "files");
-    let size = if p.reading.is_some() { String::new() } else { say!(v, "{n} in all. ", n = bytes(p.bytes)) };
+    let size = if p.reading.is_some() { String::new() } else { say!(v, "{n} in total. ", n = bytes(p.bytes)) };
     let first = match p.reading {
         Some(_) => say!(v, "Counting the files …"),
         None if p.files + p.dirs == 0 => say!(v, "There is nothing here to restore"),
@@ -126,16 +126,16 @@ pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
     let moment = p.taken.iter().filter(|taken| taken.moment).map(|taken| &taken.at).max();
     let asked_moment = if p.reading.is_some() { p.at.as_ref() } else { None };
     let origin = match moment.or(asked_moment) {
-        Some(at) => say!(v, "moment of {when}", when = v.second(at)),
-        None => say!(v, "backup of {when}", when = v.when(&p.on.started)),
+        Some(at) => say!(v, "recovery point of {when}", when = v.second(at)),
+        None => say!(v, "checkpoint of {when}", when = v.when(&p.on.started)),
     };
     let on = p.at.clone().unwrap_or_else(|| if p.is_newest { "latest".into() } else { p.on.seq.to_string() });
-    let second = say!(v, "{size}From the {origin}. Nothing on your disk is lost.");
+    let second = say!(v, "{size}Restores from the {origin}. No files on your disk will be lost.");
     let fault = problem.and_then(|p| p.errors.iter().find(|e| e.pointer == "/to"));
     let fault = fault.map(|e| told(v, &capital(&v.shown(&e.detail))));
     let hint = html! {
-        (say!(v, "It is made on ")) (name(&p.device))
-        (say!(v, ", and must not exist yet."))
+        (say!(v, "The folder is created on ")) (name(&p.device))
+        (say!(v, ", and must not already exist."))
     };
     let above = parted(p.paths.first().map_or("/", String::as_str)).0;
     let body = html! {
@@ -150,7 +150,8 @@ pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
                 div { (put_back_button(v, &on, false)) }
                 (put_back_form(v, &v.query))
             } @else if !v.is_owner() {
-                p { (say!(v, "These cannot be put back together. Choose files in one of your folders, or download them.")) }
+                p { (say!(v, "These items cannot be restored in place together. Select files within one of your \
+                     folders, or download them.")) }
             }
         }
         @if v.is_owner() {
@@ -174,7 +175,7 @@ fn warnings(v: &Visit, p: &PreviewView) -> Markup {
             (callout(StatusColor::Warn, html! { p { (named(text, &[parted(&p.to).0])) } }))
         }
         @if let Some(source) = p.owner_only.first() {
-            @let first = html! { (say!(v, "Only the owner’s key opens ")) (name(p.owner_only.join(", "))) };
+            @let first = html! { (say!(v, "The owner’s key is required to open ")) (name(p.owner_only.join(", "))) };
             (owner_only(v, first, restore_command(v, p.on.seq, source)))
         }
     }

@@ -59,43 +59,53 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 fn effect(v: &Visit, found: &Application) -> String {
     match found.kind {
         ApplicationKind::Database if found.in_other_source => {
-            say!(v, "A database whose files lie in a source. Tick it too for drills, and to bring back single tables.")
+            say!(
+                v,
+                "This database's files are already in a source. Select it as well to run drills and restore \
+                 individual tables."
+            )
         }
         ApplicationKind::Database => {
-            say!(v, "A database server. It is read while it runs, and single databases or tables can be brought back.")
+            say!(
+                v,
+                "A database server. It is backed up while it runs, and you can restore individual databases or tables."
+            )
         }
         ApplicationKind::Project => say!(
             v,
-            "A Compose application, with its volumes and settings. Its containers stop briefly for each backup. Tick its database too, to get single tables back."
+            "A Compose application, with its volumes and settings. Its containers stop briefly for each backup. \
+             Select its database as well to restore individual tables."
         ),
-        ApplicationKind::Machine => say!(v, "A virtual machine, with all its disks. It is read while it runs."),
+        ApplicationKind::Machine => say!(v, "A virtual machine, with all its disks. It is backed up while it runs."),
     }
 }
 
 /// `added` and `refused` are the result of the last form.
 pub fn page(v: &Visit, all: &[Application], added: usize, refused: &[(String, Problem)]) -> Page {
     let first = match all {
-        [] => say!(v, "No further application was found"),
+        [] => say!(v, "No other applications were found"),
         _ => say!(v, "Which applications do you want to protect?"),
     };
     let second = say!(
         v,
-        "This page lists those that run on this device and are not backed up yet. For another device, open its own console."
+        "This page lists applications that run on this node and are not backed up yet. For another node, open that \
+         node's console."
     );
     let body = html! {
         (back(v, "sources/new", say!(v, "Add a source")))
         (heading(first, second))
-        @if added > 0 { p role="status" { (state(StatusColor::Good, say!(v, "Added: {added}. These were not:"))) } }
-        @if v.posted && refused.is_empty() { p.fault role="alert" { (say!(v, "Tick at least one.")) } }
+        @if added > 0 { p role="status" { (state(StatusColor::Good, say!(v, "Added: {added}. The following could not be added:"))) } }
+        @if v.posted && refused.is_empty() { p.fault role="alert" { (say!(v, "Select at least one.")) } }
         @for (id, problem) in refused { section {
             (failures::notice(v, problem))
             @if let Some(Application { path, from: Some(from), .. }) = all.iter().find(|found| found.id == *id) {
-                p { (say!(v, "If the server asks for a password, put that into a file, and type:")) }
+                p { (say!(v, "If the server requires a password, save it in a file and run:")) }
                 (command(v, t!("zoneward source add {} --from USER@{} --password-file FILE", typed(path), typed(from))))
             }
         } }
         @if all.is_empty() {
-            p.card { (say!(v, "An application is found only while it runs. Containers, machines and other users' servers are found only if Zoneward runs as the system's service.")) }
+            p.card { (say!(v, "Only running applications are detected. Containers, virtual machines and other users' \
+                 servers are detected only if Zoneward runs as a system service.")) }
         } @else {
             form.card method="post" action=(v.to("sources/applications")) {
                 @for found in all { label.tick {
@@ -105,7 +115,7 @@ pub fn page(v: &Visit, all: &[Application], added: usize, refused: &[(String, Pr
                         br; span.hush { (effect(v, found)) }
                     }
                 } }
-                div { button { (say!(v, "Protect what is ticked")) } }
+                div { button { (say!(v, "Protect selected")) } }
             }
         }
     };

@@ -60,13 +60,14 @@ pub async fn put_back(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 fn others_put_back(v: &Visit, may: bool) -> Markup {
-    let label = if may { say!(v, "Allow it no longer") } else { say!(v, "Allow it") };
+    let label = if may { say!(v, "Stop allowing") } else { say!(v, "Allow") };
     html! {
-        h2 { (say!(v, "Putting files back from other devices")) }
+        h2 { (say!(v, "In-place restores from other nodes")) }
         div.card {
-            p { strong { @if may { (say!(v, "The consoles of other devices may put files back here.")) }
-                @else { (say!(v, "Only this device's console puts files back here.")) } } }
-            p.hush { (say!(v, "While it is allowed, a thief who has another device of the zone could change files in the folders that this one backs up, and so run programs here.")) }
+            p { strong { @if may { (say!(v, "The consoles of other nodes can restore files in place on this node.")) }
+                @else { (say!(v, "Only this node's console can restore files in place here.")) } } }
+            p.hush { (say!(v, "While this is allowed, someone who steals another node of the zone could change files \
+                 in the folders that this node backs up, and use that to run programs here.")) }
             (parts::post(v, "devices/here/put-back", label, true, &[("others", if may { "no" } else { "yes" })]))
         }
     }
@@ -78,7 +79,7 @@ pub fn sources<'a>(setup: &'a Setup, n: &'a NodeView) -> impl Iterator<Item = &'
 }
 
 pub fn new_page(v: &Visit, setup: &Setup) -> Page {
-    let title = say!(v, "Add a device");
+    let title = say!(v, "Add a node");
     let me = setup.nodes.iter().find(|n| n.this);
     let is_new =
         |n: &&NodeView| me.is_some_and(|me| n.joined.ms() > me.joined.ms()) && v.now_ms < n.joined.ms() + NEW_MS;
@@ -86,15 +87,21 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
     let first = match newest {
         Some(n) => {
             let (tone, second) = match n.up {
-                true => (StatusColor::Good, say!(v, "It is on. Next, choose what it backs up.")),
-                false => (StatusColor::Plain, say!(v, "It does not run yet: the last step below starts it.")),
+                true => (StatusColor::Good, say!(v, "The node is online. Next, choose what it backs up.")),
+                false => (
+                    StatusColor::Plain,
+                    say!(v, "Zoneward is not running on it yet. Start it with the last step below."),
+                ),
             };
-            let open = html! { a.button href=(v.to(format!("devices/{}", n.id))) { (say!(v, "Open the device")) } };
+            let open = html! { a.button href=(v.to(format!("devices/{}", n.id))) { (say!(v, "View the node")) } };
             hero(tone, tone.icon(), named(say!(v, "@ has joined"), &[&n.name]), second, open)
         }
         None => {
-            let second =
-                say!(v, "With three devices, backups go on while any one is off. The new one appears here by itself.");
+            let second = say!(
+                v,
+                "With three nodes, backups continue while any one of them is off. The new node appears here \
+                     automatically."
+            );
             hero(StatusColor::Plain, Icon::Device, &title, second, html! {})
         }
     };
@@ -103,15 +110,16 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
         h2 { (say!(v, "Or in a terminal")) }
         div.card { ol.steps {
             li {
-                p { (named(say!(v, "Type this on @. It asks for the owner's passphrase, prints a code, and waits."), &[me.map_or("", |n| &n.name)])) }
+                p { (named(say!(v, "Run this on @. It asks for the owner's passphrase, prints a code, and waits."), &[me.map_or("", |n| &n.name)])) }
                 (command(v, "zoneward node invite"))
             }
             li {
-                p { (say!(v, "Install Zoneward on the new device, and type this there, with that code. Both devices then show three words: say yes only if they are the same.")) }
+                p { (say!(v, "Install Zoneward on the new computer and run this there with that code. Both computers \
+                     then show three words. Confirm only if they match.")) }
                 (command(v, "zoneward join CODE"))
             }
             li {
-                p { (say!(v, "Start Zoneward on the new device, unless it runs already.")) }
+                p { (say!(v, "Start Zoneward on the new node, if it is not already running.")) }
                 (command(v, "zoneward up"))
             }
         } }
@@ -121,7 +129,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
         (first)
         div #steps .stack data-live {
             @if newest.is_some_and(|n| n.up) {
-                details { summary { (say!(v, "Add another device")) } (steps) }
+                details { summary { (say!(v, "Add another node")) } (steps) }
             } @else {
                 (steps)
             }
@@ -142,10 +150,10 @@ pub fn page(v: &Visit, setup: &Setup, n: &NodeView, retry: &FormRetry) -> Page {
         div #facts .card data-live { (facts(v, n)) }
         @if n.standing != "witness" {
             section #sources data-live {
-                h2 { (say!(v, "It backs up")) a href=(v.to("sources/new")) { (say!(v, "Add a source")) } }
-                @if rows.is_empty() { p.card { (say!(v, "No source lies on this device yet.")) } } @else { (table(v, &rows)) }
+                h2 { (say!(v, "Sources on this node")) a href=(v.to("sources/new")) { (say!(v, "Add a source")) } }
+                @if rows.is_empty() { p.card { (say!(v, "This node has no sources yet.")) } } @else { (table(v, &rows)) }
             }
-            section #rest data-live { h2 { (say!(v, "Rest")) } (rest(v, &here, n)) }
+            section #rest data-live { h2 { (say!(v, "Drain or standby")) } (rest(v, &here, n)) }
             @if n.this && setup.nodes.len() > 1 { section #put-back data-live { (others_put_back(v, setup.others_put_back)) } }
         }
         section #settings {
@@ -156,7 +164,7 @@ pub fn page(v: &Visit, setup: &Setup, n: &NodeView, retry: &FormRetry) -> Page {
                 (retry::save(v))
             }
         }
-        section #leaving data-live { h2 { (say!(v, "Replace or remove it")) } (leaving(v, setup, n)) }
+        section #leaving data-live { h2 { (say!(v, "Replace or remove")) } (leaving(v, setup, n)) }
     };
     retry.finish(Page::new(MenuEntry::Setup, &n.name, body))
 }
@@ -169,17 +177,20 @@ fn risks(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
     let voters = || setup.nodes.iter().filter(|other| other.voter);
     let no_majority = n.voter && voters().filter(|other| other.up).count() * 2 <= voters().count();
     if waiting.is_empty() && behind.is_empty() && !no_majority {
-        return callout(StatusColor::Plain, html! { p { (say!(v, "Nothing waits for it: backups go on.")) } });
+        return callout(
+            StatusColor::Plain,
+            html! { p { (say!(v, "Backups do not depend on this node and continue as usual.")) } },
+        );
     }
     callout(
         if no_majority { StatusColor::Bad } else { StatusColor::Warn },
         html! {
-            p { strong { (say!(v, "While it is away")) } }
-            @if no_majority { p { (say!(v, "Too few devices are left to agree, so no backup begins and no setting can be changed.")) } }
+            p { strong { (say!(v, "While this node is offline")) } }
+            @if no_majority { p { (say!(v, "Too few voting nodes are online for a quorum, so backups cannot start and settings cannot be changed.")) } }
             @for s in waiting {
                 p { (named(match &s.last_success {
-                    Some(at) => say!(v, "Changes in @ since {at} have no backup.", at = v.when(at)),
-                    None => say!(v, "@ has no backup at all."),
+                    Some(at) => say!(v, "Changes in @ since {at} are not backed up.", at = v.when(at)),
+                    None => say!(v, "@ has never been backed up."),
                 }, &[&s.path])) }
             }
             @for t in behind { p { (named(say!(v, "The target @ cannot be used."), &[&t.name])) } }
@@ -196,7 +207,7 @@ fn facts(v: &Visit, n: &NodeView) -> Markup {
                 dt { (say!(v, "Power")) }
                 dd { @if battery { (say!(v, "On battery")) } @else { (say!(v, "Plugged in")) } }
             } }
-            @if let Some(house) = &n.domain { dt { (say!(v, "House")) } dd { (name(house)) } }
+            @if let Some(house) = &n.domain { dt { (say!(v, "Location")) } dd { (name(house)) } }
             @if let Some(address) = &n.address { dt { (say!(v, "Address")) } dd { (name(address)) } }
             @if !n.version.is_empty() { dt { (say!(v, "Release")) } dd { (name(&n.version)) @if let Some(commit) = &n.commit { " (" (name(commit)) ")" } } }
             dt { (say!(v, "Joined")) } dd { (v.moment(&n.joined)) }
@@ -210,11 +221,12 @@ fn rest(v: &Visit, here: &str, n: &NodeView) -> Markup {
     html! {
         div.card.last {
             @if n.standing == "member" {
-                p { (say!(v, "A resting device takes no new work, so its own folders are not backed up. Standby is the same, for a device that another has replaced.")) }
-                div.row { (set("draining", say!(v, "Let it rest"))) (set("standby", say!(v, "Put it on standby"))) }
+                p { (say!(v, "A draining node accepts no new jobs, so its own folders are not backed up. Standby has \
+                     the same effect, and is meant for a node that has been replaced.")) }
+                div.row { (set("draining", say!(v, "Drain the node"))) (set("standby", say!(v, "Put on standby"))) }
             } @else {
-                p { (say!(v, "It takes no new work now.")) }
-                (set("member", say!(v, "Give it work again")))
+                p { (say!(v, "This node is not accepting new jobs.")) }
+                (set("member", say!(v, "Reactivate the node")))
             }
         }
     }
@@ -225,12 +237,12 @@ fn leaving(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
     html! {
         div.card {
             p {
-                a href=(v.to("devices/new")) { (say!(v, "Add the new device")) }
-                (named(say!(v, ", then let it take over this one's sources. @ is its name:"), &["NEW"]))
+                a href=(v.to("devices/new")) { (say!(v, "Add the new node")) }
+                (named(say!(v, ", then let it take over this node's sources. Replace @ with the new node's name:"), &["NEW"]))
             }
             (command(v, t!("zoneward node replace {own} NEW")))
             @if setup.nodes.len() > 1 {
-                p { (say!(v, "Or take this device out of the zone. Its backups stay:")) }
+                p { (say!(v, "Or remove this node from the zone. Its checkpoints are kept:")) }
                 (command(v, t!("zoneward node remove {own}")))
             }
         }

@@ -38,17 +38,17 @@ pub fn chart(v: &Visit, t: &TargetView, days: &[u64]) -> Markup {
     let day_in = |days: u64| v.day(&(v.now_ms + days * DAY_MS));
     let verdict = match full {
         Some(days @ ..=PREDICTED_MAX) => {
-            say!(v, "At this rate it is full on {day}.", day = day_in(days))
+            say!(v, "At this rate, it will be full on {day}.", day = day_in(days))
         }
-        Some(_) => say!(v, "At this rate it has room for more than ten years."),
+        Some(_) => say!(v, "At this rate, it has enough space for more than ten years."),
         None if !is_filling || t.growth_bytes_per_day == Some(0) => {
-            say!(v, "It does not grow at present.")
+            say!(v, "Usage is not growing at present.")
         }
         None if t.free_bytes.is_none() => {
-            say!(v, "Its room is unknown. Give its size below to learn when it is full.")
+            say!(v, "Its capacity is unknown. Enter its size below to see when it will be full.")
         }
         None => {
-            say!(v, "After four days of backups, this tells when it is full.")
+            say!(v, "A forecast of when it will be full appears after four days of backups.")
         }
     };
     let first = v.day(&v.now_ms.saturating_sub(past * DAY_MS));
@@ -68,7 +68,7 @@ pub fn chart(v: &Visit, t: &TargetView, days: &[u64]) -> Markup {
                 @if ahead > 0 { polyline points=(format!("{} {}", point(past, today), point(past + ahead, end))) {} }
             }
             p.hush { span { (first) } span { @if ahead > 0 { (day_in(ahead)) } @else { (say!(v, "today")) } } }
-            p.hush { (say!(v, "The filled part is what it holds today, by the day on which that came.")) }
+            p.hush { (say!(v, "The shaded area shows the data that is stored today, by the date on which it was added.")) }
         }
     }
 }

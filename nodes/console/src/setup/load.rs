@@ -42,14 +42,14 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 }
 
 pub fn time_page(v: &Visit, s: &SourceView, backups: &[(u64, u64)], retry: &FormRetry) -> Page {
-    let first = say!(v, "From when?");
-    let second = say!(v, "Choose a backup from before the mistake. The next page shows its databases.");
+    let first = say!(v, "Choose a time to restore from");
+    let second = say!(v, "Choose a checkpoint from before the mistake. The next page shows its databases.");
     let hint = match s.continuous {
         true => {
-            html! { a href=(v.to(addresses::moments(&s.id))) { (say!(v, "Any second will do. See when it changed")) } }
+            html! { a href=(v.to(addresses::moments(&s.id))) { (say!(v, "You can restore to any second. View the change history")) } }
         }
         false => {
-            html! { (say!(v, "Such as “last friday”. The last backup before that is taken.")) }
+            html! { (say!(v, "For example, “last friday”. The last checkpoint before that time is used.")) }
         }
     };
     let body = html! {
@@ -60,8 +60,8 @@ pub fn time_page(v: &Visit, s: &SourceView, backups: &[(u64, u64)], retry: &Form
             (choice(&v.to(addresses::load(&s.id, &seq.to_string())), v.moment(at_ms), v.ago(at_ms)))
         } }
         form.card action=(v.to(format!("sources/{}/load", s.id))) {
-            (Field::new("on", say!(v, "Or a time")).hint(hint).input("text", &retry.value("on", "")))
-            div { button.quiet { (say!(v, "Go on")) } }
+            (Field::new("on", say!(v, "Or enter a time")).hint(hint).input("text", &retry.value("on", "")))
+            div { button.quiet { (say!(v, "Continue")) } }
         }
     };
     retry.finish(Page::new(MenuEntry::Setup, first, body))
@@ -75,12 +75,12 @@ pub fn data_page(
     (on, database): (&str, Option<String>),
     view: &DatabasesView,
 ) -> Page {
-    let first = say!(v, "What do you want back?");
+    let first = say!(v, "What do you want to restore?");
     let second = match &view.as_of {
         Some(at) => {
-            say!(v, "The data of {at} goes into a new database. Nothing that exists is changed.", at = v.when(at))
+            say!(v, "The data from {at} is restored to a new database. Existing data is not changed.", at = v.when(at))
         }
-        None => say!(v, "The backup is being read. This page updates by itself."),
+        None => say!(v, "Reading the checkpoint. This page updates automatically."),
     };
     let is_here = |other: &&SourceView| setup.nodes.iter().any(|node| node.this && other.nodes.contains(&node.id));
     let servers = setup.sources.iter().filter(is_here).filter(|other| other.workload() == s.workload());
@@ -89,12 +89,12 @@ pub fn data_page(
     let database = database.or_else(|| Some(fullest()?.0.clone())).unwrap_or_default();
     let waits = view.reading.is_some();
     let body = html! {
-        (back(v, &format!("sources/{}/load", s.id), say!(v, "Another time")))
+        (back(v, &format!("sources/{}/load", s.id), say!(v, "Choose another time")))
         div #heading .heading data-live[waits] { h1 { (first) } p { (second) } }
         section #load data-live[waits] { @if !waits {
             (crate::alarm::notices(v, &view.alarms))
             @if servers.is_empty() {
-                p.card { (say!(v, "This device has no server of that kind to load into. Use the console of one that has.")) }
+                p.card { (say!(v, "This node has no server of that type to restore into. Use the console of a node that has one.")) }
             } @else {
                 @if (2..=DATABASES_MAX).contains(&view.databases.len()) {
                     nav.row.times aria-label=(say!(v, "Databases")) { @for other in view.databases.keys() {
@@ -104,8 +104,9 @@ pub fn data_page(
                 (form(v, s, (on, &database), &servers, view))
             }
             div.card.last {
-                p { (say!(v, "Only want to look? A private copy runs the whole server as it was then, apart from the live one.")) }
-                (parts::post(v, &addresses::new_job(&s.id), say!(v, "Start a private copy"), true, &[("action", "start"), ("on", on)]))
+                p { (say!(v, "To only look at the data, start a test instance. It runs the whole server as it was \
+                     then, separately from the live server.")) }
+                (parts::post(v, &addresses::new_job(&s.id), say!(v, "Start a test instance"), true, &[("action", "start"), ("on", on)]))
             }
         } }
     };
@@ -144,12 +145,13 @@ fn form(
             @match tables {
                 _ if is_redis => {},
                 Some(all) => div translate="no" { (table.select(&Vec::from_iter([whole].into_iter().chain(all.iter().map(|one| (one.clone(), one.clone())))), "")) },
-                None => (table.hint(say!(v, "Leave it empty for the whole database.")).input("text", "")),
+                None => (table.hint(say!(v, "Leave this empty to restore the whole database.")).input("text", "")),
             }
-            @if servers.iter().any(|(id, _)| *id != s.id) { div translate="no" { (Field::new("server", say!(v, "Into the server")).select(servers, &s.id)) } }
+            @if servers.iter().any(|(id, _)| *id != s.id) { div translate="no" { (Field::new("server", say!(v, "Destination server")).select(servers, &s.id)) } }
             (Field::new("new_name", if is_redis { say!(v, "Number of an empty database") } else { say!(v, "Name of the new database") }).input("text", &new_name))
-            p.hush { (say!(v, "A backup can hold code, which then runs in the live server. Load only one that you trust.")) }
-            div { button { (say!(v, "Bring it back")) } }
+            p.hush { (say!(v, "A checkpoint can contain code, which then runs in the live server. Restore only \
+                 checkpoints that you trust.")) }
+            div { button { (say!(v, "Restore the data")) } }
         }
     }
 }

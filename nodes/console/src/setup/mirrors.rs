@@ -21,12 +21,12 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
 
 fn state(v: &Visit, folder: &MirrorView) -> String {
     match folder.state {
-        FolderState::Filling => say!(v, "Being filled"),
+        FolderState::Filling => say!(v, "Initial sync"),
         FolderState::Current => say!(v, "Up to date"),
-        FolderState::Updating => say!(v, "Being updated"),
-        FolderState::Behind => say!(v, "Behind"),
+        FolderState::Updating => say!(v, "Updating"),
+        FolderState::Behind => say!(v, "Out of date"),
         FolderState::Live => say!(v, "Live"),
-        FolderState::Apart => say!(v, "Apart since a takeover"),
+        FolderState::Apart => say!(v, "Detached since a takeover"),
     }
 }
 
@@ -34,7 +34,7 @@ fn how(v: &Visit, moved: &MoveView) -> String {
     match moved.how.as_str() {
         "switch" => say!(v, "Switch"),
         "check" => say!(v, "Switch after failed checks"),
-        "auto" => say!(v, "Takeover by itself"),
+        "auto" => say!(v, "Automatic takeover"),
         _ => say!(v, "Takeover"),
     }
 }
@@ -49,7 +49,7 @@ fn folders(v: &Visit, s: &SourceView) -> Markup {
                         (state(v, folder)) " · " (name(&folder.path))
                         @if folder.state != FolderState::Live { @if let Some(at) = &folder.as_of { " · " (v.moment(at)) } }
                         @if let Some(why) = &folder.why { br; (english(v, why)) }
-                        @for path in &folder.put_aside { br; (named(say!(v, "Put aside: @"), &[path])) }
+                        @for path in &folder.put_aside { br; (named(say!(v, "Moved aside: @"), &[path])) }
                     }
                 }
                 @for moved in &s.moves {
@@ -81,7 +81,7 @@ pub(super) fn summary(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
             h2 { (say!(v, "Mirrors")) a href=(to) { (say!(v, "Switch, take over or add")) } }
             (folders(v, s))
         } @else if can_have_one(s) && setup.nodes.len() > 1 {
-            p { a href=(to) { (say!(v, "Keep a mirror of it on a second device")) } }
+            p { a href=(to) { (say!(v, "Keep a mirror on a second node")) } }
         }
     }
 }
@@ -95,8 +95,11 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView) -> Page {
         true => named(say!(v, "@ is live on @"), &[&s.path, &live]),
         false => named(say!(v, "@ cannot have a mirror"), &[&s.path]),
     };
-    let second =
-        say!(v, "A mirror is a folder on another device that follows each backup, and can take the source's place.");
+    let second = say!(
+        v,
+        "A mirror is a folder on another node that is updated after each backup, and can take over from the \
+             source."
+    );
     let form = |action: &str, content: Markup| {
         html! {
             form.card method="post" action=(v.to(addresses::new_job(&s.id))) { input type="hidden" name="action" value=(action); (content) }
@@ -111,29 +114,32 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView) -> Page {
             _ if is_live => {
                 @for MirrorView { device, .. } in s.mirrors.iter().filter(follows) { (form("switch", html! {
                     input type="hidden" name="to" value=(device);
-                    p { (named(say!(v, "A switch brings the last changes to @, and makes that folder live. Close whatever writes here first, unless a command is set to stop it."), &[device])) }
+                    p { (named(say!(v, "A planned switch copies the latest changes to @ and makes the folder there \
+                         live. First close any programs that write here, unless a command is configured to stop them."), &[device])) }
                     (companions(v, setup, s, device))
                     div { button { (named(say!(v, "Switch to @"), &[device])) } }
                 })) }
-                p.hush { (say!(v, "To add a mirror or to take over, open this page in the console of that other device.")) }
+                p.hush { (say!(v, "To add a mirror or take over, open this page in the other node's console.")) }
             },
             None => (form("add_mirror", html! {
-                (Field::new("to", say!(v, "A new or empty folder on this device"))
+                (Field::new("to", say!(v, "A new or empty folder on this node"))
                     .hint(say!(v, "Its files are not encrypted.")).input("text", &s.path))
                 div { button { (say!(v, "Add this mirror")) } }
             })),
             Some(own) => {
                 @if follows(&own) { (form("takeover", html! {
-                    p { (named(say!(v, "Is @ dead? Then this device can take over. If it still works, switch in its console: that loses nothing."), &[&live])) }
+                    p { (named(say!(v, "If @ has failed, this node can take over (failover). If it still works, do a \
+                         planned switch in its console instead, which loses no data."), &[&live])) }
                     (companions(v, setup, s, &own.device))
                     div { button { (say!(v, "Prepare the takeover")) } }
                 })) } @else { (form("rejoin", html! {
-                    p { (named(say!(v, "@ has taken over. The folder on this device is not backed up, and may hold work that the live one lacks."), &[&live])) }
-                    div { button { (say!(v, "Compare the two")) } }
+                    p { (named(say!(v, "@ has taken over. The folder on this node is not backed up, and may contain \
+                         changes that are missing from the live folder."), &[&live])) }
+                    div { button { (say!(v, "Compare the folders")) } }
                 })) }
-                details { summary { (say!(v, "End this mirror")) } (form("remove_mirror", html! {
-                    p { (say!(v, "Its files stay, but follow no more. Its commands are forgotten.")) }
-                    div { button.quiet.danger { (say!(v, "End it now")) } }
+                details { summary { (say!(v, "Remove this mirror")) } (form("remove_mirror", html! {
+                    p { (say!(v, "Its files are kept, but are no longer updated. The commands configured for it are removed.")) }
+                    div { button.quiet.danger { (say!(v, "Remove now")) } }
                 })) }
             },
         } }
@@ -147,6 +153,6 @@ fn companions(v: &Visit, setup: &Setup, s: &SourceView, to: &str) -> Markup {
         other.id != s.id && other.nodes == s.nodes && folder_on(other, to).filter(follows).is_some()
     };
     html! { @for other in setup.sources.iter().filter(can_move) {
-        label.tick { input type="checkbox" name="with" value=(other.id); span { (named(say!(v, "Move @ in the same step"), &[&other.path])) } }
+        label.tick { input type="checkbox" name="with" value=(other.id); span { (named(say!(v, "Move @ at the same time"), &[&other.path])) } }
     } }
 }

@@ -50,17 +50,20 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 fn steps(v: &Visit, is_mac: bool) -> Markup {
     html! { div.card { ol.steps {
         @if is_mac {
-            li { (say!(v, "On the Mac, open System Settings, General, Sharing. Switch Remote Login on, and allow full disk access for remote users there.")) }
+            li { (say!(v, "On the Mac, open System Settings > General > Sharing. Turn on Remote Login, and allow \
+                 full disk access for remote users.")) }
             li {
-                p { (say!(v, "Type this in its Terminal. It makes a key that can only read files, and prints the two keys for this page.")) }
+                p { (say!(v, "Run this in Terminal on the Mac. It creates a key that can only read files, and prints \
+                     the two keys to enter on this page.")) }
                 (command(v, MAKE_KEY))
             }
         } @else {
-            li { (say!(v, "On the PC, make a local account with a long password, only for the backups.")) }
-            li { (say!(v, "Right-click the folder, and choose Properties, Sharing, Share. Let that account read it.")) }
-            li { (say!(v, "In its Settings, under Network & internet, make your home network private. On a public one, Windows does not answer.")) }
+            li { (say!(v, "On the PC, create a local account with a long password, and use it only for backups.")) }
+            li { (say!(v, "Right-click the folder and choose Properties > Sharing > Share. Give that account read access.")) }
+            li { (say!(v, "In Windows Settings, under Network & internet, set your home network to private. Windows \
+                 does not respond on a public network.")) }
         }
-        li { (say!(v, "Leave it on while you add it here.")) }
+        li { (say!(v, "Keep the computer on while you add it here.")) }
     } } }
 }
 
@@ -73,15 +76,16 @@ pub fn page(v: &Visit, is_mac: bool, retry: &FormRetry) -> Page {
     let hint = |example| html! { (say!(v, "For example ")) (crate::widgets::parts::name(example)) };
     let body = html! {
         (back(v, "sources/new", say!(v, "Another folder")))
-        (heading(&title, say!(v, "This device fetches its files whenever it is awake. Nothing is installed there, and it gets no key to the backups.")))
+        (heading(&title, say!(v, "This node fetches the computer's files whenever it is awake. Nothing is installed \
+             on that computer, and it gets no key to the backups.")))
         (retry.notice(v, &["path", "from"]))
         (steps(v, is_mac))
         form.card method="post" action=(v.to("sources/computer")) autocomplete="off" {
             input type="hidden" name="kind" value=(if is_mac { "sftp" } else { "smb" });
-            (Field::new("path", say!(v, "A name for it")).hint(hint(if is_mac { "bo-mac" } else { "ann-laptop" }))
+            (Field::new("path", say!(v, "Name of the new computer")).hint(hint(if is_mac { "bo-mac" } else { "ann-laptop" }))
                 .fault(retry.plain_fault("path", say!(v, "Use only letters, digits and dashes."))).input("text", &retry.value("path", "")))
-            (Field::new("from", say!(v, "The computer and its folder")).hint(hint(example))
-                .fault(retry.plain_fault("from", say!(v, "Write it as in the example."))).input("text", &retry.value("from", "")))
+            (Field::new("from", say!(v, "Computer and folder")).hint(hint(example))
+                .fault(retry.plain_fault("from", say!(v, "Use the format shown in the example."))).input("text", &retry.value("from", "")))
             (Field::new("user", say!(v, "User name")).input("text", &retry.value("user", "")))
             @if is_mac {
                 (Field::new("host_key", say!(v, "The line that begins with ssh-ed25519")).lines(&retry.value("host_key", "")))

@@ -78,7 +78,7 @@ async fn draw(api: &Data<Api>, v: &Visit, fields: Fields, problem: Option<Proble
         return v.show(api, choose(v, &setup, &folders, &retry(problem))).await;
     }
     let is_meant = |n: &&NodeView| if fields.has("device") { n.id == fields.text("device") } else { n.this };
-    let device = setup.nodes.iter().find(is_meant).ok_or_else(|| Problem::not_found(&t!("no device has this id")))?;
+    let device = setup.nodes.iter().find(is_meant).ok_or_else(|| Problem::not_found(&t!("no node has this id")))?;
     let estimate = match device.this {
         true => queries::estimate::estimate(api, &path).await.map(Some),
         false if path.starts_with('/') => Ok(None),
@@ -105,24 +105,24 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &FormRetry) ->
     let typed_first = fault.is_some();
     let typed = html! {
         form.card method="get" action=(v.to("sources/new")) {
-            (Field::new("path", say!(v, "Path of the folder"))
+            (Field::new("path", say!(v, "Folder path"))
                 .fault(fault)
                 .input("text", &retry.value("path", retry.value("at", ""))))
             @if devices.len() > 1 {
-                div translate="no" { (Field::new("device", say!(v, "On the device")).select(&devices, &retry.value("device", me.map_or("", |n| &n.id)))) }
+                div translate="no" { (Field::new("device", say!(v, "On node")).select(&devices, &retry.value("device", me.map_or("", |n| &n.id)))) }
             }
-            div { button.quiet { (say!(v, "Go on")) } }
+            div { button.quiet { (say!(v, "Continue")) } }
         }
     };
     let body = html! {
         (up(v))
-        (heading(say!(v, "What do you want to back up?"), say!(v, "A folder includes everything below it. The next page shows its size, and lets you leave things out.")))
+        (heading(say!(v, "What do you want to back up?"), say!(v, "A folder includes all its subfolders. The next page shows its size and lets you exclude files.")))
         (retry.notice(v, &["at"]))
         @if typed_first { (typed) }
         (suggestions(v, folders))
         section { h2 { (say!(v, "Applications")) } (super::applications::choices(v)) }
         section #folders { h2 { span { (on) } } (browser(v, folders)) }
-        @if !typed_first { section { h2 { (say!(v, "Or type a path")) } (typed) } }
+        @if !typed_first { section { h2 { (say!(v, "Or enter a path")) } (typed) } }
         section {
             h2 { (say!(v, "Or add a Windows PC or Mac")) }
             (super::new_computer::choices(v))
@@ -133,10 +133,10 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &FormRetry) ->
 
 fn suggestions(v: &Visit, folders: &Folders) -> Markup {
     let label = |kind| match kind {
-        Usual::Home => say!(v, "User folder"),
+        Usual::Home => say!(v, "Home directory"),
         Usual::Documents => say!(v, "Documents"),
         Usual::Pictures => say!(v, "Photos"),
-        Usual::Settings => say!(v, "Settings of the system"),
+        Usual::Settings => say!(v, "System settings"),
     };
     html! {
         @if !folders.suggestions.is_empty() { section {
@@ -159,9 +159,9 @@ fn browser(v: &Visit, f: &Folders) -> Markup {
             @if let Some(parent) = &f.parent {
                 p { a href={ (link(v, "at", parent)) "#folders" } { (named(say!(v, "Up to @"), &[parent])) } }
             }
-            @if f.names.is_empty() { p.hush { (say!(v, "It has no folders inside.")) } }
+            @if f.names.is_empty() { p.hush { (say!(v, "This folder has no subfolders.")) } }
             @else { ul.folders translate="no" { @for child in &f.names { li { a href=(inner(child)) { (child) } } } } }
-            @if f.more { p.hush { (say!(v, "There are more. Type the path of one that is missing here.")) } }
+            @if f.more { p.hush { (say!(v, "Not all folders are shown. If yours is missing, enter its path.")) } }
         }
     }
 }
@@ -171,7 +171,7 @@ pub fn confirm(v: &Visit, path: &str, device: &NodeView, estimate: Option<&Estim
     let size = match estimate {
         Some(e) => html! { (size(v, e)) },
         None => named(
-            say!(v, "Its size is known after the first backup. The next page shows a command to type on @."),
+            say!(v, "Its size will be known after the first backup. The next page shows a command to run on @."),
             &[&device.name],
         ),
     };
@@ -195,10 +195,10 @@ fn size(v: &Visit, e: &Estimate) -> String {
     let files = v.many(e.files, "file", "files");
     let size = bytes(e.bytes);
     match e.state {
-        Counting::Running => say!(v, "Counting: {files}, {size} so far. You need not wait."),
-        Counting::Done => say!(v, "It holds {files}, {size}, before anything is left out."),
-        Counting::Cut => say!(v, "It holds more than {files} and {size}."),
-        Counting::Failed => say!(v, "Its size could not be counted."),
+        Counting::Running => say!(v, "Counting: {files}, {size} so far. You do not need to wait."),
+        Counting::Done => say!(v, "It contains {files}, {size}, before exclusions."),
+        Counting::Cut => say!(v, "It contains more than {files} and {size}."),
+        Counting::Failed => say!(v, "Its size could not be calculated."),
     }
 }
 
@@ -206,13 +206,15 @@ fn doubts(v: &Visit, e: &Estimate) -> Markup {
     let paths = v.many(e.unread, "path", "paths");
     let again = say!(
         v,
-        "It holds files of the target @. The backups there are left out. If this disk fails, it takes them along with your files."
+        "This folder contains files of the target @, which are excluded from the backup. If this disk fails, you \
+         lose both your files and the backups on it."
     );
     html! {
         @if !e.targets.is_empty() { (callout(StatusColor::Warn, html! { p { (named(again, &[&e.targets.join(", ")])) } })) }
         @if let Some(why) = &e.why { (callout(StatusColor::Bad, html! { p { (english(v, why)) } })) }
         @else if e.unread > 0 {
-            (callout(StatusColor::Warn, html! { p { (say!(v, "Zoneward is not allowed to read {paths} in it. Backups will leave out what they cannot read, and say so.")) } }))
+            (callout(StatusColor::Warn, html! { p { (say!(v, "Zoneward does not have permission to read {paths} in this folder. Backups skip and report anything \
+                 that they cannot read.")) } }))
         }
     }
 }

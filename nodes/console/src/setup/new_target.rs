@@ -42,7 +42,7 @@ pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 }
 
 fn expired(v: &Visit) -> String {
-    say!(v, "That form has expired. Give the address again.")
+    say!(v, "The form has expired. Enter the address again.")
 }
 
 #[post("/targets/new")]
@@ -70,7 +70,7 @@ pub async fn picture(api: Data<Api>, v: Visit, body: Payload) -> PageResult {
     };
     let words = match problem.errors.first().filter(|e| e.pointer == "/address") {
         Some(e) => say!(v, "The code in this picture cannot be used: {why}", why = e.detail),
-        None => say!(v, "No QR code can be read in this picture. Go closer, and keep the whole code in it."),
+        None => say!(v, "No QR code was found in this picture. Move closer, and keep the entire code in the frame."),
     };
     Ok(actix_web::HttpResponse::UnprocessableEntity().content_type("text/plain; charset=utf-8").body(words))
 }
@@ -100,7 +100,7 @@ pub fn address_page(
     note: Option<String>,
 ) -> Page {
     let kinds = [
-        (say!(v, "A disk on this device"), "/media/usb/backup"),
+        (say!(v, "A disk on this node"), "/media/usb/backup"),
         (say!(v, "A NAS, over SSH"), "sftp://nas/~/backup"),
         (say!(v, "A WebDAV folder"), "webdav://cloud.example.org/backup"),
         (say!(v, "An S3 bucket"), "s3://s3.example.org/bucket"),
@@ -114,21 +114,22 @@ pub fn address_page(
     };
     let body = html! {
         (up(v))
-        (heading(say!(v, "Where should backups be kept?"), say!(v, "On a USB disk, a NAS, or online storage. A target gets only encrypted data, so it cannot read your files.")))
+        (heading(say!(v, "Where do you want to store backups?"), say!(v, "On a USB disk, a NAS, or online storage. A target receives only encrypted data, so it cannot read your \
+             files.")))
         (retry.notice(v, &["address"]))
         @if let Some(note) = note { (callout(StatusColor::Warn, html! { p { (note) } })) }
         (crate::widgets::disks::list(v, disks, pick))
         (providers::list(v))
         form.card method="post" action=(v.to("targets/new")) autocomplete="off" {
-            h2 { (say!(v, "Any other place")) }
+            h2 { (say!(v, "Other location")) }
             (Field::new("address", say!(v, "Address or code"))
                 .fault(retry.fault(v, "address", say!(v, "This address cannot be used.")))
                 .input("text", &retry.value("address", "")))
             details {
-                summary { (say!(v, "Addresses look like this")) }
+                summary { (say!(v, "Example addresses")) }
                 dl.facts.examples { @for (kind, address) in kinds { dt { (kind) } dd { code translate="no" { (address) } } } }
             }
-            div { button { (say!(v, "Go on")) } }
+            div { button { (say!(v, "Continue")) } }
         }
         div.card.picture {
             div.field {
@@ -137,7 +138,7 @@ pub fn address_page(
                     data-reading=(say!(v, "Reading the picture…"))
                     data-failed=(say!(v, "The picture could not be read or sent. Try another, or paste the code."));
                 p #picture-state .fault role="status" {}
-                p.hush { (say!(v, "A device that has the target shows the code with ")) code translate="no" { "zoneward target qr NAME" } }
+                p.hush { (say!(v, "To show the code on a node that already has the target, run ")) code translate="no" { "zoneward target qr NAME" } }
             }
         }
     };
@@ -161,8 +162,8 @@ pub fn form_page(v: &Visit, draft: &DraftView, retry: &FormRetry) -> Page {
         .map(|step| (step, html! { (failed(v, step)) }));
     let place = target_form::place_of(draft.domain.as_deref());
     let body = html! {
-        (back(v, "targets/new", say!(v, "Another address")))
-        (heading(say!(v, "Keep backups here?"), name(address(&draft.url))))
+        (back(v, "targets/new", say!(v, "Use another address")))
+        (heading(say!(v, "Store backups here?"), name(address(&draft.url))))
         (retry.notice(v, &["name", "consent", "place"]))
         (fingerprint(v, draft))
         form.card method="post" action=(v.to("targets/add")) autocomplete="off" {
@@ -173,7 +174,7 @@ pub fn form_page(v: &Visit, draft: &DraftView, retry: &FormRetry) -> Page {
             (place_field(v, retry, place))
             div { button { (say!(v, "Test and add")) } }
         }
-        @if let Some(check) = &draft.check { section { h2 { (say!(v, "The last test")) } (lines(v, check)) } }
+        @if let Some(check) = &draft.check { section { h2 { (say!(v, "Last test")) } (lines(v, check)) } }
     };
     retry.finish(Page::new(MenuEntry::Setup, title, body))
 }
@@ -184,18 +185,19 @@ fn doubts(v: &Visit, draft: &DraftView, retry: &FormRetry) -> Markup {
     let Some(consent) = draft.consent() else {
         return html! { @if !draft.doubts.is_empty() { div #doubts { (callout(StatusColor::Plain, found)) } } };
     };
-    let fault = retry.plain_fault("consent", say!(v, "Nothing was made. Tick this box, or choose another folder."));
+    let fault =
+        retry.plain_fault("consent", say!(v, "Nothing was created. Select this checkbox, or choose another folder."));
     let content = html! {
-        p { strong { (say!(v, "Is this the disk that you mean?")) } }
+        p { strong { (say!(v, "Is this the right disk?")) } }
         (found)
         p {
             (say!(v, "If its disk is not mounted yet, mount it and "))
-            a href=(v.to(format!("targets/new?draft={}&edit", draft.id))) { (say!(v, "look again")) }
+            a href=(v.to(format!("targets/new?draft={}&edit", draft.id))) { (say!(v, "check again")) }
             (say!(v, "."))
         }
         label.tick {
             input type="checkbox" name="consent" value=(consent) checked[retry.value("consent", "") == consent];
-            (say!(v, "Use this folder all the same"))
+            (say!(v, "Use this folder anyway"))
         }
         @if let Some(fault) = fault { p.fault role="alert" { (fault) } }
     };
@@ -209,10 +211,11 @@ fn fingerprint(v: &Visit, draft: &DraftView) -> Markup {
     };
     html! {
         @if !draft.fingerprints.is_empty() { section #fingerprint {
-            h2 { (say!(v, "Its fingerprint")) }
+            h2 { (say!(v, "Server fingerprint")) }
             div.card {
                 @for print in &draft.fingerprints { p { code.print translate="no" { (groups(print)) } } }
-                p.hush { (say!(v, "Compare it with the one that the server's keeper sees. Only a server with this key gets your credentials and backups.")) }
+                p.hush { (say!(v, "Compare it with the fingerprint that the server's administrator sees. Only a \
+                     server with this key receives your credentials and backups.")) }
             }
         } }
     }
@@ -225,35 +228,30 @@ pub fn test_page(v: &Visit, draft: &DraftView, check: &TargetCheck) -> Page {
         (TargetCheckOutcome::Passed, Some(id), _) => hero(
             StatusColor::Good,
             Icon::Tick,
-            first(say!(v, "@ is added")),
+            first(say!(v, "@ was added")),
             say!(
                 v,
-                "It gets its copies by itself. Print the recovery kit again, so that it names this target: see Recovery."
+                "Backups are copied to it automatically. Go to Recovery and print the recovery kit again, so that it \
+                 lists this target."
             ),
-            link(format!("targets/{id}"), say!(v, "Open the target")),
+            link(format!("targets/{id}"), say!(v, "View the target")),
         ),
         (TargetCheckOutcome::Failed, _, step) => {
             let again = format!("targets/new?draft={}&edit", draft.id);
             let action = match step {
-                Some(ProbeStep::Content) => link("targets/new".into(), say!(v, "Choose another place")),
+                Some(ProbeStep::Content) => link("targets/new".into(), say!(v, "Choose a different location")),
                 Some(ProbeStep::Login | ProbeStep::Fingerprint) => link(again, say!(v, "Change the credentials")),
                 _ => link(again, say!(v, "Try again")),
             };
             hero(
                 StatusColor::Bad,
                 Icon::Octagon,
-                first(say!(v, "@ did not pass the test")),
+                first(say!(v, "@ failed the test")),
                 name(address(&draft.url)),
                 action,
             )
         }
-        _ => hero(
-            StatusColor::Plain,
-            Icon::Disk,
-            first(say!(v, "@ is being tested")),
-            name(address(&draft.url)),
-            html! {},
-        ),
+        _ => hero(StatusColor::Plain, Icon::Disk, first(say!(v, "Testing @")), name(address(&draft.url)), html! {}),
     };
     let body = html! {
         (up(v))

@@ -116,14 +116,14 @@ fn way(kind: &str, fields: &Fields) -> Result<ChannelKind, Failure> {
         "feishu" => robot(ChatService::Feishu),
         "slack" => robot(ChatService::Slack),
         "discord" => robot(ChatService::Discord),
-        _ => Err(bad("choose one of those that the page offers")),
+        _ => Err(bad("choose one of the options on the page")),
     }
 }
 
 fn title(v: &Visit, kind: &str, brand: &str) -> Markup {
     match kind {
-        "mail" => html! { (say!(v, "Mail")) },
-        "ping" => html! { (say!(v, "A monitor elsewhere")) },
+        "mail" => html! { (say!(v, "Email")) },
+        "ping" => html! { (say!(v, "External monitoring service")) },
         "wecom" => name(say!(v, "WeCom")),
         "dingtalk" => name(say!(v, "DingTalk")),
         "feishu" => name(say!(v, "Feishu or Lark")),
@@ -133,43 +133,46 @@ fn title(v: &Visit, kind: &str, brand: &str) -> Markup {
 
 fn about(v: &Visit, kind: &str) -> String {
     match kind {
-        "mail" => say!(v, "Through your mail provider"),
+        "mail" => say!(v, "Through your email provider"),
         "ntfy" | "gotify" => say!(v, "To an app on your phone"),
-        "webhook" => say!(v, "To a program of your own"),
-        "ping" => say!(v, "It warns you when all computers are silent"),
-        _ => say!(v, "Into a chat"),
+        "webhook" => say!(v, "To your own program"),
+        "ping" => say!(v, "Alerts you when all computers stop reporting"),
+        _ => say!(v, "To a chat"),
     }
 }
 
 /// `tested` is a channel's name, and why its test did not arrive.
 pub fn page(v: &Visit, all: &[ChannelView], tested: Option<(String, Option<Text>)>) -> Page {
     let first = match all {
-        [] => say!(v, "Nobody is warned of trouble"),
-        _ if all.iter().any(|c| c.failing_ms.is_some()) => say!(v, "Some warnings do not arrive"),
-        _ => say!(v, "You are warned of trouble"),
+        [] => say!(v, "No alerts are set up"),
+        _ if all.iter().any(|c| c.failing_ms.is_some()) => say!(v, "Some alerts are not being delivered"),
+        _ => say!(v, "Alerts are set up"),
     };
-    let second =
-        say!(v, "A message goes out when backups stop, a disk is full or a copy is damaged, and when that is over.");
+    let second = say!(
+        v,
+        "A notification is sent when backups stop, a disk is full or a copy is damaged, and again when the \
+             problem is resolved."
+    );
     let body = html! {
         (up(v))
         (heading(first, second))
         @match tested.filter(|(name, _)| all.iter().any(|c| c.name == *name)) {
             Some((channel, None)) => div role="status" { (callout(StatusColor::Good, html! {
-                p { (named(say!(v, "A test was sent through @. See whether it has reached you."), &[&channel])) }
+                p { (named(say!(v, "A test notification was sent through @. Check that you received it."), &[&channel])) }
             })) },
             Some((channel, Some(why))) => div role="alert" { (callout(StatusColor::Bad, html! {
-                p { strong { (named(say!(v, "The test of @ did not arrive."), &[&channel])) } }
+                p { strong { (named(say!(v, "The test notification through @ was not delivered."), &[&channel])) } }
                 p { (english_sentence(v, &why)) }
             })) },
             None => {},
         }
         section #channels data-live { @for channel in all { (card(v, channel)) } }
         section {
-            h2 { (say!(v, "Add a way to be warned")) }
+            h2 { (say!(v, "Add a notification channel")) }
             ul.choices { @for (kind, brand, _) in KINDS { (choice(&v.to(format!("notices/new?kind={kind}")), title(v, kind, brand), about(v, kind))) } }
         }
     };
-    Page::new(MenuEntry::Setup, say!(v, "Warnings"), body)
+    Page::new(MenuEntry::Setup, say!(v, "Alerts"), body)
 }
 
 fn card(v: &Visit, c: &ChannelView) -> Markup {
@@ -181,9 +184,9 @@ fn card(v: &Visit, c: &ChannelView) -> Markup {
             div {
                 p { strong { (name(&c.name)) } " " span.hush { (name(&c.to)) (parts::on_devices(v, c.only_on.as_slice())) } }
                 p { @match (c.failing_ms, c.arrived_ms) {
-                    (Some(at), _) => (state(StatusColor::Bad, say!(v, "Fails since {at}", at = v.when(&at)))),
-                    (None, Some(at)) => (state(StatusColor::Good, say!(v, "Last message: {at}", at = v.when(&at)))),
-                    (None, None) => (state(StatusColor::Plain, say!(v, "No message yet"))),
+                    (Some(at), _) => (state(StatusColor::Bad, say!(v, "Failing since {at}", at = v.when(&at)))),
+                    (None, Some(at)) => (state(StatusColor::Good, say!(v, "Last notification: {at}", at = v.when(&at)))),
+                    (None, None) => (state(StatusColor::Plain, say!(v, "No notifications sent yet"))),
                 } }
             }
             div.row {
@@ -203,28 +206,28 @@ pub fn form_page(v: &Visit, kind: &str, retry: &FormRetry) -> Option<Page> {
         let new = |label| Field::new(field, label);
         match (field, kind) {
             ("to", _) => {
-                plain(new(say!(v, "Mail addresses of the readers")).hint(say!(v, "With commas between them.")))
+                plain(new(say!(v, "Recipient email addresses")).hint(say!(v, "Separate addresses with commas.")))
             }
-            ("server", _) => plain(new(say!(v, "Server for outgoing mail")).hint(example("smtp.example.org:587"))),
+            ("server", _) => plain(new(say!(v, "Outgoing mail server (SMTP)")).hint(example("smtp.example.org:587"))),
             ("user", _) => plain(new(say!(v, "User"))),
-            ("chat", _) => plain(new(say!(v, "Number of the chat"))),
-            ("keyword", _) => plain(new(say!(v, "Keyword, if the robot asks for one"))),
+            ("chat", _) => plain(new(say!(v, "Chat ID"))),
+            ("keyword", _) => plain(new(say!(v, "Keyword, if the bot requires one"))),
             ("url", "ntfy") => {
-                new(say!(v, "Address of the topic")).hint(example("https://ntfy.example.org/family")).input("text", "")
+                new(say!(v, "Topic URL")).hint(example("https://ntfy.example.org/family")).input("text", "")
             }
             ("url", _) => new(say!(v, "Address")).hint(say!(v, "Copy it from that service.")).input("text", ""),
             ("password", _) => {
-                new(say!(v, "Password")).hint(say!(v, "Many providers want an app password here.")).new_password()
+                new(say!(v, "Password")).hint(say!(v, "Many providers require an app password here.")).new_password()
             }
-            ("token", "webhook") => new(say!(v, "Key of the signatures")).new_password(),
+            ("token", "webhook") => new(say!(v, "Signing key")).new_password(),
             ("token", _) => new(say!(v, "Token")).new_password(),
-            (_, "ntfy") => new(say!(v, "Token, if the topic needs one")).new_password(),
-            _ => new(say!(v, "Signing secret, if the robot has one")).new_password(),
+            (_, "ntfy") => new(say!(v, "Token, if the topic requires one")).new_password(),
+            _ => new(say!(v, "Signing secret, if the bot has one")).new_password(),
         }
     };
     let body = html! {
-        (back(v, "notices", say!(v, "Warnings")))
-        (heading(title(v, kind, brand), say!(v, "It is added once a test has arrived. Messages come in the language of this page.")))
+        (back(v, "notices", say!(v, "Alerts")))
+        (heading(title(v, kind, brand), say!(v, "The channel is added after a test notification is delivered. Notifications use the language of this page.")))
         (retry.notice(v, &[]))
         form.card method="post" action=(v.to("notices/new")) autocomplete="off" {
             input type="hidden" name="kind" value=(kind);
@@ -232,5 +235,5 @@ pub fn form_page(v: &Visit, kind: &str, retry: &FormRetry) -> Option<Page> {
             div { button { (say!(v, "Test and add")) } }
         }
     };
-    Some(retry.finish(Page::new(MenuEntry::Setup, say!(v, "Warnings"), body)))
+    Some(retry.finish(Page::new(MenuEntry::Setup, say!(v, "Alerts"), body)))
 }

@@ -91,18 +91,18 @@ impl Provider {
 
     fn title(&self, v: &Visit) -> Markup {
         match self.id {
-            "webdav" => html! { (say!(v, "A NAS, by WebDAV")) },
-            "sftp" => html! { (say!(v, "A NAS or server, by SSH")) },
-            "s3" => html! { (say!(v, "Another S3 store")) },
+            "webdav" => html! { (say!(v, "NAS (WebDAV)")) },
+            "sftp" => html! { (say!(v, "NAS or server (SSH)")) },
+            "s3" => html! { (say!(v, "Other S3 storage")) },
             _ => name(self.brand),
         }
     }
 
     fn needs(&self, v: &Visit) -> String {
         match self.address.split(':').next() {
-            Some("s3") => say!(v, "Needs a private bucket, and a key for it"),
-            Some("sftp") => say!(v, "Needs a user with an SSH key"),
-            _ => say!(v, "Needs a user and a password"),
+            Some("s3") => say!(v, "Requires a private bucket and an access key for it"),
+            Some("sftp") => say!(v, "Requires a user with an SSH key"),
+            _ => say!(v, "Requires a user name and a password"),
         }
     }
 
@@ -132,7 +132,7 @@ impl Provider {
 pub fn list(v: &Visit) -> Markup {
     html! {
         section {
-            h2 { (say!(v, "A NAS or online storage")) }
+            h2 { (say!(v, "NAS or online storage")) }
             ul.choices { @for p in &ALL { (choice(&v.to(format!("providers/{}", p.id)), p.title(v), p.needs(v))) } }
         }
     }
@@ -164,9 +164,12 @@ pub fn page(v: &Visit, provider: &Provider, retry: &FormRetry) -> Page {
         };
         let fault = match *field {
             "server" => {
-                say!(v, "Give only the server's name and port, like the example. Plain http is not offered here.")
+                say!(
+                    v,
+                    "Enter only the server name and port, as in the example. Unencrypted http is not supported here."
+                )
             }
-            _ => say!(v, "Fill this in like the example."),
+            _ => say!(v, "Fill this in as shown in the example."),
         };
         Field::new(field, label)
             .hint(html! { (say!(v, "For example ")) (name(example)) })
@@ -175,12 +178,12 @@ pub fn page(v: &Visit, provider: &Provider, retry: &FormRetry) -> Page {
     };
     let names: Vec<_> = provider.fields.iter().map(|(field, _)| *field).collect();
     let body = html! {
-        (back(v, "targets/new", say!(v, "Another place")))
-        (heading(provider.title(v), say!(v, "{needs}. The next page asks for that, and tests it.", needs = provider.needs(v))))
+        (back(v, "targets/new", say!(v, "Choose a different location")))
+        (heading(provider.title(v), say!(v, "{needs}. The next page asks for the credentials and tests them.", needs = provider.needs(v))))
         (retry.notice(v, &names))
         form.card method="post" action=(v.to(format!("providers/{}", provider.id))) autocomplete="off" {
             @for one in provider.fields { (field(one)) }
-            div { button { (say!(v, "Go on")) } }
+            div { button { (say!(v, "Continue")) } }
         }
     };
     retry.finish(Page::new(MenuEntry::Setup, say!(v, "Add a target"), body))

@@ -73,15 +73,15 @@ pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 
 pub fn summary(v: &Visit, rules: Option<&RetentionPolicy>) -> String {
     match rules {
-        None => say!(v, "Every backup is kept"),
-        Some(_) => say!(v, "Old backups are thinned out"),
+        None => say!(v, "All checkpoints are kept"),
+        Some(_) => say!(v, "Only some older checkpoints are kept"),
     }
 }
 
 pub fn page(v: &Visit, r: &RetentionOverview, retry: &FormRetry) -> Page {
     let second = say!(
         v,
-        "A backup stays if any rule keeps it. One that goes can be taken back for {span}.",
+        "A checkpoint is kept if any setting below keeps it. You can undelete a deleted checkpoint for {span}.",
         span = v.span(r.grace_s.into())
     );
     let body = html! {
@@ -93,41 +93,42 @@ pub fn page(v: &Visit, r: &RetentionOverview, retry: &FormRetry) -> Page {
         (effect(v, r))
     };
     let waits = !r.going.is_empty() && r.freed.is_none();
-    retry.finish(Page { still: !waits, busy: waits, ..Page::new(MenuEntry::Setup, say!(v, "Old backups"), body) })
+    retry.finish(Page { still: !waits, busy: waits, ..Page::new(MenuEntry::Setup, say!(v, "Retention policy"), body) })
 }
 
 fn form(v: &Visit, choice: &RulesChoice, retry: &FormRetry) -> Markup {
     let shown = choice.rules.clone().unwrap_or_else(standard);
     let labels = [
-        say!(v, "The newest"),
-        say!(v, "Hourly ones"),
-        say!(v, "Daily ones"),
-        say!(v, "Weekly ones"),
-        say!(v, "Monthly ones"),
-        say!(v, "Yearly ones"),
+        say!(v, "Most recent"),
+        say!(v, "Hourly"),
+        say!(v, "Daily"),
+        say!(v, "Weekly"),
+        say!(v, "Monthly"),
+        say!(v, "Yearly"),
     ];
-    let ways = [("all".into(), say!(v, "Every backup")), ("some".into(), say!(v, "As many as set below"))];
+    let ways = [("all".into(), say!(v, "All checkpoints")), ("some".into(), say!(v, "The numbers set below"))];
     html! {
         form.card method="get" action=(v.to("rules#effect")) {
             (Field::new("keep", say!(v, "Keep"))
-                .fault(retry.plain_fault("keep", say!(v, "These rules would keep nothing.")))
+                .fault(retry.plain_fault("keep", say!(v, "This retention policy would keep no checkpoints.")))
                 .select(&ways, &retry.value("keep", if choice.rules.is_some() { "some" } else { "all" })))
             div.fields { @for ((field, label), n) in COUNTS.into_iter().zip(labels).zip(counts(&shown)) {
-                (Field::new(field, label).fault(retry.plain_fault(field, say!(v, "Give a number, or 0."))).input("number", &retry.value(field, n)))
+                (Field::new(field, label).fault(retry.plain_fault(field, say!(v, "Enter a number, or 0."))).input("number", &retry.value(field, n)))
             } }
-            @if shown.within_s > 0 { p { (say!(v, "All backups of the last {span} stay too.", span = v.span(shown.within_s))) } }
-            @if !shown.tags.is_empty() { p { (say!(v, "Backups with these labels stay too: ")) (name(Vec::from_iter(shown.tags.iter().cloned()).join(", "))) } }
+            @if shown.within_s > 0 { p { (say!(v, "All checkpoints from the last {span} are also kept.", span = v.span(shown.within_s))) } }
+            @if !shown.tags.is_empty() { p { (say!(v, "Checkpoints with these tags are also kept: ")) (name(Vec::from_iter(shown.tags.iter().cloned()).join(", "))) } }
             label.tick {
                 input type="checkbox" name="prune" checked[retry.is_ticked("prune", "keep", choice.auto_prune)];
-                (say!(v, "Free all their room by itself. That rewrites some data on the targets."))
+                (say!(v, "Prune automatically. This frees all space used by deleted checkpoints, and rewrites some \
+                     data on the targets."))
             }
-            div { button.quiet { (say!(v, "Show what would go")) } }
+            div { button.quiet { (say!(v, "Preview deletions")) } }
         }
     }
 }
 
 fn effect(v: &Visit, r: &RetentionOverview) -> Markup {
-    let backups = |n: u64| v.many(n, "backup", "backups");
+    let backups = |n: u64| v.many(n, "checkpoint", "checkpoints");
     let numbers = counts(&r.tried.rules.clone().unwrap_or_default()).map(|n| n.to_string());
     let mut hidden = vec![("seen", r.seen.as_str()), ("keep", if r.tried.rules.is_some() { "some" } else { "all" })];
     hidden.extend(
@@ -135,12 +136,13 @@ fn effect(v: &Visit, r: &RetentionOverview) -> Markup {
     );
     html! {
         section #effect {
-            h2 { (say!(v, "Would go: {going}. Would stay: {staying}.", going = backups(r.going.len() as u64), staying = backups(r.staying))) }
+            h2 { (say!(v, "Would delete {going} and keep {staying}.", going = backups(r.going.len() as u64), staying = backups(r.staying))) }
             @if r.former_s > 0 && !r.going.is_empty() { (callout(StatusColor::Plain, html! {
-                p { (say!(v, "The former rules still count for {span}, in case an intruder has changed them. The passphrase ends that wait:", span = v.span(r.former_s))) }
+                p { (say!(v, "The previous retention policy still applies for {span}, in case an intruder made the \
+                     change. To skip the wait, run this command and enter the passphrase:", span = v.span(r.former_s))) }
                 (command(v, t!("{} --owner", rules_command(r.tried.rules.as_ref()))))
             })) } @else if let Some((n, why)) = &r.waiting { (callout(StatusColor::Warn, html! {
-                p { (say!(v, "Without the owner's passphrase, {n} cannot go.", n = backups(*n))) }
+                p { (say!(v, "Without the owner's passphrase, {n} cannot be deleted.", n = backups(*n))) }
                 p { (english_sentence(v, why)) }
                 (command(v, "zoneward forget --apply --owner"))
             })) }
@@ -153,8 +155,8 @@ fn effect(v: &Visit, r: &RetentionOverview) -> Markup {
                 @if r.going.len() > ROWS_MAX { p.hush { (say!(v, "and {n} older ones", n = r.going.len() - ROWS_MAX)) } }
             }
             @if r.tried != r.set { div.row {
-                (parts::post(v, "rules", say!(v, "Save these rules"), false, &hidden))
-                span.hush { (say!(v, "Nothing is saved yet.")) }
+                (parts::post(v, "rules", say!(v, "Save this policy"), false, &hidden))
+                span.hush { (say!(v, "Your changes are not saved yet.")) }
             } }
         }
     }
@@ -165,14 +167,14 @@ fn freed(v: &Visit, r: &RetentionOverview) -> Markup {
     let space = bytes(r.freed.map_or(0, |freed| freed.bytes));
     html! {
         @match r.freed {
-            None => (say!(v, "The room that this frees is being counted.")),
-            Some(FreedSpace { bytes: 0, may_be_more: true }) => (say!(v, "This device cannot tell how much room this frees.")),
-            Some(FreedSpace { bytes: 0, .. }) => (say!(v, "This frees hardly any room: the backups that stay need the same data.")),
+            None => (say!(v, "Calculating how much space this frees.")),
+            Some(FreedSpace { bytes: 0, may_be_more: true }) => (say!(v, "This node cannot calculate how much space this frees.")),
+            Some(FreedSpace { bytes: 0, .. }) => (say!(v, "This frees almost no space, because the remaining checkpoints use the same data.")),
             Some(FreedSpace { may_be_more: true, .. }) => (say!(v, "After {grace}, this frees at least {space} on the targets.")),
             Some(_) => (say!(v, "After {grace}, this frees about {space} on the targets.")),
         }
         @if !r.tried.auto_prune && r.freed.is_some_and(|freed| freed.bytes > 0) {
-            (say!(v, " Tick “Free all their room by itself” to get all of it."))
+            (say!(v, " Select “Prune automatically” to free all of it."))
         }
     }
 }

@@ -62,11 +62,11 @@ fn weekly(v: &Visit, day: u8) -> String {
 fn in_words(v: &Visit, s: &ScheduleView) -> Markup {
     html! {
         @match Recurrence::of(&s.cron) {
-            _ if s.paused => (say!(v, "Only when you ask")),
+            _ if s.paused => (say!(v, "Manual only")),
             Some(Recurrence::Hourly { .. }) => (say!(v, "Every hour")),
             Some(Recurrence::Daily { hour, minute }) => (say!(v, "Every day at {hour:02}:{minute:02}")),
             Some(Recurrence::Weekly { day, hour, minute }) => (say!(v, "{day} at {hour:02}:{minute:02}", day = weekly(v, day))),
-            None => { (say!(v, "By the cron line ")) code translate="no" { (s.cron) } }
+            None => { (say!(v, "Cron expression ")) code translate="no" { (s.cron) } }
         }
     }
 }
@@ -79,7 +79,7 @@ fn note(v: &Visit, s: &ScheduleView) -> Markup {
         @match (s.state.as_str(), &s.at) {
             ("next", Some(at)) => { " · " (say!(v, "next: {at}", at = v.when(at))) }
             ("waits", Some(at)) => { " · " (say!(v, "due since {at}", at = v.when(at))) }
-            ("unreadable", _) => { " · " (say!(v, "this line never comes")) }
+            ("unreadable", _) => { " · " (say!(v, "this expression never triggers")) }
             _ => {}
         }
     }
@@ -97,13 +97,13 @@ pub fn list(v: &Visit, setup: &Setup) -> Markup {
     let left_out: Vec<_> = setup.sources.iter().filter(|s| is_left_out(&s.id)).map(|s| s.path.as_str()).collect();
     html! {
         section #schedules data-live {
-            h2 { (say!(v, "When backups run")) a href=(v.to("schedule?new")) { (say!(v, "Add a time")) } }
+            h2 { (say!(v, "Backup schedules")) a href=(v.to("schedule?new")) { (say!(v, "Add a schedule")) } }
             table.entries { tbody {
                 @for s in &setup.schedules { tr { th scope="row" { strong { (in_words(v, s)) } span.hush { (note(v, s)) } } (change(&s.name)) } }
-                @if setup.schedules.is_empty() { tr { th scope="row" { strong { (say!(v, "Only when you ask")) } } (change(FIRST)) } }
+                @if setup.schedules.is_empty() { tr { th scope="row" { strong { (say!(v, "Manual only")) } } (change(FIRST)) } }
             } }
             @if !left_out.is_empty() { (callout(StatusColor::Warn, html! {
-                p { (say!(v, "No schedule covers these, so they are backed up only when you ask: ")) (name(left_out.join(", "))) }
+                p { (say!(v, "These sources have no schedule, so they are only backed up manually: ")) (name(left_out.join(", "))) }
             })) }
         }
     }
@@ -151,7 +151,7 @@ pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
 
 /// The schedule that a form asks for. Settings that it does not show stay.
 fn typed(fields: &Fields, old: Option<ScheduleView>) -> Result<NewSchedule, Problem> {
-    let at = fields.text("at").parse::<jiff::civil::Time>().map_err(|_| Problem::value("/at", "as in 01:30"));
+    let at = fields.text("at").parse::<jiff::civil::Time>().map_err(|_| Problem::value("/at", "a time such as 01:30"));
     let every = fields.text("every");
     let cron = match (every.as_str(), &old) {
         ("hour", Some(old)) if matches!(Recurrence::of(&old.cron), Some(Recurrence::Hourly { .. })) => old.cron.clone(),
@@ -199,36 +199,39 @@ pub fn page(v: &Visit, setup: &Setup, schedule: &str, drills: bool, retry: &Form
     let every = if old.is_some_and(|s| s.paused) { "never".into() } else { every };
     let mut everies = vec![("hour".into(), say!(v, "Every hour")), ("day".into(), say!(v, "Every day"))];
     everies.extend([1, 2, 3, 4, 5, 6, 0].map(|day| (day.to_string(), weekly(v, day))));
-    everies.push(("never".into(), say!(v, "Only when I ask")));
+    everies.push(("never".into(), say!(v, "Manual only")));
     let drills = old.map_or(drills, |s| s.drill.is_some());
-    let works =
-        [("backups".into(), say!(v, "Backups")), ("drills".into(), say!(v, "Drills of databases and machines"))];
+    let works = [
+        ("backups".into(), say!(v, "Backups")),
+        ("drills".into(), say!(v, "Drills of databases and virtual machines")),
+    ];
     let has = |id: &String| retry.has_value("source", id, "lists_sources", old.is_some_and(|s| s.sources.contains(id)));
     let own = old.filter(|s| Recurrence::of(&s.cron).is_none());
-    everies.extend(own.map(|s| ("line".into(), say!(v, "As it is set: {line}", line = s.cron))));
+    everies.extend(own.map(|s| ("line".into(), say!(v, "Keep current setting: {line}", line = s.cron))));
     let idle = old.map_or(0, |s| s.idle_wait_minutes);
     let wait = |minutes: u32| say!(v, "For up to {span}", span = v.span(u64::from(minutes) * 60));
-    let waits = vec![("0".into(), say!(v, "No, begin at once")), ("30".into(), wait(30)), ("360".into(), wait(360))];
+    let waits =
+        vec![("0".into(), say!(v, "No, start immediately")), ("30".into(), wait(30)), ("360".into(), wait(360))];
     let body = html! {
         (up(v))
-        (heading(&title, say!(v, "A device that is off at that time catches up when it is back.")))
+        (heading(&title, say!(v, "A node that is off at the scheduled time catches up when it is back online.")))
         (retry.notice(v, &["at"]))
         form.card method="post" action=(v.to("schedule")) {
             input type="hidden" name="name" value=(schedule);
             (retry.seen(old.map_or("", |s| &s.seen)))
             (Field::new("every", say!(v, "How often")).select(&everies, &retry.value("every", every)))
             (Field::new("at", say!(v, "Time of day"))
-                .fault(retry.plain_fault("at", say!(v, "Give a time, such as 01:30.")))
+                .fault(retry.plain_fault("at", say!(v, "Enter a time, such as 01:30.")))
                 .input("time", &retry.value("at", format!("{:02}:{:02}", at.0, at.1))))
-            (Field::new("idle", say!(v, "Wait while a device is busy"))
+            (Field::new("idle", say!(v, "Wait while a node is busy"))
                 .select(&with_stored(waits, &idle.to_string(), wait(idle)), &retry.value("idle", idle)))
             @if setup.can_drill || drills {
-                (Field::new("does", say!(v, "It makes")).select(&works, &retry.value("does", if drills { "drills" } else { "backups" })))
+                (Field::new("does", say!(v, "What to run")).select(&works, &retry.value("does", if drills { "drills" } else { "backups" })))
             }
             @if setup.sources.len() > 1 { fieldset.stack {
                 legend { (say!(v, "Only these sources")) }
                 input type="hidden" name="lists_sources";
-                p.hush { (say!(v, "With none ticked it takes all, also those that you add later.")) }
+                p.hush { (say!(v, "If none are selected, all sources are included, even those that you add later.")) }
                 @for s in &setup.sources { label.tick {
                     input type="checkbox" name="source" value=(s.id) checked[has(&s.id)];
                     span { (name(&s.path)) (on_devices(v, &s.devices)) }
@@ -237,7 +240,7 @@ pub fn page(v: &Visit, setup: &Setup, schedule: &str, drills: bool, retry: &Form
             div { button { (say!(v, "Save")) } }
         }
         @if setup.schedules.len() > 1 { @if let Some(s) = old {
-            (parts::post(v, "schedule/remove", say!(v, "Remove this time"), true, &[("name", &s.name), ("seen", &s.seen)]))
+            (parts::post(v, "schedule/remove", say!(v, "Remove this schedule"), true, &[("name", &s.name), ("seen", &s.seen)]))
         } }
     };
     retry.finish(Page::new(MenuEntry::Setup, title, body))

@@ -101,10 +101,10 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
             }
         }
         section #removal data-live {
-            h2 { (say!(v, "Stop backing it up")) }
+            h2 { (say!(v, "Stop backing up this source")) }
             form.card.last method="post" action=(v.to(format!("{here}/remove"))) {
                 input type="hidden" name="seen" value=(s.seen);
-                p { (say!(v, "Its data is not touched, and any backups of it stay. You can add it again.")) }
+                p { (say!(v, "Its data is not changed, and its existing checkpoints are kept. You can add it again later.")) }
                 button.quiet.danger { (say!(v, "Remove this source")) }
             }
         }
@@ -114,7 +114,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
 
 /// The devices that read a source.
 pub fn devices(v: &Visit, s: &SourceView) -> Markup {
-    html! { @if s.devices.is_empty() { (say!(v, "Any device")) } @else { (name(s.devices.join(", "))) } }
+    html! { @if s.devices.is_empty() { (say!(v, "Any node")) } @else { (name(s.devices.join(", "))) } }
 }
 
 /// Asks for the consent of the device that is to read the source.
@@ -123,16 +123,17 @@ fn consent(v: &Visit, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
     let content = match allowed {
         Some(false) | None if s.kind != "folder" && (allowed.is_some() || refused || s.last_success.is_none()) => {
             html! {
-                p { (named(say!(v, "It is read only after somebody has typed this on @:"), &[s.devices.join(", ").as_str()])) }
+                p { (named(say!(v, "This source is not backed up until someone runs this command on @:"), &[s.devices.join(", ").as_str()])) }
                 (command(v, t!("zoneward source allow {}", typed(&s.path))))
             }
         }
         Some(false) => html! {
-            p { (say!(v, "This device does not read the folder until you allow it.")) }
-            (parts::post(v, &format!("sources/{}/allow", s.id), say!(v, "Allow it on this device"), false, &[("seen", &s.seen)]))
+            p { (say!(v, "This node does not read the folder until you allow it.")) }
+            (parts::post(v, &format!("sources/{}/allow", s.id), say!(v, "Allow on this node"), false, &[("seen", &s.seen)]))
         },
         None if refused || s.last_success.is_none() => html! {
-            p { (named(say!(v, "@ reads the folder only after somebody allows it there. If nobody has yet, type this on @:"), &[s.devices.join(", ").as_str(); 2])) }
+            p { (named(say!(v, "@ does not read the folder until someone allows it there. If that has not been done \
+                 yet, run this on @:"), &[s.devices.join(", ").as_str(); 2])) }
             (command(v, t!("zoneward source allow {}", typed(&s.path))))
         },
         _ => return html! {},
@@ -148,8 +149,8 @@ fn refusal(v: &Visit, s: &SourceView) -> Markup {
             p { (parts::english_sentence(v, &r.why)) }
             @if [RefusedSource::EMPTY, RefusedSource::MOVED].contains(&r.result_code) {
                 @if s.kind == "folder" {
-                    p { (say!(v, "Is its disk plugged in? If the folder is meant to be as it is now, type this once:")) }
-                } @else { p { (say!(v, "If that is as it should be, type this once:")) } }
+                    p { (say!(v, "Check that its disk is plugged in. If the folder's current state is intended, run this once:")) }
+                } @else { p { (say!(v, "If this is intended, run this once:")) } }
                 (command(v, t!("zoneward backup --allow-empty {}", typed(&s.name))))
                 p { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (say!(v, "If its files are lost, restore them")) } }
             }
@@ -164,8 +165,8 @@ fn figures(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
     let wanted = u64::from(s.copies_wanted);
     let copies = match present {
         _ if present >= wanted => say!(v, "Each on a different target"),
-        _ if present < setup.targets.len() as u64 => say!(v, "The others are still to be made"),
-        _ => say!(v, "Another target would give one more"),
+        _ if present < setup.targets.len() as u64 => say!(v, "The other copies are pending"),
+        _ => say!(v, "Add another target to get one more copy"),
     };
     let has_files = matches!(s.workload(), None | Some(Workload::Docker | Workload::Remote(_)));
     let files = if has_files { s.files.map(|n| v.many(n, "file", "files")) } else { None };
@@ -197,39 +198,39 @@ fn facts(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
         div.card { dl.facts {
             dt { (kind(v, s)) }
             dd { @if s.last_success.is_some() { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (name(&s.path)) } } @else { (name(&s.path)) } }
-            dt { (say!(v, "Device")) } dd { (devices(v, s)) }
+            dt { (say!(v, "Node")) } dd { (devices(v, s)) }
             @if let Some(from) = &s.from { dt { (say!(v, "Address")) } dd { (name(from)) } }
             @if matches!(s.workload(), Some(Workload::Database(_) | Workload::Vm)) {
-                dt { (say!(v, "Proven by a drill")) }
+                dt { (say!(v, "Verified by a drill")) }
                 dd { @match s.drill.as_ref().and_then(|last| last.proven.as_ref()) {
                     Some(at) => (v.moment(at)),
                     None if s.last_success.is_none() => (say!(v, "Not yet")),
                     None => {
-                        (say!(v, "Stored, not yet proven"))
+                        (say!(v, "Stored, not yet verified"))
                         @if s.write_only { (command(v, t!("zoneward check --drill {} --with-owner-key", typed(&s.path)))) }
                     }
                 } }
             }
             @if let Some(coverage) = &s.coverage {
-                dt { (say!(v, "Covered until")) }
+                dt { (say!(v, "Restorable up to")) }
                 dd {
                     @match &coverage.covered_until { Some(at) => (v.moment(at)), None => (say!(v, "Not known yet")) }
-                    (say!(v, ". ")) a.nowrap href=(v.to(addresses::moments(&s.id))) { (say!(v, "Go back in time")) }
+                    (say!(v, ". ")) a.nowrap href=(v.to(addresses::moments(&s.id))) { (say!(v, "Restore to a point in time")) }
                 }
             }
             dt { (say!(v, "Next backup")) }
             dd {
-                @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Only when you ask")) }
-                (say!(v, ". ")) a.nowrap href=(v.to("setup#schedules")) { (say!(v, "Set the time")) }
+                @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Manual only")) }
+                (say!(v, ". ")) a.nowrap href=(v.to("setup#schedules")) { (say!(v, "Set a schedule")) }
             }
             @if !s.targets.is_empty() {
-                dt { (say!(v, "Only on")) }
+                dt { (say!(v, "Stored only on")) }
                 dd { (name(setup.targets.iter().filter(|t| s.targets.contains(&t.id)).map(|t| &*t.name).collect::<Vec<_>>().join(", "))) }
             }
-            @if s.write_only { dt { (say!(v, "Write-only")) } dd { (say!(v, "Only the owner's key opens its backups.")) } }
+            @if s.write_only { dt { (say!(v, "Write-only")) } dd { (say!(v, "The owner's key is required to open its checkpoints.")) } }
             @if !s.commands.is_empty() {
                 dt { (say!(v, "Commands")) }
-                dd { (say!(v, "Some run with each backup. They are set on the command line only.")) }
+                dd { (say!(v, "Commands run with each backup. They can be configured only on the command line.")) }
             }
         } }
     }

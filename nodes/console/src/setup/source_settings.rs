@@ -73,16 +73,16 @@ impl SourceSettingsForm {
         let priority = self.priority;
         let stored_copies = self.copies.map(|n| n.to_string()).unwrap_or_default();
         let priorities = vec![
-            ("10".into(), say!(v, "High: cannot be replaced (3 copies)")),
+            ("10".into(), say!(v, "High: irreplaceable (3 copies)")),
             ("0".into(), say!(v, "Normal (2 copies)")),
-            ("-20".into(), say!(v, "Low: can be had again (1 copy)")),
+            ("-20".into(), say!(v, "Low: replaceable (1 copy)")),
         ];
-        let priorities = with_stored(priorities, &priority.to_string(), say!(v, "As it is set: {priority}"));
+        let priorities = with_stored(priorities, &priority.to_string(), say!(v, "Keep current setting: {priority}"));
         let copies = [
-            (String::new(), say!(v, "As the priority says")),
-            ("1".into(), say!(v, "1: lost with its target")),
-            ("2".into(), say!(v, "2: one target may fail")),
-            ("3".into(), say!(v, "3: two targets may fail")),
+            (String::new(), say!(v, "Based on priority")),
+            ("1".into(), say!(v, "1: lost if its target fails")),
+            ("2".into(), say!(v, "2: survives the loss of one target")),
+            ("3".into(), say!(v, "3: survives the loss of two targets")),
         ];
         let tick = |field: &str, stored: bool, label: String| {
             html! {
@@ -91,31 +91,31 @@ impl SourceSettingsForm {
         };
         let example = |text| html! { code translate="no" { (text) } };
         let patterns = html! { @match self.kind {
-            Some(Workload::Database(_)) => (say!(v, "One name of a database a line")),
-            Some(Workload::Vm) => { (say!(v, "One disk a line, such as ")) (example("vdb")) },
-            Some(Workload::Docker) => { (say!(v, "One name of a volume a line, or a pattern such as ")) (example("*.tmp")) },
-            _ => { (say!(v, "One name or pattern a line, such as ")) (example("*.tmp")) (say!(v, " or ")) (example("Downloads/")) },
+            Some(Workload::Database(_)) => (say!(v, "One database name per line")),
+            Some(Workload::Vm) => { (say!(v, "One disk per line, such as ")) (example("vdb")) },
+            Some(Workload::Docker) => { (say!(v, "One volume name per line, or a pattern such as ")) (example("*.tmp")) },
+            _ => { (say!(v, "One name or pattern per line, such as ")) (example("*.tmp")) (say!(v, " or ")) (example("Downloads/")) },
         } };
         html! {
             (Field::new("priority", say!(v, "Priority"))
-                .hint(say!(v, "Sources of a higher priority are backed up first, and restored first."))
+                .hint(say!(v, "Sources with a higher priority are backed up first and restored first."))
                 .select(&priorities, &retry.value("priority", priority)))
             (Field::new("copies", say!(v, "Copies")).select(&copies, &retry.value("copies", stored_copies)))
             @if self.hides_excludes { input type="hidden" name="excludes" value=(self.excludes.join("\n")); }
-            @else { (Field::new("excludes", say!(v, "Leave out"))
+            @else { (Field::new("excludes", say!(v, "Exclude"))
                 .hint(patterns)
-                .fault(retry.fault(v, "excludes", say!(v, "A pattern cannot be used.")))
+                .fault(retry.fault(v, "excludes", say!(v, "One of the patterns is not valid.")))
                 .lines(&retry.value("excludes", self.excludes.join("\n")))) }
             div.stack {
                 @if !self.hides_mounts {
-                    (tick("exclude_caches", self.exclude_caches, say!(v, "Leave out folders that are marked as caches")))
-                    (tick("one_file_system", self.one_file_system, say!(v, "Leave out other disks that are mounted inside")))
+                    (tick("exclude_caches", self.exclude_caches, say!(v, "Exclude folders that are marked as caches")))
+                    (tick("one_file_system", self.one_file_system, say!(v, "Exclude other disks mounted inside this folder")))
                 }
                 @if let Some(is_on) = self.auto_drill {
-                    (tick("auto_drill", is_on, say!(v, "Prove its backup with a drill each week")))
+                    (tick("auto_drill", is_on, say!(v, "Verify its backups with a weekly drill")))
                 }
                 @if !self.hides_continuous {
-                    (tick("continuous", self.continuous, say!(v, "Continuous: record each change within seconds, while its device is on")))
+                    (tick("continuous", self.continuous, say!(v, "Continuous protection: record each change within seconds while the node is on")))
                 }
             }
         }

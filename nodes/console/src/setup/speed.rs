@@ -76,7 +76,7 @@ fn in_mbit(rate: u64) -> String {
 
 pub fn summary(v: &Visit, limits: &[WorkLimit]) -> String {
     match limits.iter().any(limits_speed) {
-        true => say!(v, "Backups are slowed down in some hours"),
+        true => say!(v, "Backup speed is limited at certain times"),
         false => say!(v, "Backups run at full speed"),
     }
 }
@@ -84,12 +84,13 @@ pub fn summary(v: &Visit, limits: &[WorkLimit]) -> String {
 pub fn page(v: &Visit, limits: &[WorkLimit], retry: &FormRetry) -> Page {
     let second = say!(
         v,
-        "A limit keeps the internet usable while backups run. It holds for each computer and all targets, disks too."
+        "A limit keeps your internet connection usable while backups run. It applies to each computer and to all \
+         targets, including disks."
     );
     let rows: Vec<_> = limits.iter().filter(|l| limits_speed(l)).map(|l| (show_window(l.window), l)).collect();
     let time = |field, label, usual| {
         Field::new(field, label)
-            .fault(retry.plain_fault(field, say!(v, "Give a time, such as 01:30.")))
+            .fault(retry.plain_fault(field, say!(v, "Enter a time, such as 01:30.")))
             .input("time", &retry.value(field, usual))
     };
     let body = html! {
@@ -105,19 +106,19 @@ pub fn page(v: &Visit, limits: &[WorkLimit], retry: &FormRetry) -> Page {
                 }
                 td { (parts::post(v, "speed", html! { (say!(v, "Remove")) span.unseen { " " (window) } }, true, &[("remove", window)])) }
             } } } } }
-            @if rows.len() > 1 { p.hush { (say!(v, "Where hours overlap, the upper line counts.")) } }
+            @if rows.len() > 1 { p.hush { (say!(v, "If time ranges overlap, the one listed first applies.")) } }
         }
         form.card method="post" action=(v.to("speed")) {
-            (Field::new("rate", say!(v, "Upload: megabits a second at most"))
-                .hint(say!(v, "Half of your line's upload speed is a good start."))
-                .fault(retry.plain_fault("rate", say!(v, "Give a number, such as 5.")))
+            (Field::new("rate", say!(v, "Upload limit (megabits per second)"))
+                .hint(say!(v, "Half of your connection's upload speed is a good starting point."))
+                .fault(retry.plain_fault("rate", say!(v, "Enter a number, such as 5.")))
                 .input("text", &retry.value("rate", "")))
-            (Field::new("download", say!(v, "Download: megabits a second at most"))
-                .hint(say!(v, "This slows restores too. Leave it empty for no limit."))
-                .fault(retry.plain_fault("download", say!(v, "Give a number, such as 5.")))
+            (Field::new("download", say!(v, "Download limit (megabits per second)"))
+                .hint(say!(v, "This also slows down restores. Leave it empty for no limit."))
+                .fault(retry.plain_fault("download", say!(v, "Enter a number, such as 5.")))
                 .input("text", &retry.value("download", "")))
             div.fields { (time("from", say!(v, "From"), "08:00")) (time("to", say!(v, "Until"), "22:00")) }
-            p.hush { (say!(v, "The same time twice means the whole day.")) }
+            p.hush { (say!(v, "Use the same start and end time to apply the limit all day.")) }
             div { button { (say!(v, "Set the limit")) } }
         }
     };

@@ -39,7 +39,7 @@ impl SetupStatus {
         if !has_failed || self.tone != StatusColor::Good {
             return self;
         }
-        let second = say!(v, "New backups may not reach it. The failed step is shown below.");
+        let second = say!(v, "New backups may not be stored on it. The failed step is shown below.");
         Self::new(StatusColor::Warn, self.short, say!(v, "@ failed its last test"), second)
     }
 
@@ -49,8 +49,8 @@ impl SetupStatus {
             return self;
         }
         let Some(worst) = others(setup, id).next() else { return self };
-        let first = say!(v, "@ needs a look");
-        Self { tone: tone(worst), short: say!(v, "Needs a look"), first, ..self }
+        let first = say!(v, "@ needs attention");
+        Self { tone: tone(worst), short: say!(v, "Needs attention"), first, ..self }
     }
 }
 
@@ -94,7 +94,7 @@ pub fn explained(v: &Visit, issue: &HealthIssue) -> Markup {
 pub fn source(v: &Visit, setup: &Setup, s: &SourceView) -> SetupStatus {
     let next = match &s.next_run {
         Some(at) => say!(v, "Next backup: {at}.", at = v.when(at)),
-        None => say!(v, "No schedule covers it: it is backed up only when you ask."),
+        None => say!(v, "It has no schedule, so it is only backed up manually."),
     };
     if let Some(r) = &s.refused {
         return refused(v, s, r.result_code, v.when(&r.since));
@@ -105,9 +105,9 @@ pub fn source(v: &Visit, setup: &Setup, s: &SourceView) -> SetupStatus {
         }
         (Some(_), Some(0)) => SetupStatus::new(
             StatusColor::Bad,
-            say!(v, "Its backup is damaged"),
-            say!(v, "The newest backup of @ is not whole"),
-            say!(v, "A part of it has no copy left. A new backup stores that part again."),
+            say!(v, "Checkpoint damaged"),
+            say!(v, "The newest checkpoint of @ is incomplete"),
+            say!(v, "Some of its data has no copy left. Run a new backup to store that data again."),
         ),
         (Some(at), _) => {
             let ago = v.ago(at);
@@ -119,64 +119,64 @@ pub fn source(v: &Visit, setup: &Setup, s: &SourceView) -> SetupStatus {
 
 fn refused(v: &Visit, s: &SourceView, code: u16, since: String) -> SetupStatus {
     let (short, first) = match code {
-        RefusedSource::EMPTY => (say!(v, "Suddenly empty"), say!(v, "@ is empty")),
-        RefusedSource::MOVED => (say!(v, "On another disk"), say!(v, "@ lies on another disk now")),
+        RefusedSource::EMPTY => (say!(v, "Unexpectedly empty"), say!(v, "@ is empty")),
+        RefusedSource::MOVED => (say!(v, "On a different disk"), say!(v, "@ is now on a different disk")),
         RefusedSource::GONE | RefusedSource::SILENT => (say!(v, "Cannot be read"), say!(v, "@ cannot be read")),
-        RefusedSource::HOOK => (say!(v, "Its command failed"), say!(v, "A backup command for @ failed")),
-        RefusedSource::SNAPSHOT => (say!(v, "No snapshot"), say!(v, "No snapshot of @ could be made")),
-        ZoneError::PATH_NOT_ALLOWED => (say!(v, "Not allowed yet"), say!(v, "@ is not allowed on its device")),
-        _ => (say!(v, "Left out"), say!(v, "@ could not be backed up")),
+        RefusedSource::HOOK => (say!(v, "Command failed"), say!(v, "A backup command for @ failed")),
+        RefusedSource::SNAPSHOT => (say!(v, "Snapshot failed"), say!(v, "Could not create a snapshot of @")),
+        ZoneError::PATH_NOT_ALLOWED => (say!(v, "Not allowed yet"), say!(v, "@ has not been allowed on its node yet")),
+        _ => (say!(v, "Not backed up"), say!(v, "@ could not be backed up")),
     };
     let second = match s.last_success {
         Some(_) => {
-            say!(v, "Since {since}. The last good backup is kept.")
+            say!(v, "Since {since}. The last good checkpoint is kept.")
         }
-        None => say!(v, "Since {since}. It has no backup yet."),
+        None => say!(v, "Since {since}. It has no checkpoints yet."),
     };
     SetupStatus::new(StatusColor::Bad, short, first, second)
 }
 
 pub fn target(v: &Visit, setup: &Setup, t: &TargetView) -> SetupStatus {
-    let holds = say!(v, "It holds {n}, encrypted.", n = bytes(t.used_bytes));
+    let holds = say!(v, "It stores {n} of encrypted data.", n = bytes(t.used_bytes));
     let standing = match t.left_to_copy {
         Some(0) => SetupStatus::new(
             StatusColor::Plain,
             say!(v, "Can be removed"),
             say!(v, "@ can be removed"),
-            say!(v, "Everything on it has its copies on other targets."),
+            say!(v, "All its data has copies on other targets."),
         ),
         _ if t.swapped_out => SetupStatus::new(
             StatusColor::Plain,
             say!(v, "Swapped out"),
             say!(v, "@ is swapped out"),
-            say!(v, "It gets the newest backup when you plug it in again."),
+            say!(v, "The newest checkpoint is copied to it when you plug it in again."),
         ),
         _ if !t.up && t.away.is_empty() => SetupStatus::new(
             StatusColor::Plain,
-            say!(v, "No word yet"),
-            say!(v, "No device has told of @ yet"),
-            say!(v, "Devices look at their targets every few seconds."),
+            say!(v, "Status unknown"),
+            say!(v, "No node has reported the status of @ yet"),
+            say!(v, "Nodes check their targets every few seconds."),
         ),
         _ if !t.up => SetupStatus::new(
             StatusColor::Bad,
-            say!(v, "Away"),
-            say!(v, "@ is away"),
-            say!(v, "It gets no backups, and nothing can be restored from it, until it is back."),
+            say!(v, "Unreachable"),
+            say!(v, "@ is unreachable"),
+            say!(v, "You cannot back up to it or restore from it until it is reachable again."),
         ),
         Some(n) => {
             let left = v.many(n, "piece", "pieces");
-            let second = say!(v, "Its copies are made again on other targets: {left} left.");
+            let second = say!(v, "Its copies are being rebuilt on other targets: {left} left.");
             SetupStatus::new(StatusColor::Plain, say!(v, "Being evacuated"), say!(v, "@ is being evacuated"), second)
         }
         None if t.paused => SetupStatus::new(
             StatusColor::Plain,
             say!(v, "Paused"),
             say!(v, "@ is paused"),
-            say!(v, "It gets nothing new. Its backups stay, and can be restored."),
+            say!(v, "No new data is written to it. Its checkpoints are kept and can be restored."),
         ),
         None => running_out(v, t).unwrap_or_else(|| {
             let short = t.free_bytes.map_or_else(|| say!(v, "Ready"), |n| say!(v, "{n} free", n = bytes(n)));
-            SetupStatus::new(StatusColor::Good, short, say!(v, "@ takes backups"), holds)
+            SetupStatus::new(StatusColor::Good, short, say!(v, "@ is ready for backups"), holds)
         }),
     };
     standing.or_troubled(v, setup, &t.id)
@@ -184,9 +184,9 @@ pub fn target(v: &Visit, setup: &Setup, t: &TargetView) -> SetupStatus {
 
 /// The standing of a target whose space or paid time ends soon.
 fn running_out(v: &Visit, t: &TargetView) -> Option<SetupStatus> {
-    let space = say!(v, "Make room on it, or add another target.");
+    let space = say!(v, "Free up space on it, or add another target.");
     let renew = match t.paid_until_from.as_deref() {
-        Some("target") => say!(v, "Its token ends then. Ask for a new one, and enter it below."),
+        Some("target") => say!(v, "Its token expires then. Ask for a new one and enter it below."),
         _ => {
             say!(v, "Renew it with its provider, and set the new date below.")
         }
@@ -197,7 +197,7 @@ fn running_out(v: &Visit, t: &TargetView) -> Option<SetupStatus> {
         (_, Some(..0), _) => SetupStatus::new(StatusColor::Bad, say!(v, "Expired"), say!(v, "@ has expired"), renew),
         (_, Some(n), _) if n.unsigned_abs() < SOON_DAYS => {
             let n = days(n.unsigned_abs());
-            SetupStatus::new(StatusColor::Warn, say!(v, "Ends in {n}"), say!(v, "@ ends in {n}"), renew)
+            SetupStatus::new(StatusColor::Warn, say!(v, "Expires in {n}"), say!(v, "@ expires in {n}"), renew)
         }
         (.., Some(n)) if n < SOON_DAYS => {
             let n = days(n);
@@ -209,7 +209,7 @@ fn running_out(v: &Visit, t: &TargetView) -> Option<SetupStatus> {
 
 pub fn device(v: &Visit, setup: &Setup, n: &NodeView) -> SetupStatus {
     let resting = |short, first| {
-        let second = say!(v, "It finishes what it has begun, and takes no new work.");
+        let second = say!(v, "It finishes its running jobs and accepts no new ones.");
         SetupStatus::new(StatusColor::Plain, short, first, second)
     };
     let standing = match n.standing.as_str() {
@@ -217,22 +217,22 @@ pub fn device(v: &Visit, setup: &Setup, n: &NodeView) -> SetupStatus {
             StatusColor::Bad,
             say!(v, "Marked as broken"),
             say!(v, "@ is marked as broken"),
-            say!(v, "Nobody waits for it. Replace it, or remove it."),
+            say!(v, "No jobs wait for this node. Replace or remove it."),
         ),
         "standby" => resting(say!(v, "On standby"), say!(v, "@ is on standby")),
-        "draining" => resting(say!(v, "Resting"), say!(v, "@ is resting")),
+        "draining" => resting(say!(v, "Draining"), say!(v, "@ is draining")),
         _ if !n.up => away(v, n),
         "witness" => SetupStatus::new(
             StatusColor::Good,
-            say!(v, "On"),
-            say!(v, "@ is on"),
-            say!(v, "It is a witness: it votes, and holds no data."),
+            say!(v, "Online"),
+            say!(v, "@ is online"),
+            say!(v, "It is a witness: it counts toward the quorum, but stores no data."),
         ),
         _ => SetupStatus::new(
             StatusColor::Good,
-            say!(v, "On"),
-            say!(v, "@ is on"),
-            say!(v, "It answers, and takes its share of the work."),
+            say!(v, "Online"),
+            say!(v, "@ is online"),
+            say!(v, "It is responding and accepts jobs."),
         ),
     };
     standing.or_troubled(v, setup, &n.id)
@@ -240,17 +240,17 @@ pub fn device(v: &Visit, setup: &Setup, n: &NodeView) -> SetupStatus {
 
 fn away(v: &Visit, n: &NodeView) -> SetupStatus {
     let (short, since) = match &n.silent_since {
-        Some(at) => (say!(v, "Last heard {ago}", ago = v.ago(at)), say!(v, "Last heard: {at}.", at = v.when(at))),
-        None => (say!(v, "Away"), say!(v, "It has not been heard since this device started.")),
+        Some(at) => (say!(v, "Last seen {ago}", ago = v.ago(at)), say!(v, "Last seen: {at}.", at = v.when(at))),
+        None => (say!(v, "Unreachable"), say!(v, "It has not been seen since this node started.")),
     };
     match n.sleeps {
         Some(true) => {
-            let second = say!(v, "{since} It is often off, and catches up when it is back.");
+            let second = say!(v, "{since} It is often off, and catches up when it is back online.");
             SetupStatus::new(StatusColor::Plain, short, say!(v, "@ is asleep"), second)
         }
         _ => {
             let second = say!(v, "{since} Check that it is on and connected.");
-            SetupStatus::new(StatusColor::Warn, short, say!(v, "@ does not answer"), second)
+            SetupStatus::new(StatusColor::Warn, short, say!(v, "@ is not responding"), second)
         }
     }
 }

@@ -33,25 +33,25 @@ pub(super) fn section(v: &Visit, setup: &Setup) -> Markup {
 fn facts(v: &Visit, store: &StoreView) -> Markup {
     let rung = |ladder, level: &StoreLevel| v.shown(i18n::rung(ladder, level.number).name);
     html! {
-        dt { (say!(v, "Checked copies")) }
+        dt { (say!(v, "Verified copies")) }
         dd {
             (say!(v, "{n} of {all}", n = store.copies_checked, all = store.copies_wanted))
             @if let Some(at) = &store.checked { " · " (v.moment(at)) }
         }
-        dt { (say!(v, "Reliability")) } dd { (rung(RatingKind::Reliability, &store.reliability)) }
-        dt { (say!(v, "Availability")) } dd { (rung(RatingKind::Availability, &store.availability)) }
-        dt { (say!(v, "Room")) }
+        dt { (say!(v, "Safety rating")) } dd { (rung(RatingKind::Reliability, &store.reliability)) }
+        dt { (say!(v, "Availability rating")) } dd { (rung(RatingKind::Availability, &store.availability)) }
+        dt { (say!(v, "Space")) }
         dd { (say!(v, "{n} of {all} used", n = bytes(store.used_bytes), all = bytes(store.usable_bytes))) }
     }
 }
 
 fn disks(v: &Visit, store: &StoreView) -> Markup {
     let standing = |disk: StoreDiskState| match disk {
-        StoreDiskState::Checked => state(StatusColor::Good, say!(v, "Checked")),
-        StoreDiskState::Unchecked => state(StatusColor::Plain, say!(v, "Being checked")),
+        StoreDiskState::Checked => state(StatusColor::Good, say!(v, "Verified")),
+        StoreDiskState::Unchecked => state(StatusColor::Plain, say!(v, "Verifying")),
         StoreDiskState::Leaving => state(StatusColor::Plain, say!(v, "Being emptied")),
         StoreDiskState::Missing => state(StatusColor::Bad, say!(v, "Missing")),
-        StoreDiskState::Off => state(StatusColor::Warn, say!(v, "Off")),
+        StoreDiskState::Off => state(StatusColor::Warn, say!(v, "Not running")),
     };
     html! {
         table.entries aria-label=(say!(v, "Disks")) { tbody { @for disk in &store.disks { tr {
@@ -82,7 +82,7 @@ pub(super) fn friends(v: &Visit, setup: &Setup) -> Markup {
     html! {
         @if !setup.balances.is_empty() {
             section #friends data-live {
-                h2 { (say!(v, "Friends who store for each other")) }
+                h2 { (say!(v, "Storage shared with friends")) }
                 div.stack { @for balance in &setup.balances { div.card { dl.facts { (friend(v, balance)) } } } }
             }
         }
@@ -96,19 +96,19 @@ fn friend(v: &Visit, balance: &Balance) -> Markup {
     };
     html! {
         dt { (say!(v, "Target")) } dd { (name(&balance.name)) }
-        dt { (say!(v, "You use there")) } dd { (share(balance.taken_bytes, balance.taken_quota)) }
-        dt { (say!(v, "They use here")) }
+        dt { (say!(v, "Your usage on their server")) } dd { (share(balance.taken_bytes, balance.taken_quota)) }
+        dt { (say!(v, "Their usage on your server")) }
         dd { @match balance.given_bytes {
             Some(given) => (share(given, balance.given_quota)),
-            None => (say!(v, "Only the device with your server knows")),
+            None => (say!(v, "Known only to the node that runs your server")),
         } }
-        dt { (say!(v, "To offer in a year")) } dd { (bytes(balance.give_bytes)) }
-        dt { (say!(v, "Last proof")) }
+        dt { (say!(v, "Space to offer in a year")) } dd { (bytes(balance.give_bytes)) }
+        dt { (say!(v, "Last storage verification")) }
         dd { @match balance.proof {
-            ProofVerdict::Right => (state(StatusColor::Good, say!(v, "Right"))),
-            ProofVerdict::Wrong => (state(StatusColor::Bad, say!(v, "Wrong"))),
-            ProofVerdict::Silent => (state(StatusColor::Warn, say!(v, "No answer"))),
-            _ => (state(StatusColor::Plain, say!(v, "Nothing is proved yet"))),
+            ProofVerdict::Right => (state(StatusColor::Good, say!(v, "Passed"))),
+            ProofVerdict::Wrong => (state(StatusColor::Bad, say!(v, "Failed"))),
+            ProofVerdict::Silent => (state(StatusColor::Warn, say!(v, "No response"))),
+            _ => (state(StatusColor::Plain, say!(v, "Not verified yet"))),
         } }
     }
 }

@@ -73,10 +73,10 @@ pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
 
 pub fn place(v: &Visit, t: &TargetView) -> String {
     match t.place.as_str() {
-        "device" => say!(v, "On one of your devices"),
-        "site" => say!(v, "In this house"),
-        "elsewhere" => say!(v, "Somewhere else"),
-        _ => say!(v, "Place unknown"),
+        "device" => say!(v, "On one of your nodes"),
+        "site" => say!(v, "On-site"),
+        "elsewhere" => say!(v, "Off-site"),
+        _ => say!(v, "Location unknown"),
     }
 }
 
@@ -101,16 +101,16 @@ pub fn page(
         section #growth data-live { (growth::chart(v, t, days)) }
         section #settings { h2 { (say!(v, "Settings")) } (target_form::settings(v, t, retry)) }
         (target_form::new_secrets(v, t, retry))
-        section #leaving data-live { h2 { (say!(v, "Pause or remove it")) } (pause(v, t)) (leaving(v, setup, t)) }
+        section #leaving data-live { h2 { (say!(v, "Pause or remove")) } (pause(v, t)) (leaving(v, setup, t)) }
     };
     retry.finish(Page::new(MenuEntry::Setup, &t.name, body).busy(testing || t.left_to_copy.is_some_and(|n| n > 0)))
 }
 
 fn action(v: &Visit, t: &TargetView, testing: bool) -> Markup {
     html! {
-        @if t.left_to_copy == Some(0) { a.button href=(v.to(format!("targets/{}/remove", t.id))) { (say!(v, "Remove it")) } }
+        @if t.left_to_copy == Some(0) { a.button href=(v.to(format!("targets/{}/remove", t.id))) { (say!(v, "Remove the target")) } }
         @else if testing { button disabled { (say!(v, "Testing…")) } }
-        @else { (parts::post(v, &format!("targets/{}/test", t.id), say!(v, "Test it"), t.up, &[])) }
+        @else { (parts::post(v, &format!("targets/{}/test", t.id), say!(v, "Run a test"), t.up, &[])) }
     }
 }
 
@@ -125,7 +125,7 @@ fn away(v: &Visit, t: &TargetView) -> Markup {
 fn on_trust(v: &Visit, t: &TargetView) -> Markup {
     let text = say!(
         v,
-        "You set it to “somewhere else”, but it was found in this house. If it stays here, change its place below."
+        "You set this target to “Off-site”, but it was detected on-site. If it stays here, change its location below."
     );
     let is_said = target_form::place_of(t.domain.as_deref()) == "elsewhere";
     html! { @if t.is_found_near() && is_said { (callout(StatusColor::Warn, html! { p { (text) } })) } }
@@ -156,36 +156,36 @@ fn facts(v: &Visit, t: &TargetView) -> Markup {
     html! {
         div.card { dl.facts {
             dt { (say!(v, "Address")) } dd { (name(&t.url)) }
-            dt { (say!(v, "Where it is")) } dd { (place(v, t)) }
+            dt { (say!(v, "Location")) } dd { (place(v, t)) }
             @if t.restores.iter().any(|it| it.behind || it.part) {
-                dt { (say!(v, "It alone restores")) }
+                dt { (say!(v, "Restorable from this target alone")) }
                 dd { @for it in &t.restores {
                     div {
                         (name(&it.source)) " · "
-                        @match &it.as_of { Some(at) => (v.moment(at)), None => (say!(v, "No whole backup")) }
-                        @if it.part { " · " (say!(v, "Only a part")) }
+                        @match &it.as_of { Some(at) => (v.moment(at)), None => (say!(v, "No complete checkpoint")) }
+                        @if it.part { " · " (say!(v, "Partial")) }
                     }
                 } }
             } @else if let Some(at) = &t.whole_as_of {
-                dt { (say!(v, "Last whole backup")) } dd { (v.moment(at)) }
+                dt { (say!(v, "Newest complete checkpoint")) } dd { (v.moment(at)) }
             }
             dt { (say!(v, "Last audit")) }
             dd { @match &t.last_audit { Some(at) => (v.moment(at)), None => (say!(v, "None yet")) } }
             @if let Some(at) = &t.audits.oldest_read {
-                dt { (say!(v, "All written or read whole since")) } dd { (v.moment(at)) }
+                dt { (say!(v, "All data written or verified since")) } dd { (v.moment(at)) }
             }
             @if let Some(budget) = t.audits.budget_bytes {
-                dt { (say!(v, "Budget of audits for a month")) }
+                dt { (say!(v, "Monthly audit budget")) }
                 dd {
                     (bytes(budget))
-                    @if t.audits.budget_is_overruled { " " (say!(v, "(the times that you have set win over it)")) }
+                    @if t.audits.budget_is_overruled { " " (say!(v, "(your configured intervals take precedence)")) }
                 }
                 @if let Some(spent) = t.audits.month_bytes {
                     dt { (say!(v, "Used in the last 31 days")) } dd { (bytes(spent)) }
                 }
                 dt { (say!(v, "Sampled every")) } dd { (v.span(t.audits.sample_every_seconds)) }
                 @if let Some(seconds) = t.audits.read_every_seconds {
-                    dt { (say!(v, "Read whole about every")) } dd { (v.span(seconds)) }
+                    dt { (say!(v, "Fully read about every")) } dd { (v.span(seconds)) }
                 }
             }
             dt { (say!(v, "Added")) } dd { (v.moment(&t.added)) }
@@ -198,10 +198,10 @@ fn set(v: &Visit, t: &TargetView, field: &str, on: bool, label: String) -> Marku
 }
 
 fn pause(v: &Visit, t: &TargetView) -> Markup {
-    let label = if t.paused { say!(v, "Let it go on") } else { say!(v, "Pause") };
+    let label = if t.paused { say!(v, "Resume") } else { say!(v, "Pause") };
     html! {
         div.card.last {
-            p { (say!(v, "A paused target gets nothing new. Its backups stay.")) }
+            p { (say!(v, "No new data is written to a paused target. Its checkpoints are kept.")) }
             (set(v, t, "paused", !t.paused, label))
         }
     }
@@ -213,12 +213,12 @@ fn leaving(v: &Visit, setup: &Setup, t: &TargetView) -> Markup {
         div.card.last {
             @if t.evacuating {
                 p { (say!(v, "It can be removed once all its copies are on other targets.")) }
-                (set(v, t, "evacuating", false, say!(v, "Keep it after all")))
+                (set(v, t, "evacuating", false, say!(v, "Cancel evacuation")))
             } @else if has_other {
-                p { (say!(v, "To remove it, first evacuate it: its copies are made again on the other targets.")) }
+                p { (say!(v, "To remove this target, evacuate it first. This rebuilds its copies on the other targets.")) }
                 (set(v, t, "evacuating", true, say!(v, "Evacuate")))
             } @else {
-                p { (say!(v, "It cannot be removed while no other target takes its copies.")) }
+                p { (say!(v, "This target cannot be removed, because no other target can store its copies.")) }
                 a.button.quiet href=(v.to("targets/new")) { (say!(v, "Add a target")) }
             }
         }
@@ -228,11 +228,12 @@ fn leaving(v: &Visit, setup: &Setup, t: &TargetView) -> Markup {
 pub fn removal_page(v: &Visit, t: &TargetView, retry: &FormRetry) -> Page {
     let effect = say!(
         v,
-        "The zone forgets the {n} on it, and this cannot be undone. The files stay there, encrypted, until you delete them.",
+        "The zone stops tracking the {n} on this target. This cannot be undone. The encrypted files remain there \
+         until you delete them.",
         n = bytes(t.used_bytes)
     );
     let effect = match t.left_to_copy {
-        Some(0) => say!(v, "All its backups are on other targets too. {effect}"),
+        Some(0) => say!(v, "All its checkpoints are also on other targets. {effect}"),
         _ => effect,
     };
     let body = html! {
@@ -241,8 +242,8 @@ pub fn removal_page(v: &Visit, t: &TargetView, retry: &FormRetry) -> Page {
         (retry.notice(v, &["confirm"]))
         form.card method="post" action=(v.to(format!("targets/{}/remove", t.id))) autocomplete="off" {
             (retry.seen(&t.seen))
-            (Field::new("confirm", say!(v, "Type its name"))
-                .fault(retry.plain_fault("confirm", say!(v, "This is not its name.")))
+            (Field::new("confirm", say!(v, "Enter the target's name to confirm"))
+                .fault(retry.plain_fault("confirm", say!(v, "The name does not match.")))
                 .input("text", &retry.value("confirm", "")))
             div { button.quiet.danger { (say!(v, "Remove this target")) } }
         }

@@ -121,7 +121,7 @@ fn whole(bytes: u64) -> String {
 pub fn settings(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
     let Shown { name, place, price: [amount, currency, per], paid_until, quota, audit_budget, swap_every } =
         Shown::of(t);
-    let pers = [("month".into(), say!(v, "month")), ("TiB/month".into(), say!(v, "TiB and month"))];
+    let pers = [("month".into(), say!(v, "month")), ("TiB/month".into(), say!(v, "TiB per month"))];
     html! {
         form.card method="post" action=(v.to(format!("targets/{}", t.id))) {
             (retry.seen(&t.seen))
@@ -129,29 +129,30 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
             (place_field(v, retry, place))
             div.fields {
                 (Field::new("price", say!(v, "Price"))
-                    .fault(retry.plain_fault("price", say!(v, "Give a number, and a currency of three letters.")))
+                    .fault(retry.plain_fault("price", say!(v, "Enter a number and a three-letter currency code.")))
                     .input("text", &retry.value("price", amount)))
                 (Field::new("currency", say!(v, "Currency")).hint(html! { code translate="no" { "EUR, CNY, USD" } }).input("text", &retry.value("currency", currency)))
                 (Field::new("per", say!(v, "Per")).select(&pers, &retry.value("per", per)))
             }
             (Field::new("paid_until", say!(v, "Paid until"))
-                .hint(say!(v, "Overview reminds you 30 days before."))
-                .fault(retry.plain_fault("paid_until", say!(v, "Give a day, such as 2027-03-01.")))
+                .hint(say!(v, "The Overview page reminds you 30 days in advance."))
+                .fault(retry.plain_fault("paid_until", say!(v, "Enter a date, such as 2027-03-01.")))
                 .input("date", &retry.value("paid_until", paid_until)))
-            (Field::new("quota", say!(v, "Use at most"))
-                .hint(say!(v, "Such as 500 GiB. Leave it empty to use all the room that it has."))
+            (Field::new("quota", say!(v, "Storage limit"))
+                .hint(say!(v, "For example, 500 GiB. Leave it empty to use all available space."))
                 .fault(retry.fault(v, "quota", say!(v, "This size cannot be used.")))
                 .input("text", &retry.value("quota", quota)))
             @if t.audits.month_bytes.is_some() {
-                (Field::new("audit_budget", say!(v, "Audits download at most, each month"))
-                    .hint(say!(v, "Such as 20 GiB. Leave it empty for a twelfth of the data there, and at least 1 GiB."))
+                (Field::new("audit_budget", say!(v, "Monthly download limit for audits"))
+                    .hint(say!(v, "For example, 20 GiB. If empty, the limit is one twelfth of the stored data, and \
+                         at least 1 GiB."))
                     .fault(retry.fault(v, "audit_budget", say!(v, "This size cannot be used.")))
                     .input("text", &retry.value("audit_budget", audit_budget)))
             }
             @if t.url.starts_with("file:") || t.swap_every_seconds.is_some() {
-                (Field::new("swap_every", say!(v, "Swapped every"))
-                    .hint(say!(v, "For disks that you use in turns, such as 7 d. Leave it empty if this one stays."))
-                    .fault(retry.fault(v, "swap_every", say!(v, "This time cannot be used.")))
+                (Field::new("swap_every", say!(v, "Disk rotation interval"))
+                    .hint(say!(v, "For disks that you rotate, for example 7 d. Leave it empty if this disk stays connected."))
+                    .fault(retry.fault(v, "swap_every", say!(v, "This interval cannot be used.")))
                     .input("text", &retry.value("swap_every", swap_every)))
             }
             (retry::save(v))
@@ -162,14 +163,18 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
 /// The form for new credentials of a target that has some.
 pub fn new_secrets(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
     let Some(url) = t.url.parse().ok().filter(Url::needs_credentials) else { return html! {} };
-    let fault = retry.fault(v, "credentials", say!(v, "These do not open the target, so the old ones stay."));
+    let fault = retry.fault(
+        v,
+        "credentials",
+        say!(v, "The target could not be accessed with these credentials, so the old ones were kept."),
+    );
     // The zone keeps these, which are no secrets, unless new ones are given.
     let kept = ["pin", "host_key"].map(str::to_owned);
     html! {
         section #credentials {
             h2 { (say!(v, "Credentials")) }
             details.card open[fault.is_some()] {
-                summary { (say!(v, "Give it new credentials")) }
+                summary { (say!(v, "Update credentials")) }
                 form.stack method="post" action=(v.to(format!("targets/{}/credentials", t.id))) autocomplete="off" {
                     (retry.seen(&t.seen))
                     (secret_fields(v, &url, &kept, fault.map(|fault| (ProbeStep::Login, fault))))
@@ -181,7 +186,7 @@ pub fn new_secrets(v: &Visit, t: &TargetView, retry: &FormRetry) -> Markup {
 }
 
 pub fn name_field(v: &Visit, retry: &FormRetry, stored: &str) -> Markup {
-    let advice = say!(v, "Choose a name that no other target has, of letters, digits, - _ and . only.");
+    let advice = say!(v, "Choose a name that no other target has. Use only letters, digits, - _ and . in it.");
     Field::new("name", say!(v, "Name"))
         .fault(retry.plain_fault("name", advice))
         .input("text", &retry.value("name", stored))
@@ -199,25 +204,26 @@ pub fn domain(place: &str, name: &str) -> String {
 
 pub fn place_field(v: &Visit, retry: &FormRetry, stored: &str) -> Markup {
     let places = [
-        (String::new(), say!(v, "Let Zoneward find out")),
-        ("site".into(), say!(v, "In this house")),
-        ("elsewhere".into(), say!(v, "Somewhere else")),
+        (String::new(), say!(v, "Detect automatically")),
+        ("site".into(), say!(v, "On-site")),
+        ("elsewhere".into(), say!(v, "Off-site")),
     ];
     let fault = retry.plain_fault(
         "place",
         say!(
             v,
-            "It is on one of your devices or in this house now. A fire would take it too, and Overview would still \
-             call your files safe."
+            "This target is currently on one of your nodes or on-site. A fire would destroy it too, while the \
+             Overview page would still report your files as safe."
         ),
     );
     let is_confirmed = retry.is_ticked(KEPT_AWAY, "place", false);
     let asks = fault.is_some() || is_confirmed;
-    let select = Field::new("place", say!(v, "Where it is"))
+    let select = Field::new("place", say!(v, "Location"))
         .fault(fault)
         .hint(say!(
             v,
-            "Only a target somewhere else survives a fire. Say so only if it really is: Zoneward takes your word for it."
+            "Only an off-site target survives a fire. Choose “Off-site” only if that is true: Zoneward relies on \
+             your answer."
         ))
         .select(&places, &retry.value("place", stored));
     html! {
@@ -258,7 +264,7 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Probe
     let field = |name: &'static str| {
         let (label, hint, step) = about(v, name);
         let hint = match kept.iter().any(|known| known == name) {
-            true => Some(html! { (say!(v, "It is known already. Leave this empty to keep it.")) }),
+            true => Some(html! { (say!(v, "A value is already saved. Leave this empty to keep it.")) }),
             false => hint,
         };
         let field =
@@ -267,7 +273,7 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Probe
         match name {
             "private_key" | "host_key" => field.lines(""),
             "ca" => {
-                html! { details { summary { (say!(v, "The server has a certificate of its own")) } (field.lines("")) } }
+                html! { details { summary { (say!(v, "The server uses a self-signed certificate")) } (field.lines("")) } }
             }
             "token" | "password" | "secret_access_key" => field.input("password", ""),
             _ => field.input("text", ""),
@@ -278,7 +284,7 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Probe
 
 /// The label and hint of a credential, and the step of the test that fails if it is wrong.
 fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<ProbeStep>) {
-    let secret = || Some(html! { (say!(v, "What you enter is kept encrypted, and never shown again.")) });
+    let secret = || Some(html! { (say!(v, "What you enter is stored encrypted and is never shown again.")) });
     let printed = |command: &str| Some(html! { (say!(v, "As printed by ")) code translate="no" { (command) } });
     match name {
         "token" => (say!(v, "Token"), secret(), Some(ProbeStep::Login)),
@@ -286,8 +292,8 @@ fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<ProbeStep>) {
         "secret_access_key" => (say!(v, "Secret access key"), secret(), Some(ProbeStep::Login)),
         "private_key" => (say!(v, "Private key, without a passphrase"), secret(), Some(ProbeStep::Login)),
         "access_key_id" => (say!(v, "Access key ID"), None, None),
-        "pin" => (say!(v, "The server's fingerprint"), printed("zoneward target serve"), Some(ProbeStep::Fingerprint)),
-        "host_key" => (say!(v, "The server's key"), printed("ssh-keyscan HOST"), Some(ProbeStep::Fingerprint)),
+        "pin" => (say!(v, "Server fingerprint"), printed("zoneward target serve"), Some(ProbeStep::Fingerprint)),
+        "host_key" => (say!(v, "Server host key"), printed("ssh-keyscan HOST"), Some(ProbeStep::Fingerprint)),
         "ca" => (say!(v, "Certificate"), Some(html! { code translate="no" { "-----BEGIN CERTIFICATE-----" } }), None),
         _ => (say!(v, "User"), None, None),
     }

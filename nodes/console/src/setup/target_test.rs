@@ -20,7 +20,7 @@ pub fn lines(v: &Visit, check: &TargetCheck) -> Markup {
                     })),
                     TargetCheckOutcome::Failed => {
                         (state(StatusColor::Bad, html! { strong { (failed(v, line.step)) } }))
-                        @if !line.zones.is_empty() { p { (say!(v, "It holds the zone ")) (name(line.zones.join(", "))) } }
+                        @if !line.zones.is_empty() { p { (say!(v, "It contains the zone ")) (name(line.zones.join(", "))) } }
                         @if let Some(why) = &line.why {
                             @let why = v.shown(why);
                             @for part in why.lines() { p.hush { (english_sentence(v, Text::plain(part))) } }
@@ -41,9 +41,9 @@ fn tone(line: &TargetCheckLine) -> StatusColor {
 
 fn trying(v: &Visit, step: ProbeStep) -> String {
     match step {
-        ProbeStep::Reach | ProbeStep::Fingerprint | ProbeStep::Login => say!(v, "Calling it"),
-        ProbeStep::Content | ProbeStep::List => say!(v, "Looking at what it holds"),
-        ProbeStep::Room | ProbeStep::Keep => say!(v, "Asking what it can do"),
+        ProbeStep::Reach | ProbeStep::Fingerprint | ProbeStep::Login => say!(v, "Connecting"),
+        ProbeStep::Content | ProbeStep::List => say!(v, "Checking the contents"),
+        ProbeStep::Room | ProbeStep::Keep => say!(v, "Checking supported features"),
         ProbeStep::Write => say!(v, "Writing"),
         ProbeStep::Range | ProbeStep::Read => say!(v, "Reading"),
         ProbeStep::Add => say!(v, "Adding it to the zone"),
@@ -53,53 +53,53 @@ fn trying(v: &Visit, step: ProbeStep) -> String {
 fn passed(v: &Visit, line: &TargetCheckLine) -> String {
     let speed = line.bytes_per_second.map(bytes);
     match line.step {
-        ProbeStep::Reach => say!(v, "It answers"),
-        ProbeStep::Fingerprint => say!(v, "It has the right fingerprint"),
-        ProbeStep::Login => say!(v, "It takes the credentials"),
+        ProbeStep::Reach => say!(v, "The target is reachable"),
+        ProbeStep::Fingerprint => say!(v, "The fingerprint matches"),
+        ProbeStep::Login => say!(v, "The credentials were accepted"),
         ProbeStep::Content => match line.other_zones {
-            None | Some(0) => say!(v, "It is new: it holds no backups"),
+            None | Some(0) => say!(v, "The target is new and contains no backups"),
             Some(n) => say!(
                 v,
-                "It also holds {n}; this one gets a folder of its own",
+                "The target also contains {n}; this zone gets its own folder",
                 n = v.many(n, "other zone", "other zones")
             ),
         },
         ProbeStep::Room => match line.free_bytes {
-            Some(n) => say!(v, "{n} are free", n = bytes(n)),
-            None => say!(v, "It does not tell its free room"),
+            Some(n) => say!(v, "Free space: {n}", n = bytes(n)),
+            None => say!(v, "The target does not report its free space"),
         },
-        ProbeStep::List => say!(v, "It lists its files"),
+        ProbeStep::List => say!(v, "Files can be listed"),
         ProbeStep::Keep => match line.keeps {
-            Some(true) => say!(v, "It can keep what is deleted for a while"),
-            Some(false) => say!(v, "It keeps no copy of deleted files"),
-            None => say!(v, "It does not tell whether it keeps what is deleted"),
+            Some(true) => say!(v, "The target can keep deleted files for a while"),
+            Some(false) => say!(v, "The target does not keep deleted files"),
+            None => say!(v, "The target does not report whether it keeps deleted files"),
         },
-        ProbeStep::Write => say!(v, "It stores {n} a second", n = speed.unwrap_or_default()),
+        ProbeStep::Write => say!(v, "Write speed: {n} per second", n = speed.unwrap_or_default()),
         ProbeStep::Range if line.tried == Some(false) => {
-            say!(v, "Reading a range can be tested after its first backup")
+            say!(v, "Range reads can be tested after the first backup")
         }
-        ProbeStep::Range => say!(v, "It can read a part of a file"),
+        ProbeStep::Range => say!(v, "Range reads are supported"),
         ProbeStep::Read => match speed {
-            Some(n) => say!(v, "It gives {n} a second"),
+            Some(n) => say!(v, "Read speed: {n} per second"),
             None => {
-                say!(v, "Its speed of reading can be measured after its first backup")
+                say!(v, "Read speed can be measured after the first backup")
             }
         },
-        ProbeStep::Add => say!(v, "It is added to the zone"),
+        ProbeStep::Add => say!(v, "Added to the zone"),
     }
 }
 
 pub fn failed(v: &Visit, step: ProbeStep) -> String {
     match step {
-        ProbeStep::Reach => say!(v, "It cannot be reached"),
-        ProbeStep::Fingerprint => say!(v, "Its fingerprint is not the expected one"),
-        ProbeStep::Login => say!(v, "The target does not let this device in"),
-        ProbeStep::Content => say!(v, "Something else lies there already"),
-        ProbeStep::Room | ProbeStep::Keep => say!(v, "It does not say what it can do"),
-        ProbeStep::List => say!(v, "It does not list all of its files"),
-        ProbeStep::Write => say!(v, "Nothing can be written to it"),
-        ProbeStep::Range => say!(v, "It does not give back a range of a file"),
-        ProbeStep::Read => say!(v, "A backup on it cannot be read"),
-        ProbeStep::Add => say!(v, "Adding it did not finish"),
+        ProbeStep::Reach => say!(v, "The target is unreachable"),
+        ProbeStep::Fingerprint => say!(v, "The fingerprint does not match the expected one"),
+        ProbeStep::Login => say!(v, "The target denied access to this node"),
+        ProbeStep::Content => say!(v, "The location already contains other data"),
+        ProbeStep::Room | ProbeStep::Keep => say!(v, "Could not determine which features the target supports"),
+        ProbeStep::List => say!(v, "Could not list all files on the target"),
+        ProbeStep::Write => say!(v, "Could not write to the target"),
+        ProbeStep::Range => say!(v, "Could not read a byte range of a file"),
+        ProbeStep::Read => say!(v, "Could not read a backup on the target"),
+        ProbeStep::Add => say!(v, "Could not finish adding the target"),
     }
 }

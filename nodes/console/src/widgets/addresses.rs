@@ -34,5 +34,5 @@ pub fn mirrors(source: &str) -> String {
 }
 
 pub fn no_page() -> Problem {
-    Problem::not_found(&t!("no page has this address"))
+    Problem::not_found(&t!("there is no page at this address"))
 }

@@ -13,7 +13,7 @@ const HEIGHT: usize = 40;
 fn bar(v: &Visit, day: &DayView) -> (&'static str, usize, String) {
     match day.outcome {
         Some(Outcome::Done) => ("done", 24, say!(v, "backed up")),
-        Some(Outcome::Partial) => ("partial", 32, say!(v, "something was left out")),
+        Some(Outcome::Partial) => ("partial", 32, say!(v, "some data was skipped")),
         Some(Outcome::Failed) => ("failed", 38, say!(v, "the backup failed")),
         Some(Outcome::Stopped) | None if day.due => ("none", 38, say!(v, "no backup")),
         Some(Outcome::Stopped) | None => ("before", 4, say!(v, "no backup was due yet")),
@@ -32,7 +32,7 @@ pub fn strip(v: &Visit, days: &[DayView], with_link: bool) -> Markup {
     let counted = done + partial + missed;
     let sum = say!(
         v,
-        "Of {days}: {done} backed up, {partial} with something left out, {missed} without a backup",
+        "Of {days}: {done} backed up, {partial} with skipped data, {missed} without a backup",
         days = v.many(counted as u64, "day", "days")
     );
     html! {

@@ -15,7 +15,7 @@ pub fn list(v: &Visit, disks: &Result<Vec<AttachedDisk>, Text>, pick: impl Fn(&A
             h2 { (say!(v, "Disks on this computer")) }
             @match disks {
                 Err(why) => p.card { (say!(v, "The disks cannot be listed: ")) (english(v, why)) },
-                Ok(all) if all.is_empty() => p.card { (say!(v, "Plug a disk in, and it appears here.")) },
+                Ok(all) if all.is_empty() => p.card { (say!(v, "Plug in a disk and it will appear here.")) },
                 Ok(all) => @for disk in all { div.card.last {
                     div { p { strong { (name(&disk.name)) } } (about(v, disk)) }
                     @if disk.point().is_some() { (pick(disk)) }
@@ -32,9 +32,9 @@ fn about(v: &Visit, disk: &AttachedDisk) -> Markup {
             MountState::Mounted { free_bytes: Some(free), .. } => p.hush { (say!(v, "{free} of {size} free", free = bytes(free))) },
             MountState::Mounted { .. } => p.hush { (size) },
             MountState::NotMounted => p { (state(StatusColor::Warn, say!(v,
-                "It is plugged in, but not mounted. Click it once in your file manager. It has {size}."))) },
+                "This disk ({size}) is plugged in, but not mounted. Click it in your file manager to mount it."))) },
             MountState::Blank => p { (state(StatusColor::Warn, say!(v,
-                "It is not formatted. Your system's tool for disks does that. It has {size}."))) },
+                "This disk ({size}) is not formatted. Format it with your system's disk utility."))) },
         }
     }
 }

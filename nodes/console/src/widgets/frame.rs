@@ -38,7 +38,7 @@ impl MenuEntry {
             Self::Activity => ("activity", say!(v, "Activity")),
             Self::Setup => ("setup", say!(v, "Setup")),
             Self::Recovery => ("recovery", say!(v, "Recovery")),
-            Self::Account => ("account", say!(v, "My sign-in")),
+            Self::Account => ("account", say!(v, "My account")),
         }
     }
 }
@@ -122,13 +122,13 @@ pub fn draw(v: &Visit, top: Option<&TopBar>, page: &Page) -> Markup {
             }
             body data-stream=[listens.then(|| v.to("live"))] data-follow[live] data-busy[live && page.busy] data-copied=(say!(v, "Copied")) {
                 header.top {
-                    a.skip href="#main" { (say!(v, "Go to the content")) }
+                    a.skip href="#main" { (say!(v, "Skip to content")) }
                     div {
                         (name(v, top))
                         @if page.entry.is_some() { (menu(v, page.entry)) }
                         (languages(v))
                     }
-                    p.lost role="status" { (say!(v, "No answer from this device. This page may be out of date.")) }
+                    p.lost role="status" { (say!(v, "This node is not responding. This page may be out of date.")) }
                     @if let Some(top) = top { (notes(v, top, page.entry)) }
                 }
                 main #main { (page.body) }
@@ -143,7 +143,7 @@ fn name(v: &Visit, top: Option<&TopBar>) -> Markup {
         a #zone .zone.(level.map_or(StatusColor::Plain, StatusColor::of_level).class()) data-live href=(v.to("")) {
             (icon(level.map_or(Icon::Shield, Icon::of_level)))
             span translate="no" { (top.map_or("Zoneward", |top| &top.name)) }
-            @if let Some(level) = level { span.unseen { (say!(v, ", level {level} of 7")) } }
+            @if let Some(level) = level { span.unseen { (say!(v, ", rating {level} of 7")) } }
         }
     }
 }

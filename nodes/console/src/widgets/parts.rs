@@ -292,7 +292,7 @@ pub fn named(text: String, names: &[&str]) -> Markup {
 
 /// The way to a task that needs the owner's passphrase or the kit. `task` is its name in the assistant.
 pub fn by_assistant(v: &Visit, device: &str, task: &str) -> Markup {
-    let text = say!(v, "On @, open “Zoneward Assistant” from the menu of programs, and choose “{task}”.");
+    let text = say!(v, "On @, open “Zoneward Assistant” from the applications menu and choose “{task}”.");
     html! { p { (named(text, &[device])) } }
 }
 
@@ -301,7 +301,7 @@ pub fn moment_warnings(v: &Visit, taken: &[TakenView], doubts: &[Text]) -> Marku
     let late: u64 = taken.iter().map(|taken| taken.late_count).sum();
     let content = html! {
         @if late > 0 {
-            p { (say!(v, "This moment lacks the last change of {files}, such as:", files = v.many(late, "file", "files"))) }
+            p { (say!(v, "This recovery point is missing the latest changes to {files}, such as:", files = v.many(late, "file", "files"))) }
             ul.paths { @for path in taken.iter().flat_map(|taken| &taken.late).take(5) { li { (name(path)) } } }
         }
         @for why in doubts.iter().take(3) { p { (english_sentence(v, doubt_text(why))) } }

@@ -57,7 +57,11 @@ impl FormRetry {
 
     /// The failure above the forms, unless one of these fields shows it.
     pub fn notice(&self, v: &Visit, fields: &[&str]) -> Markup {
-        let stale = say!(v, "Somebody changed this meanwhile, so nothing was saved. The page shows it as it is now.");
+        let stale = say!(
+            v,
+            "Someone changed these settings in the meantime, so your changes were not saved. The \
+             page shows the current settings."
+        );
         html! {
             @match &self.problem {
                 Some(p) if p.status == StatusCode::PRECONDITION_FAILED => {

@@ -57,7 +57,7 @@ pub fn backup(v: &Visit, b: &RunningView, reasons: ReasonDetail, action: Markup)
     let devices: BTreeSet<_> = b.sources.iter().flat_map(|s| s.devices.clone()).collect();
     let sources = names(v, b.sources.iter().map(|s| &s.name), 0);
     let label = html! {
-        @if b.prunes { (say!(v, "Freeing room on the targets")) }
+        @if b.prunes { (say!(v, "Freeing space on the targets")) }
         @else if is_waiting(b) { (say!(v, "Waiting to back up ")) strong { (sources) } }
         @else { (say!(v, "Backing up ")) strong { (sources) } }
         (on_devices(v, &Vec::from_iter(devices)))
@@ -71,9 +71,9 @@ pub fn backup(v: &Visit, b: &RunningView, reasons: ReasonDetail, action: Markup)
         (running(v, &format!("backup-{}", b.id), label, &progress, action))
         @if stalled || !waits.is_empty() {
             (callout(StatusColor::Warn, html! {
-                @if stalled && !is_dated { p { (say!(v, "Nothing has moved for {span}.", span = v.span(b.still_seconds))) } }
+                @if stalled && !is_dated { p { (say!(v, "No progress for {span}.", span = v.span(b.still_seconds))) } }
                 @for reason in waits { (wait(v, reason, reasons)) }
-                p.hush { (say!(v, "The backup goes on by itself as soon as it can.")) }
+                p.hush { (say!(v, "The backup resumes automatically as soon as possible.")) }
             }))
         }
     }
@@ -82,8 +82,8 @@ pub fn backup(v: &Visit, b: &RunningView, reasons: ReasonDetail, action: Markup)
 /// The end of a sentence about something that is tried again.
 fn next_try(v: &Visit, at: &impl PointInTime) -> String {
     match at.ms().saturating_sub(v.now_ms).div_ceil(1000) {
-        0 => say!(v, "; it is being tried again now."),
-        seconds => say!(v, "; the next try is in {span}.", span = v.span(seconds)),
+        0 => say!(v, "; retrying now."),
+        seconds => say!(v, "; retrying in {span}.", span = v.span(seconds)),
     }
 }
 
@@ -96,26 +96,26 @@ fn wait(v: &Visit, w: &WaitView, reasons: ReasonDetail) -> Markup {
             @if let (Some(target), Some(id), Some(since)) = (&w.target_name, &w.id, &w.since) {
                 @let span = v.span((v.now_ms.saturating_sub(since.ms()) / 1000).max(1));
                 a href=(v.to(format!("targets/{id}"))) { (name(target)) }
-                (say!(v, " has not answered for {span}"))
+                (say!(v, " has not responded for {span}"))
             } @else {
-                (say!(v, "The last try failed"))
+                (say!(v, "The last attempt failed"))
             }
         };
         return html! { p { strong { (what) (next_try(v, at)) } } @if reasons == ReasonDetail::Whole { p.hush { (english_sentence(v, &w.why)) } } };
     }
     if reasons == ReasonDetail::Plain {
         return html! { p { @match w.reason {
-            "target" => (say!(v, "It waits for a target. Check that your backup disks are plugged in.")),
-            "device" | "majority" => (say!(v, "It waits for another computer. Switch your computers on.")),
-            _ => (say!(v, "It waits for its turn.")),
+            "target" => (say!(v, "Waiting for a target. Check that your backup disks are plugged in.")),
+            "device" | "majority" => (say!(v, "Waiting for another computer. Turn on your computers.")),
+            _ => (say!(v, "Waiting in the queue.")),
         } } };
     }
     let (lead, folder) = match w.reason {
-        "target" => (say!(v, "It waits for a target: "), Some("targets")),
-        "device" => (say!(v, "It waits for a device: "), Some("devices")),
-        "majority" => (say!(v, "Too few devices are on: "), None),
-        "retry" => (say!(v, "It is tried again: "), None),
-        _ => (say!(v, "It waits for its turn: "), None),
+        "target" => (say!(v, "Waiting for a target: "), Some("targets")),
+        "device" => (say!(v, "Waiting for a node: "), Some("devices")),
+        "majority" => (say!(v, "Too few nodes are online: "), None),
+        "retry" => (say!(v, "Will retry: "), None),
+        _ => (say!(v, "Waiting in the queue: "), None),
     };
     html! {
         p {
@@ -129,7 +129,7 @@ fn wait(v: &Visit, w: &WaitView, reasons: ReasonDetail) -> Markup {
 }
 
 pub fn restore(v: &Visit, r: &RestoreView) -> Markup {
-    let label = html! { (say!(v, "Restoring into ")) strong { (name(&r.to)) } };
+    let label = html! { (say!(v, "Restoring to ")) strong { (name(&r.to)) } };
     let total = (r.state == "running").then_some(r.total_bytes);
     let progress =
         ByteProgress { done: r.done_bytes, total, bytes_per_second: r.bytes_per_second, seconds_left: r.seconds_left };
@@ -139,17 +139,17 @@ pub fn restore(v: &Visit, r: &RestoreView) -> Markup {
 /// Says that a backup is a part of a long one.
 pub fn only_part(v: &Visit, source: &str, files: u64) -> Markup {
     let n = v.many(files, "file", "files");
-    let text = say!(v, "is only partly in this backup, which lacks {n}.", n = n);
+    let text = say!(v, "is incomplete in this checkpoint, which is missing {n}.", n = n);
     callout(StatusColor::Warn, html! { p { strong { (name(source)) } " " (text) } })
 }
 
 /// A step outside a backup.
 pub fn step(v: &Visit, s: &StepView) -> Markup {
     let doing = match s.kind.as_str() {
-        "upload" | "stage" => say!(v, "Making a further copy"),
+        "upload" | "stage" => say!(v, "Creating another copy"),
         "rebuild" => say!(v, "Replacing a damaged copy"),
         "audit" => say!(v, "Checking a stored copy"),
-        "tidy" => say!(v, "Removing what is no longer needed"),
+        "tidy" => say!(v, "Removing data that is no longer needed"),
         _ => say!(v, "Finishing a backup"),
     };
     let label = html! { (doing) @if let Some(target) = &s.target_name { " · " strong { (name(target)) } } };
@@ -159,7 +159,7 @@ pub fn step(v: &Visit, s: &StepView) -> Markup {
     let behind = html! {
         @if s.waiting_bytes > 0 {
             @let len = zoneward_ops::text::units::bytes(s.waiting_bytes);
-            p.hush { (say!(v, "Then {len} more for this target. The time left includes it.", len = len)) }
+            p.hush { (say!(v, "Another {len} is queued for this target, and is included in the time left.", len = len)) }
         }
     };
     running(v, &format!("step-{}", s.id), label, &progress, behind)

@@ -47,7 +47,7 @@ impl ChangeBasis<'_> {
 
 /// Runs a call that may wait for a disk, away from the server's own threads.
 pub async fn aside<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-    web::block(call).await.map_err(|_| Problem::internal("the daemon stops"))
+    web::block(call).await.map_err(|_| Problem::internal("the daemon is shutting down"))
 }
 
 /// Runs a call that waits for other nodes, away from the server's own threads.
@@ -58,7 +58,7 @@ pub async fn ask_zone<T: Send + 'static>(
     let node = api.node.clone();
     let span = Span::current();
     let done = web::block(move || span.in_scope(|| call(&node))).await;
-    done.map_err(|_| Problem::internal("the daemon stops"))?.map_err(|e| Problem::of_zone(api, &e))
+    done.map_err(|_| Problem::internal("the daemon is shutting down"))?.map_err(|e| Problem::of_zone(api, &e))
 }
 
 /// Runs an operation away from the server's own threads.

@@ -60,7 +60,7 @@ type DownloadAlarms = OnceLock<Vec<AlarmView>>;
 pub type DownloadAccess<'a> = (&'a Data<Api>, &'a SourceShare);
 
 pub(super) fn missing() -> Problem {
-    Problem::not_found(&t!("the backup does not hold this path"))
+    Problem::not_found(&t!("the checkpoint does not contain this path"))
 }
 
 /// Runs `read` on a thread of its own, and waits for its first piece.
@@ -68,7 +68,7 @@ async fn begin(
     api: &Data<Api>,
     read: impl FnOnce(&Api, &DownloadAlarms, &mpsc::Sender<DownloadPiece>) -> Result<(), Problem> + Send + 'static,
 ) -> Result<Body, Problem> {
-    let busy = |_| Problem::too_many(&t!("{AT_ONCE} downloads are running on this device"), 5);
+    let busy = |_| Problem::too_many(&t!("{AT_ONCE} downloads are already running on this node"), 5);
     let place = Arc::new(api.downloads.0.clone().try_acquire_owned().map_err(busy)?);
     let (to, mut pieces) = mpsc::channel(1);
     let own = api.clone();
@@ -84,7 +84,7 @@ async fn begin(
         }
     };
     std::thread::Builder::new().name("download".into()).spawn(feed).map_err(|e| Problem::internal(Text::of(&e)))?;
-    let (first, len) = pieces.recv().await.ok_or_else(|| Problem::internal("the daemon stops"))??;
+    let (first, len) = pieces.recv().await.ok_or_else(|| Problem::internal("the daemon is shutting down"))??;
     let alarms = alarms.get().cloned().unwrap_or_default();
     Ok(Body { alarms, len, left: len, first: Some(first).filter(|first| !first.is_empty()), pieces, _place: place })
 }
@@ -179,7 +179,7 @@ pub async fn beginning(
     while (bytes.len() as u64) < len.min(len_max as u64) {
         let piece = match body.first.take() {
             Some(first) => first,
-            None => body.pieces.recv().await.ok_or_else(|| Problem::internal("the daemon stops"))??.0,
+            None => body.pieces.recv().await.ok_or_else(|| Problem::internal("the daemon is shutting down"))??.0,
         };
         bytes.extend(piece.iter().take(len_max - bytes.len()));
     }
@@ -190,7 +190,7 @@ pub async fn beginning(
 fn read(api: &Api, view: ZoneAtTime, name: &[u8], to: &mpsc::Sender<DownloadPiece>) -> Result<(), Problem> {
     let failed = |e: ZoneError| unread(api, e);
     let ZoneAtTime { zone, checkpoint, .. } = view;
-    let no_file = || Problem::value("of", "only a file can be downloaded: restore a folder or a link");
+    let no_file = || Problem::value("of", "only files can be downloaded: use a restore for a folder or a link");
     if let Some(path) = InnerPath::below_image(name) {
         let send = |inside: &mut ImageBrowser| {
             Ok(match inside.find(path.rest)? {

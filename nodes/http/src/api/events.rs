@@ -142,11 +142,11 @@ impl Events {
     pub fn enter(self: &Arc<Self>, token: TokenId, view: StateSnapshot) -> Result<StreamSlot, Problem> {
         let mut streams = self.streams.lock();
         if streams.of.values().sum::<usize>() >= STREAMS_MAX {
-            return Err(Problem::too_many(&t!("this device has 64 streams open"), 15));
+            return Err(Problem::too_many(&t!("this node already has 64 event streams open"), 15));
         }
         let own = streams.of.entry(token).or_default();
         if *own >= STREAMS_OF_TOKEN_MAX {
-            return Err(Problem::too_many(&t!("the token has 8 streams open"), 15));
+            return Err(Problem::too_many(&t!("the token already has 8 event streams open"), 15));
         }
         *own += 1;
         // From here on what there is to compare with stays.

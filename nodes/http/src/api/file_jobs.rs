@@ -142,7 +142,7 @@ impl FileJobs {
         if found.is_err() || !is_kept {
             job.forget();
         }
-        let lost = || Problem::internal("a look at the files ended without an answer");
+        let lost = || Problem::internal("reading the files ended without a result");
         found?.downcast_ref::<T>().cloned().map(Ok).ok_or_else(lost)
     }
 }
@@ -174,7 +174,7 @@ pub fn prepare(api: &Api) {
     let work = move || {
         *prepared = Some(newest);
         let done = node.zone(None).map(|zone| History::watched(&zone, Arc::default()).prepare(newest));
-        dropped("index the newest backup", done);
+        dropped("index the newest checkpoint", done);
     };
     dropped("start a thread for an index", aside(work));
 }

@@ -156,7 +156,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
         let state = state.clone();
         move || api.tally.complete(&api.home, &state)
     };
-    let completed = web::block(count).await.map_err(|_| Problem::internal("the daemon stops"))?;
+    let completed = web::block(count).await.map_err(|_| Problem::internal("the daemon is shutting down"))?;
     let following = api.node.followed();
     let figures = Figures {
         completed,

@@ -110,7 +110,7 @@ pub async fn jpeg(
     let name = stored_name("of", of)?;
     let (checkpoint, when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
     let place = tokio::time::timeout(WAIT, api.pictures.places.clone().acquire_owned()).await;
-    let place = place.map_err(|_| Problem::too_many(&t!("other pictures are being made"), 5))?;
+    let place = place.map_err(|_| Problem::too_many(&t!("other images are being generated"), 5))?;
     // A moment is opened only for the sources around the name.
     let state = api.now();
     let sources =
@@ -213,7 +213,7 @@ fn convert(
 ) -> Result<Vec<u8>, Text> {
     let mut head = Vec::new();
     content.take(16).read_to_end(&mut head).map_err(|e| Text::of(&e))?;
-    let format = PictureFormat::of_content(&head).ok_or("this file is no picture")?;
+    let format = PictureFormat::of_content(&head).ok_or("this file is not an image")?;
     let run = |name: &str, job: PictureJob<'_>, input: &mut (dyn Read + Send)| {
         let tool = Tool::start(name, &mut zoneward_pictures::child(size, unused_id(), job), patience);
         tool.and_then(|tool| tool.filter(input)).map_err(|e| Text::of(&e))
@@ -221,7 +221,7 @@ fn convert(
     let content = &mut head.chain(content);
     let Some(converter) = format.converter(size) else { return run("zoneward", PictureJob::Decode, content) };
     let Converter { program, package, .. } = converter;
-    let path = which(program).ok_or_else(|| t!("this device lacks {program}, from the package {package}"))?;
+    let path = which(program).ok_or_else(|| t!("{program} (package {package}) is not installed on this node"))?;
     let png = run(program, PictureJob::Convert { converter, program: &path, gap }, content)?;
     run("zoneward", PictureJob::DecodeConverted, &mut &png[..])
 }

@@ -144,5 +144,5 @@ pub async fn steps(api: web::Data<Api>, q: web::Query<PageParams>) -> HttpResult
 pub async fn step(api: web::Data<Api>, path: web::Path<String>, q: web::Query<ReadParams>) -> HttpResult {
     let number: u64 = id(&path)?;
     let found = all(&api, q.min_revision).await?.into_iter().find(|s| s.id == number);
-    reply::of_now(&found.ok_or_else(|| Problem::not_found(&t!("no step of this number runs")))?)
+    reply::of_now(&found.ok_or_else(|| Problem::not_found(&t!("no step with this number is running")))?)
 }

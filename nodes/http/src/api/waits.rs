@@ -49,7 +49,7 @@ pub async fn of(api: &Arc<Api>, state: &State, c: &Checkpoint) -> Result<Vec<Wai
     }
     let mut waits = Waits { api, state, reports: api.reports().await?, found: Vec::new() };
     if !api.node.cluster.takes_part() {
-        waits.add("majority", None, &t!("this device hears no majority of the zone's voters"));
+        waits.add("majority", None, &t!("this node cannot reach a quorum (a majority of the voting nodes)"));
     }
     waits.held(c);
     for source in unread {
@@ -132,11 +132,11 @@ impl Waits<'_> {
         }
         if let Some(task) = c.tasks.iter().find(|t| t.source == source.id && !t.passed.is_empty()) {
             for node in state.readers(source).filter(|n| !task.passed.contains_key(n)) {
-                let why = t!("another device cannot read a source, so {} has to", state.label(node));
+                let why = t!("another node cannot read a source, so {} must read it", state.label(node));
                 self.add("device", Some(node.to_string()), &why);
             }
         } else if !(source.is_on(self.api.node.id()) && self.retry("packer")) {
-            self.add("turn", None, &t!("a device has not begun to read its sources"));
+            self.add("turn", None, &t!("a node has not started reading its sources yet"));
         }
     }
 
@@ -146,7 +146,7 @@ impl Waits<'_> {
         let report = self.reports.get(&node);
         let why = match report.and_then(|r| r.away.get(&target.id)) {
             _ if target.paused => t!("target {name} is paused"),
-            _ if target.leaving => t!("target {name} is being emptied"),
+            _ if target.leaving => t!("target {name} is being evacuated"),
             Some(why) => t!("target {name} cannot be reached: {why}"),
             None => t!("target {name} cannot be reached"),
         };

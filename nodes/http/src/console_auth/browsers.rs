@@ -288,7 +288,7 @@ impl Browsers {
         let is_here = |new: &Person| self.people.iter().any(|old| old.id == new.id || old.is_called(&new.profile.name));
         let new = Vec::from_iter(lost.people.into_iter().filter(|person| !is_here(person)));
         if self.people.len() + new.len() > PEOPLE_MAX {
-            return Err(std::io::Error::other(t!("a console has room for {PEOPLE_MAX} people")));
+            return Err(std::io::Error::other(t!("a console supports at most {PEOPLE_MAX} people")));
         }
         let names = new.iter().map(|person| person.profile.name.clone()).collect();
         for person in new {

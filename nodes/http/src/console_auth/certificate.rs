@@ -52,7 +52,7 @@ impl Certificate {
             let pem = make().map_err(|e| unusable(&file, e))?;
             CONSOLE_TLS.write(home, pem.as_bytes()).map_err(|e| unusable(&file, std::io::Error::from(e)))?;
         }
-        Self::open([file.clone(), file]).map_err(|f| f.help("delete it: the next start makes a new one"))
+        Self::open([file.clone(), file]).map_err(|f| f.help("delete the file: a new one is created at the next start"))
     }
 
     fn open(files: [PathBuf; 2]) -> Result<Self, Failure> {
@@ -87,9 +87,9 @@ fn load([chain_file, key_file]: &[PathBuf; 2]) -> Result<(Arc<ServerConfig>, Dig
     // The parser's messages could quote the key.
     let chain: Vec<_> =
         CertificateDer::pem_slice_iter(&read(chain_file)?).collect::<Result<_, _>>().unwrap_or_default();
-    let fingerprint = sha256(&[chain.first().ok_or_else(|| unusable(chain_file, "it holds no certificate"))?]);
+    let fingerprint = sha256(&[chain.first().ok_or_else(|| unusable(chain_file, "it contains no certificate"))?]);
     let key = PrivateKeyDer::from_pem_slice(&read(key_file)?);
-    let key = key.map_err(|_| unusable(key_file, "it holds no private key"))?;
+    let key = key.map_err(|_| unusable(key_file, "it contains no private key"))?;
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key));

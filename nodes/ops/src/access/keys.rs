@@ -22,7 +22,7 @@ use crate::errors::{Failure, table};
 use crate::zone::recover::mistyped_words::fault_of_words;
 
 pub const ONLY_WORDS: &str =
-    "give the 24 words of the recovery kit; with them zoneward key passphrase sets a passphrase";
+    "enter the 24 recovery words from the recovery kit; with them, zoneward key passphrase can set a passphrase";
 
 pub struct UnlockedKeys {
     pub file: OwnerKeyFile,
@@ -36,8 +36,10 @@ pub struct UnlockedKeys {
 pub fn wrong(e: &KeyFileError) -> Failure {
     let unusable = || Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used").why(Text::of(e));
     match e {
-        KeyFileError::WrongPassphrase(_) => Failure::new(table::WRONG_PASSPHRASE, "this is not the passphrase")
-            .help("the 24 words of the recovery kit work too, and zoneward key passphrase sets a new one with them. Nothing was changed"),
+        KeyFileError::WrongPassphrase(_) => Failure::new(table::WRONG_PASSPHRASE, "wrong passphrase").help(
+            "the 24 recovery words from the recovery kit also work, and zoneward key passphrase can use them \
+                 to set a new passphrase. Nothing was changed",
+        ),
         KeyFileError::NoPassphrase => unusable().help(ONLY_WORDS),
         _ => unusable().help(OTHER_KEY_FILE),
     }
@@ -45,7 +47,7 @@ pub fn wrong(e: &KeyFileError) -> Failure {
 
 pub fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
     fsx::read_limited(path, OWNER_KEY.len_max).map_err(|e| {
-        Failure::new(table::KEY_FILE_UNUSABLE, t!("{} cannot be read", path.display()))
+        Failure::new(table::KEY_FILE_UNUSABLE, t!("cannot read {}", path.display()))
             .why(Text::of(&e))
             .help(OTHER_KEY_FILE)
     })
@@ -117,11 +119,11 @@ pub fn newer_files(zone: &Zone, u: &UnlockedKeys) -> Vec<Vec<u8>> {
 }
 
 pub fn needs_newest_words() -> Failure {
-    Failure::new(table::NEWER_KEYS, "the owner's keys were changed without this device")
-        .why("its key file is older than that of the zone or of a target")
+    Failure::new(table::NEWER_KEYS, "the owner's keys were changed, and this node missed the change")
+        .why("its key file is older than the zone's or a target's")
         .help(
-            "give the newest 24 words in place of the passphrase. If nobody changed the keys, a target's file is \
-             forged: zoneward key show-recovery replaces it. Nothing was changed",
+            "enter the newest 24 recovery words instead of the passphrase. If nobody changed the keys, the key file \
+             on a target is forged: zoneward key show-recovery replaces it. Nothing was changed",
         )
 }
 
@@ -141,17 +143,18 @@ pub fn refuse_older_keys(
     }
     if is_behind {
         demand_newest(zone)?;
-        reporter.warn(&t!("a target holds a key file that this device does not know: the new words replace it too"));
+        reporter
+            .warn(&t!("a target has a key file that is unknown to this node: the new recovery words replace it too"));
     }
     Ok(())
 }
 
 fn just_changed() -> Failure {
-    Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another device just now")
-        .why("that change counts, and this device may not have it yet")
+    Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were just changed on another node")
+        .why("that change takes precedence, and this node may not have received it yet")
         .help(
-            "nothing was changed, and a kit from this run is useless. Wait some seconds, check the other \
-             device, then run it again",
+            "nothing was changed, and any recovery kit from this run is invalid. Wait a few seconds, check the other \
+             node, then try again",
         )
 }
 
@@ -167,9 +170,12 @@ pub fn open_with_words(
     words: &Words,
 ) -> Result<OpenedKeyFile, Failure> {
     let other_kit = |why: Text| {
-        Failure::new(table::WRONG_PASSPHRASE, "these words belong to another recovery kit, or an older one")
+        Failure::new(table::WRONG_PASSPHRASE, "these recovery words belong to a different or older recovery kit")
             .why(why)
-            .help("use the newest kit; if it is lost: zoneward key show-recovery makes new words. Nothing was changed")
+            .help(
+                "use the newest recovery kit; if it is lost: zoneward key show-recovery creates new recovery \
+                 words. Nothing was changed",
+            )
     };
     // This device may have missed new words. After a disaster, only the targets' files count.
     let mut opener = KeyFileOpener::new(OwnerSecret::Words(words));
@@ -178,7 +184,9 @@ pub fn open_with_words(
     let shown = if is_in_doubt { sealed_key::shown(zone) } else { Vec::new() };
     let on_target = shown.iter().filter_map(|bytes| opener.whole(bytes).ok()).find(|o| holds_zones_key(zone, &o.keys));
     let opened = match (at_home, on_target) {
-        (Ok(_), None) if is_in_doubt => return Err(other_kit(t!("the targets hold a key file for other words"))),
+        (Ok(_), None) if is_in_doubt => {
+            return Err(other_kit(t!("the key file on the targets belongs to different recovery words")));
+        }
         (Ok(opened), _) | (Err(_), Some(opened)) => opened,
         (Err(e), None) if e.is_wrong_secret() => return Err(other_kit(Text::of(&e))),
         (Err(e), None) => return Err(unusable(Text::of(&e))),

@@ -167,7 +167,7 @@ fn keys_html(lang: Lang, keys: &[Zeroizing<String>]) -> Zeroizing<String> {
     let mut out = Zeroizing::new(String::with_capacity(keys.len() * 262_144));
     for (i, text) in keys.iter().enumerate() {
         out.push_str("<div class=\"key\"><h2>");
-        let title = if i == 0 { t!("owner key") } else { t!("retired owner key, for older backups") };
+        let title = if i == 0 { t!("owner key") } else { t!("retired owner key, for older checkpoints") };
         out.push_str(&escape(&translated(lang, title)));
         out.push_str("</h2><div role=\"img\" aria-label=\"QR code of the owner key\">");
         out.push_str(&qr_svg(text));

@@ -85,12 +85,10 @@ fn named(state: &State, text: &str) -> Result<TokenId, Failure> {
     let mut fits = state.tokens.values().filter(|t| t.label == text || begins(t));
     match (fits.next(), fits.next()) {
         (Some(t), None) => Ok(t.id),
-        (None, _) => {
-            Err(Failure::new(table::NO_SUCH_TOKEN, t!("no token is called {text:?}"))
-                .help("zoneward token ls lists them"))
-        }
-        _ => Err(Failure::new(table::NO_SUCH_TOKEN, t!("several tokens are called {text:?}"))
-            .help("give the id: zoneward token ls")),
+        (None, _) => Err(Failure::new(table::NO_SUCH_TOKEN, t!("there is no token named {text:?}"))
+            .help("zoneward token ls lists them")),
+        _ => Err(Failure::new(table::NO_SUCH_TOKEN, t!("several tokens are named {text:?}"))
+            .help("specify the token by its id: zoneward token ls")),
     }
 }
 

@@ -38,8 +38,8 @@ pub fn find_user<'s>(state: &'s State, text: &str) -> Result<&'s User, Failure> 
         state.users.values().filter(|u| text.len() >= 4 && u.id.to_string().starts_with(&text.to_lowercase()));
     match (fits.next(), fits.next()) {
         (Some(u), None) => Ok(u),
-        _ => Err(Failure::new(table::NO_SUCH_USER, t!("no user is called {text:?}"))
-            .help("zoneward user ls lists them; zoneward user add NAME makes one")),
+        _ => Err(Failure::new(table::NO_SUCH_USER, t!("there is no user named {text:?}"))
+            .help("zoneward user ls lists them; zoneward user add NAME creates one")),
     }
 }
 
@@ -69,25 +69,24 @@ pub fn path_of(stored: &[u8]) -> &Path {
 /// Refuses early what the zone would refuse, with names and paths in the message.
 fn allowed(state: &State, user: &User) -> Result<(), Failure> {
     if state.users.values().any(|u| u.name == user.name && u.id != user.id) {
-        return Err(Failure::new(table::USER_NAME_UNUSABLE, t!("there is a user {} already", user.name))
-            .help("zoneward user set changes one"));
+        return Err(Failure::new(table::USER_NAME_UNUSABLE, t!("user {} already exists", user.name))
+            .help("zoneward user set changes an existing user"));
     }
     for s in user.sources.iter().filter_map(|id| state.sources.get(id)) {
         let path = show_path(&state.full_name(s));
         if let Some(other) = state.user_of(s.id).filter(|u| u.id != user.id) {
-            return Err(Failure::new(table::SOURCE_OF_OTHER_USER, t!("{path} is a source of {}", other.name)).help(
-                t!(
+            return Err(Failure::new(table::SOURCE_OF_OTHER_USER, t!("source {path} belongs to user {}", other.name))
+                .help(t!(
                     "zoneward user set {} --drop-source {} first",
                     crate::errors::typed(&other.name),
                     crate::i18n::next_commands::path(&state.full_name(s))
-                ),
-            ));
+                )));
         }
         if user.rights.exceeded(state, s).is_some() {
             let copies = state.copies_wanted(s);
             return Err(Failure::new(
                 table::USER_LACKS_RIGHTS,
-                t!("the settings of {path} exceed the rights of {}", user.name),
+                t!("the settings of {path} exceed the limits of user {}", user.name),
             )
             .why(t!(
                 "it has priority {} and {copies} copies; the limits are priority {} and {} copies",
@@ -130,8 +129,10 @@ pub fn make_key(zone: &mut Zone, a: &NewKey<'_>) -> Result<(String, Digest), Fai
     let user = find_user(zone.state(), a.user)?.clone();
     refuse_locked(&user)?;
     if user.key.is_some() && !a.replaces {
-        return Err(Failure::new(table::USER_HAS_KEY, t!("the user {} has a key already", user.name))
-            .help("if the user's words are lost: --new makes another key; earlier exports still need the old key"));
+        return Err(Failure::new(table::USER_HAS_KEY, t!("user {} already has a key", user.name)).help(
+            "if the user's recovery words are lost, --new creates another key; earlier exports still need the \
+                 old key",
+        ));
     }
     // A user's kit has the user's id where that of the owner has the zone's.
     let kit_id = ZoneId(user.id.0);
@@ -141,10 +142,10 @@ pub fn make_key(zone: &mut Zone, a: &NewKey<'_>) -> Result<(String, Digest), Fai
     if let Some(source) = zone.state().sources.values().find(|s| kit.starts_with(path_of(&s.path))) {
         return Err(Failure::new(
             table::KIT_WOULD_OVERWRITE,
-            t!("the recovery kit is not written to {}", a.kit.display()),
+            t!("refusing to write the recovery kit to {}", a.kit.display()),
         )
-        .why(t!("it would be in the next backup of {}", show_path(&source.path)))
-        .help("name another file with --kit; nothing was changed"));
+        .why(t!("it would be included in the next backup of {}", show_path(&source.path)))
+        .help("choose another file with --kit; nothing was changed"));
     }
     let urls: Vec<_> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
     kit_is_apart(a.kit, &urls)?;
@@ -177,8 +178,8 @@ pub fn make_key(zone: &mut Zone, a: &NewKey<'_>) -> Result<(String, Digest), Fai
 
 fn write_kit(path: &Path, html: &[u8]) -> Result<(), Failure> {
     fsx::write_durably(path, html, 0o600).map_err(|e| {
-        Failure::new(table::KIT_UNWRITABLE, t!("the recovery kit {} cannot be written", path.display()))
+        Failure::new(table::KIT_UNWRITABLE, t!("cannot write the recovery kit {}", path.display()))
             .why(Text::of(&e))
-            .help("name another file with --kit; nothing was changed")
+            .help("choose another file with --kit; nothing was changed")
     })
 }

@@ -90,7 +90,7 @@ fn try_to_begin(cx: &OpContext, request: &BeginBackup, sources: &[SourceId]) -> 
 }
 
 fn busy(checkpoint: &Checkpoint) -> Failure {
-    let what = t!("backup {} is being made", checkpoint.seq);
+    let what = t!("checkpoint {} is still being created", checkpoint.seq);
     Failure::new(table::CONFLICT, &what).conflict(what)
 }
 

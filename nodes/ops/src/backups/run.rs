@@ -82,22 +82,22 @@ pub fn wait_for(cx: &OpContext, mut watch: BackupWatch, checkpoint: CheckpointId
     let state = cx.state();
     waits.extend(lost_sectors(&state));
     match state.checkpoints.get(&checkpoint).map(|c| c.state) {
-        None => Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup is gone")),
+        None => Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint no longer exists")),
         Some(CheckpointState::Abandoned) => Err(given_up()),
         Some(_) => Ok(waits),
     }
 }
 
 pub(super) fn stuck(seq: u64, left: &[Text]) -> Failure {
-    Failure::new(table::CHECKPOINT_STUCK, t!("backup {seq} comes first, and waits"))
+    Failure::new(table::CHECKPOINT_STUCK, t!("checkpoint {seq} must finish first, but it is waiting"))
         .why(Text::join(left.iter(), "; "))
-        .help("this backup has not begun: fix the reason why the earlier one waits, then run this one again")
+        .help("this backup has not started: fix what is blocking the earlier one, then run this one again")
 }
 
 pub(super) fn begins_after(state: &State, earlier: &Checkpoint) -> Text {
-    t!("{}; this backup begins after it", being_made(state, earlier))
+    t!("{}; this backup will start after it", being_made(state, earlier))
 }
 
 pub(super) fn given_up() -> Failure {
-    Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup was given up meanwhile")
+    Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup was cancelled in the meantime")
 }

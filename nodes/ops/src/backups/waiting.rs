@@ -57,25 +57,26 @@ impl WaitingSources {
             && self.how != WaitReason::Nobody
         {
             return t!(
-                "{said}: its backup {seq} is unfinished, so this request is not remembered. Repeat it after that one \
-                 ends"
+                "{said}: its checkpoint {seq} is unfinished, so this request was not queued. Try again after that \
+                 backup ends"
             );
         }
         match self.how {
-            WaitReason::Off => t!("{said}: backed up when it is back"),
-            WaitReason::NoTarget => t!("{said}: backed up when it does"),
+            WaitReason::Off => t!("{said}: will be backed up when it is online again"),
+            WaitReason::NoTarget => t!("{said}: will be backed up when it can reach a target"),
             WaitReason::Unasked => {
-                t!("{said}: the zone's schedules back it up, or a backup while zoneward up runs here")
+                t!("{said}: it is backed up by the zone's schedules, or by a manual backup while zoneward up is \
+                     running here")
             }
-            WaitReason::Draining => t!("{said}: backed up after zoneward node drain {name} --undo"),
-            WaitReason::Standby => t!("{said}: backed up after zoneward node standby {name} --undo"),
+            WaitReason::Draining => t!("{said}: will be backed up after zoneward node drain {name} --undo"),
+            WaitReason::Standby => t!("{said}: will be backed up after zoneward node standby {name} --undo"),
             WaitReason::Faulty => {
-                t!("{said}: backed up after zoneward node mark-faulty {name} --undo, or node replace")
+                t!("{said}: will be backed up after zoneward node mark-faulty {name} --undo, or node replace")
             }
             WaitReason::Busy | WaitReason::RollingBack => t!("{said}: this backup does not wait for it"),
             WaitReason::Nobody => {
                 t!(
-                    "{}: {said}: zoneward node invite --as DEVICE, source set PATH --node NAME, or source remove",
+                    "{}: {said}: zoneward node invite --as NODE, source set PATH --node NAME, or source remove",
                     Text::join(self.names.iter(), ", ")
                 )
             }

@@ -123,7 +123,7 @@ impl BackupWatch {
                 told = true;
                 let name = target_name(state, target);
                 let limit = outage::LIMIT.as_secs();
-                self.observer.warn(&t!("stalled: target {name} has gone away; waiting up to {limit} s for it"));
+                self.observer.warn(&t!("stalled: target {name} is unreachable; waiting up to {limit} s for it"));
             }
             self.pause()?;
             // After the outage the daemon may be between two steps, and that is no standstill yet.
@@ -187,7 +187,7 @@ impl BackupWatch {
         match self.observer.need_majority() {
             Ok(()) => Ok(status),
             Err(failure) if failure.is(table::NO_LEADER) || failure.is(table::OUTCOME_UNKNOWN) => {
-                Err(failure.why("work that has begun goes on by itself when they are back"))
+                Err(failure.why("work that has started continues automatically when they are online again"))
             }
             Err(failure) => Err(failure),
         }
@@ -283,8 +283,9 @@ impl BackupWatch {
         if !self.stop.load(Ordering::Relaxed) {
             return Ok(());
         }
-        Err(Failure::new(table::WAIT_INTERRUPTED, "no longer waiting").help(
-            "work that has begun goes on by itself: zoneward status shows it. To cancel a backup: zoneward backup --stop",
+        Err(Failure::new(table::WAIT_INTERRUPTED, "stopped waiting").help(
+            "work that has started continues in the background: zoneward status shows it. To cancel a backup: \
+             zoneward backup --stop",
         ))
     }
 
@@ -429,16 +430,16 @@ fn left(state: &State, id: CheckpointId, status: &NodeStatus) -> Vec<Text> {
         let actor = if checkpoint.is_prune() { "pruner" } else { "packer" };
         if all.is_empty() {
             let waiting = if checkpoint.rewrite.is_some() { waiting_message(state) } else { None };
-            all.push(waiting.unwrap_or_else(|| t!("the backup is about to be closed")));
+            all.push(waiting.unwrap_or_else(|| t!("the backup is about to finish")));
         } else if let Some(health) = status.actors.get(actor)
             && health.state == "waiting"
             && let Some(why) = &health.last_error
         {
-            all.push(t!("this device tries again soon: {why}"));
+            all.push(t!("this node will retry soon: {why}"));
         }
     }
     if checkpoint.state == CheckpointState::Stored {
-        all.push(t!("the backup's system data is not published yet"));
+        all.push(t!("the zone metadata for this backup is not on the targets yet"));
     }
     all
 }
@@ -478,13 +479,13 @@ fn lacks(state: &State, target: TargetId, status: &NodeStatus) -> Text {
     let name = target_name(state, target);
     if status.reports.values().any(|report| report.signs.targets.contains(&target)) {
         return t!(
-            "target {name} has backups that this zone does not know, so it is not updated. To keep the backups of \
-             both: zoneward zone reunite"
+            "target {name} has checkpoints that are unknown to this zone, so it is not being updated. To keep the \
+             checkpoints of both: zoneward zone reunite"
         );
     }
     match reaching(target, status).next() {
-        Some(_) => t!("target {name} lacks copies"),
-        None => t!("target {name} cannot be reached and waits for its copies"),
+        Some(_) => t!("target {name} is missing copies"),
+        None => t!("target {name} cannot be reached and will get its copies later"),
     }
 }
 
@@ -495,7 +496,7 @@ fn waits_for(state: &State, source: &Source, task: &Task, up: &BTreeSet<NodeId>)
     if let Some((node, passed)) = task.passed.iter().next() {
         let others: Vec<String> = state.readers(source).filter(|n| !task.passed.contains_key(n)).map(name).collect();
         return t!(
-            "{path} waits for {}: {} cannot read it ({})",
+            "{path} is waiting for {}: {} cannot read it ({})",
             Text::join(others.iter(), " or "),
             name(*node),
             passed.why
@@ -506,5 +507,5 @@ fn waits_for(state: &State, source: &Source, task: &Task, up: &BTreeSet<NodeId>)
         return t!("{path} is not packed yet");
     }
     let names: Vec<String> = source.nodes.iter().copied().map(name).collect();
-    t!("{path} waits for {}, which is not heard: only it can read it", Text::join(names.iter(), " or "))
+    t!("{path} is waiting for {}, which is not responding: no other node can read it", Text::join(names.iter(), " or "))
 }

@@ -27,9 +27,9 @@ fn require_bucket(state: &State, name: &str) -> Result<(), Failure> {
 /// Writes a key into a new file, which goes again if `then` fails. Another file there may hold the only copy of a key.
 fn with_key_file(path: &Path, key: &Credentials, then: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
     let unwritten = |e: std::io::Error| {
-        Failure::new(table::STORE_FAILED, t!("the key cannot be written to {}", shown(path)))
+        Failure::new(table::STORE_FAILED, t!("cannot write the key to {}", shown(path)))
             .why(Text::of(&e))
-            .help("name a file that does not exist yet; nothing was changed")
+            .help("choose a file that does not exist yet; nothing was changed")
     };
     let file = fsx::create_new(path, 0o600).map_err(unwritten)?;
     let written = fsx::write_all_at(&file, &key.to_json(), 0).and_then(|()| fsx::sync(&file));
@@ -43,7 +43,7 @@ fn await_engines(cx: &OpContext, watch: &StoreObserver) -> Result<Vec<Text>, Fai
     match wait(cx, watch, has_buckets) {
         Ok(()) => Ok(Vec::new()),
         Err(e) if e.is(table::INTERRUPTED) => Err(e),
-        Err(_) => Ok(vec![t!("this takes effect once the store runs: zoneward store ls")]),
+        Err(_) => Ok(vec![t!("this takes effect once the store is running: zoneward store ls")]),
     }
 }
 
@@ -58,15 +58,16 @@ pub fn add_bucket(
     let state = cx.confirmed_state()?;
     let path = dfs_path(name);
     if !is_bucket_name(name) {
-        return Err(Failure::new(table::BAD_DFS_NAME, t!("{name:?} cannot be the name of a bucket"))
-            .why("it needs 3 to 63 small letters, digits and hyphens, and no hyphen at either end"));
+        return Err(Failure::new(table::BAD_DFS_NAME, t!("{name:?} is not a valid bucket name")).why(
+            "it must have 3 to 63 lowercase letters, digits and hyphens, and must not start or end with a hyphen",
+        ));
     }
     if known(&state)?.buckets.contains_key(name) {
-        return Err(refused(t!("the store has a bucket {name} already"))
+        return Err(refused(t!("the store already has a bucket {name}"))
             .help(t!("zoneward store bucket key {name} --credentials-file FILE writes its key")));
     }
     if state.policy.names.contains_key(name) {
-        return Err(refused(t!("{path} stands for something else already"))
+        return Err(refused(t!("{path} already refers to something else"))
             .help("choose another name; zoneward dfs ls lists those in use"));
     }
     let (key, credentials) = cx.read_zone(|zone| Ok(new_key(zone, name)))?;
@@ -122,10 +123,10 @@ fn saved(cx: &OpContext, name: &str, watch: &StoreObserver) -> Result<BucketCont
     let content = cx.read_zone(|zone| Ok(BucketContent::of(zone, name, watch.stop.clone())?))?;
     if content.unsaved > 0 {
         let path = dfs_path(name);
-        let failure = refused(t!("objects of {path} that are in no backup: {}", count(content.unsaved)))
+        let failure = refused(t!("objects in {path} that are not backed up: {}", count(content.unsaved)))
             .help(t!("stop the programs that use it, then: zoneward backup {path}"));
         return Err(match cx.state().source_of_bucket(name).is_some_and(|source| !source.excludes.is_empty()) {
-            true => failure.why("its source excludes some objects, and no backup takes those"),
+            true => failure.why("its source excludes some objects, so those are never backed up"),
             false => failure,
         });
     }
@@ -153,8 +154,8 @@ pub fn remove_bucket(
     };
     if !is_emptied {
         let path = dfs_path(name);
-        return Err(refused(t!("a program still writes to {path}, so the bucket stays")).help(t!(
-            "stop that program. To bring back the objects that were deleted: zoneward restore latest {path} --in-place"
+        return Err(refused(t!("a program is still writing to {path}, so the bucket was not removed")).help(t!(
+            "stop that program. To restore the objects that were deleted: zoneward restore latest {path} --in-place"
         )));
     }
     let mut warnings = Vec::new();
@@ -176,11 +177,11 @@ pub fn set_copies(
     let state = cx.confirmed_state()?;
     let store = known(&state)?;
     if store.copies == copies {
-        return Err(refused("the store has this number of copies already").help("zoneward store ls shows it"));
+        return Err(refused("the store already has this number of copies").help("zoneward store ls shows it"));
     }
     for (name, _) in store.buckets.iter().filter(|(_, id)| id.is_some() && !lose) {
         saved(cx, name, watch).map_err(|e| match e.help {
-            None => e.help("if the store is lost for good, --lose-copies goes on without this look"),
+            None => e.help("if the store is permanently lost, --lose-copies skips this check"),
             Some(_) => e,
         })?;
     }

@@ -84,7 +84,8 @@ impl DiskChangePlan {
         let exit = old.map(|disk| DiskRemoval { path: disk.path.clone(), is_lost: !disks::is_there(disk) });
         if exit.as_ref().is_some_and(|exit| exit.is_lost) && !request.lose && !has_other_copy(store, &count, me) {
             return Err(only_copy("the missing disk").help(
-                "mount it, or wait for: zoneward store check. If it is dead, add --lose-copies, and restore afterwards",
+                "mount it, or wait for this to finish: zoneward store check. If the disk has failed, add \
+                 --lose-copies and restore from a backup afterwards",
             ));
         }
         let mut warnings = Vec::new();
@@ -93,7 +94,7 @@ impl DiskChangePlan {
                 StoreChange::PutDisk { disk: new_disk(cx, &state, new, old, &mut warnings)?, instead }
             }
             (None, Some(exit)) => StoreChange::RemoveDisk { exit },
-            (None, None) => return Err(refused("no disk is named")),
+            (None, None) => return Err(refused("no disk was specified")),
         };
         let is_forced = matches!(&change, StoreChange::RemoveDisk { exit } if exit.is_lost);
         let after = tried(&state, me, &change, &count, is_forced)?;
@@ -123,7 +124,8 @@ impl DiskChangePlan {
 }
 
 fn only_copy(what: impl Into<Text>) -> Failure {
-    refused(t!("{} may have the only copy of some objects", what.into())).why("no copy on another device is checked")
+    refused(t!("{} may have the only copy of some objects", what.into()))
+        .why("no copy on another node has been verified")
 }
 
 /// Whether all objects are known to outlast the loss of a device's copy.
@@ -135,7 +137,7 @@ fn own_disk<'s>(state: &'s State, me: NodeId, typed: &Path) -> Result<&'s StoreD
     let all = state.engine_on(me).into_iter().flat_map(|engine| &engine.disks);
     let places = [std::path::absolute(typed).unwrap_or_default(), real(typed)];
     all.into_iter().find(|disk| places.iter().any(|place| place == Path::new(&disk.path))).ok_or_else(|| {
-        refused(t!("{} is no disk of the store on this device", shown(typed))).help("zoneward store ls shows it")
+        refused(t!("{} is not one of the store's disks on this node", shown(typed))).help("zoneward store ls shows it")
     })
 }
 
@@ -150,17 +152,15 @@ fn new_disk(
     let folder = real(&new.path);
     require_garage()?;
     let path = folder.to_str().filter(|path| is_place(path)).ok_or_else(|| {
-        Failure::new(table::BAD_PATH, t!("{} cannot be a disk of the store", shown(&new.path)))
-            .why("the path must be absolute, in UTF-8, and without ..")
+        Failure::new(table::BAD_PATH, t!("cannot use {} as a disk of the store", shown(&new.path)))
+            .why("the path must be absolute and valid UTF-8, and must not contain ..")
     })?;
     let same = state.engine_on(me).and_then(|engine| engine.disk(path));
     let kept = same.filter(|disk| disks::is_there(disk));
     let is_replaced = same.is_some() && same == old;
     match (same, kept) {
         (_, Some(_)) if is_replaced => {
-            return Err(
-                refused(t!("{path} is not missing")).help("zoneward store check fetches the blocks that it lacks")
-            );
+            return Err(refused(t!("{path} is not missing")).help("zoneward store check fetches its missing blocks"));
         }
         (Some(_), None) if !is_replaced => {
             return Err(refused(t!("{path} is missing: is the right disk mounted?"))
@@ -171,11 +171,11 @@ fn new_disk(
     }
     let size = new.size.or(old.map(|disk| disk.size)).unwrap_or(0);
     if size < STORE_DISK_LEN_MIN {
-        let what = t!("a disk of the store needs at least {}", bytes(STORE_DISK_LEN_MIN));
+        let what = t!("a disk of the store must be at least {}", bytes(STORE_DISK_LEN_MIN));
         return Err(Failure::new(table::BAD_COMMAND_LINE, what));
     }
     if size > DISK_LEN_MAX {
-        let what = t!("a disk of the store takes at most {}", bytes(DISK_LEN_MAX));
+        let what = t!("a disk of the store can be at most {}", bytes(DISK_LEN_MAX));
         return Err(Failure::new(table::BAD_COMMAND_LINE, what));
     }
     let chosen = kept.or(old).filter(|disk| disk.reserve != disk.size / 100).map(|disk| disk.reserve);
@@ -184,13 +184,17 @@ fn new_disk(
         && kept.is_none()
         && free < size.saturating_add(reserve)
     {
-        warnings.push(t!("{path} has only {} free, so the store may be full before it has its size", bytes(free)));
+        warnings.push(t!(
+            "{path} has only {} free, so it may fill up before the store reaches its configured size",
+            bytes(free)
+        ));
     }
     let mut sources = state.sources.values().filter_map(|source| state.folder_read_by(me, source));
     if let Some(source) = sources.find(|source| folder.starts_with(real(source))) {
         let source = typed(&shown(&source));
         warnings.push(t!(
-            "a source holds this folder, and needs none of its blocks: zoneward source set {source} --exclude {}",
+            "this folder is inside a source, but its blocks do not need a backup: zoneward source set {source} \
+             --exclude {}",
             typed(path)
         ));
     }
@@ -206,7 +210,7 @@ fn refuse_place(cx: &OpContext, state: &State, folder: &Path, is_replaced: bool)
     let mirrors = state.sources.values().filter_map(|source| source.mirrors.folders.get(&me));
     let mut all = state.bucket_store().into_iter().flat_map(|store| store.engines.values()).flat_map(|e| &e.disks);
     let why = if let Some(home) = state_dirs::around(folder) {
-        t!("it overlaps the home {}", home.display())
+        t!("it overlaps the state directory {}", home.display())
     } else if let Some(target) = targets_met(state, folder, |target| cx.reaches(target)).pop() {
         t!("it overlaps the target {target}")
     } else if let Some(other) = mirrors.map(crate::mirrors::path_of).find(meets) {
@@ -214,15 +218,15 @@ fn refuse_place(cx: &OpContext, state: &State, folder: &Path, is_replaced: bool)
     } else if let Some(other) = others.find(meets) {
         t!("it overlaps the disk {}", other.display())
     } else if !folder.parent().is_some_and(Path::is_dir) {
-        t!("the folder above it is missing: is the right disk mounted?")
+        t!("its parent folder is missing: is the right disk mounted?")
     } else if folder.is_file() || !disks::is_unused(folder, is_replaced)? {
-        t!("it is no empty folder")
+        t!("it is not an empty folder")
     } else if disks::mark_in(folder).is_some_and(|mark| all.any(|disk| disk.mark == mark)) {
-        t!("the store has it already, under another name or on another device")
+        t!("the store already uses it, under another name or on another node")
     } else {
         return Ok(());
     };
-    Err(refused(t!("{} cannot be a disk of the store", folder.display())).why(why))
+    Err(refused(t!("cannot use {} as a disk of the store", folder.display())).why(why))
 }
 
 /// The state after a change. Unless `is_forced`, it must have enough devices, and space for what is stored.
@@ -235,7 +239,7 @@ fn tried(
 ) -> Result<State, Failure> {
     let store = known(state)?;
     let mut after = state.clone();
-    let too_few = || refused("the store would have fewer devices than copies").help(ADD_DISK);
+    let too_few = || refused("the store would have fewer nodes than copies").help(ADD_DISK);
     let is_leaving = matches!(change, StoreChange::RemoveDisk { .. } | StoreChange::Drain { .. });
     match apply(&mut after, state.revision + 1, 0, by, &Command::Store { change: change.clone() }).0 {
         CommandOutcome::Refused(_) if is_leaving => return Err(too_few()),
@@ -246,11 +250,13 @@ fn tried(
     let used = count.used_bytes();
     if !is_forced && usable < store.usable() && store.may_hold_objects() {
         if count.buckets.len() < store.buckets.len() {
-            return Err(refused("the store does not run, so nobody knows whether its objects would still fit")
-                .help("zoneward store ls shows it"));
+            return Err(refused(
+                "the store is not running, so Zoneward cannot check whether its objects would still fit",
+            )
+            .help("zoneward store ls shows it"));
         }
         if usable < used {
-            let what = t!("the store holds {}, and would have room for {}", bytes(used), bytes(usable));
+            let what = t!("the store holds {}, but would have space for only {}", bytes(used), bytes(usable));
             return Err(refused(what).help(ADD_DISK));
         }
     }
@@ -308,7 +314,7 @@ fn require_space(state: &State, after: &State, count: &StoreCensus<'_>, me: Node
         if let Some(free) = free.filter(|free| *free < len.saturating_add(len / 20).saturating_add(disks::NEARLY_FULL))
         {
             let place = format!("{}:{}", state.label(node), disk.path);
-            return Err(refused(t!("{place} would have to take in {}, and has only {} free", bytes(len), bytes(free))));
+            return Err(refused(t!("{place} would have to receive {}, but has only {} free", bytes(len), bytes(free))));
         }
     }
     Ok(())
@@ -354,11 +360,12 @@ pub fn free_device(
     let now = StoreView::of(&state, &reports, seen, now_ms());
     let is_trusted = state.nodes.get(&node).is_some_and(|node| node.standing != MemberState::Faulty);
     let is_readable = count.heard.get(&node).is_some_and(|report| report.fault.is_none());
-    let stays = t!("the objects on the disks of {name} are not encrypted, and stay there until somebody deletes them");
+    let stays = t!("the objects on the disks of {name} are not encrypted, and remain there until you delete them");
     if !(is_trusted && is_readable && store.may_hold_objects()) {
         if !lose && !has_other_copy(store, &count, node) {
             return Err(only_copy(Text::plain(&name)).help(t!(
-                "start it, or wait for: zoneward store check. If it is dead: zoneward node remove {} --yes",
+                "start it, or wait for this to finish: zoneward store check. If the node has failed: zoneward node \
+                 remove {} --yes",
                 typed(&name)
             )));
         }
@@ -371,14 +378,14 @@ pub fn free_device(
     }
     let after = tried(&state, cx.me(), &StoreChange::Drain { node }, &count, false).map_err(|e| {
         e.help(t!(
-            "add a disk on another device first. If this one is broken or stolen: zoneward node mark-faulty {}",
+            "add a disk on another node first. If this node is broken or stolen: zoneward node mark-faulty {}",
             typed(&name)
         ))
     })?;
     require_space(&state, &after, &count, cx.me())?;
     tell(&Forecast::of(&state, now.as_ref(), &after, seen, &count, node)?);
     change(cx, StoreChange::Drain { node })?;
-    (watch.say)(t!("the store's copies are moved away from {name}. Leave it on"));
+    (watch.say)(t!("moving the store's copies off {name}. Keep it running"));
     wait(cx, watch, |store, _| !store.engines.contains_key(&node))?;
     Ok(OpOutcome::with_warnings((), vec![stays]))
 }

@@ -217,7 +217,7 @@ impl StoreView {
         let wanted = self.copies_wanted;
         let used = bytes(self.used_bytes);
         let usable = bytes(self.usable_bytes);
-        let mut all = vec![t!("the store: copies checked: {checked} of {wanted}; it holds {used} of {usable}")];
+        let mut all = vec![t!("the store: copies verified: {checked} of {wanted}; space used: {used} of {usable}")];
         for (ladder, letter, level) in
             [(RatingKind::Reliability, 'R', &self.reliability), (RatingKind::Availability, 'A', &self.availability)]
         {

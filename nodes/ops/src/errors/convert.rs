@@ -37,23 +37,26 @@ impl From<&HomeError> for Failure {
             HomeError::NoZone(home) => {
                 Failure::new(table::NO_ZONE, t!("there is no zone in {}", home.display())).help(no_zone(home))
             }
-            HomeError::Exists(home) => Failure::new(table::ZONE_EXISTS, t!("{} holds a zone already", home.display()))
-                .help(
-                    "zoneward status --all shows it, zoneward backup PATH uses it; another zone needs another --home",
-                ),
+            HomeError::Exists(home) => {
+                Failure::new(table::ZONE_EXISTS, t!("{} already contains a zone", home.display())).help(
+                    "zoneward status --all shows it, and zoneward backup PATH backs up into it. To create another \
+                     zone, use a different --home",
+                )
+            }
             HomeError::Busy { pid, .. } if pid.is_empty() => {
                 Failure::new(table::HOME_BUSY, Text::of(e)).help("wait until it is done; there is no lock to remove")
             }
             HomeError::Busy { pid, .. } => Failure::new(table::HOME_BUSY, Text::of(e))
                 .help(t!("wait until it is done (ps -p {pid} shows it); there is no lock to remove")),
-            HomeError::OnlySeen(_) => {
-                Failure::new(table::HOME_BUSY, Text::of(e)).help("run it again when the home is free")
-            }
+            HomeError::OnlySeen(_) => Failure::new(table::HOME_BUSY, Text::of(e))
+                .help("try again when the state directory is no longer in use"),
             HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, Text::of(e)).help(
-                "zoneward up finishes it; then the folder can be removed, or used to join a zone as a new device",
+                "zoneward up finishes the wipe; then you can remove the folder, or use it to join a zone as a new node",
             ),
-            HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, Text::of(e))
-                .help("give a --home on a disk of this computer; a stick with FAT can hold a target"),
+            HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, Text::of(e)).help(
+                "choose a --home on a disk of this computer; a FAT-formatted USB stick can still be used as a \
+                     target",
+            ),
             HomeError::Io { path, source, .. } => with_help(Failure::new(table::HOME_IO, chain(e)), path, source),
         }
     }
@@ -61,14 +64,16 @@ impl From<&HomeError> for Failure {
 
 /// Advice for a state directory without a zone.
 pub fn no_zone(home: &std::path::Path) -> Text {
-    let help = "was its home lost? zoneward join brings this device back if others are left, and zoneward recover \
-                --target URL if none is. Is there no zone yet? zoneward init --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
+    let help = "if the state directory was lost and other nodes remain: zoneward join. If no other node remains: \
+         zoneward recover --target URL. To create a new zone: zoneward init --target URL. If the state directory is \
+         elsewhere, specify it: --home DIR";
     if crate::process::state_dirs::may_mean_service(home) {
-        return t!("the zone of this device's service needs root: type sudo before the command. Otherwise: {help:t}");
+        return t!("the zone of this node's service requires root: run the command with sudo. Otherwise: {help:t}");
     }
     if std::env::var_os("SUDO_USER").is_some() && rustix::process::geteuid().is_root() {
         return t!(
-            "sudo does not look in your own home; for that: sudo zoneward --home ~/.zoneward. Otherwise: {help:t}"
+            "sudo does not look in your home directory; to use the zone there: sudo zoneward --home ~/.zoneward. \
+             Otherwise: {help:t}"
         );
     }
     Text::from(help)
@@ -95,7 +100,7 @@ impl From<&ZoneError> for Failure {
             }
             ZoneError::Store(StoreError::AwaitsUpgrade) => awaits_upgrade(),
             ZoneError::Store(StoreError::Clustered(_)) => Failure::new(table::DAEMON_NEEDED, text)
-                .help("its devices decide together: start zoneward up, then run this command again"),
+                .help("the nodes must agree on every change: start zoneward up, then run this command again"),
             ZoneError::Store(StoreError::Refused(Refusal::Maintenance)) => in_maintenance(text),
             ZoneError::Store(StoreError::Refused(_)) => refused(text),
             ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help_elsewhere(ANEW),
@@ -103,34 +108,44 @@ impl From<&ZoneError> for Failure {
                 with_help(Failure::new(table::STATE_IO, text), path, source)
             }
             ZoneError::Store(_) => Failure::new(table::STATE_IO, text),
-            ZoneError::Witness => {
-                Failure::new(table::NODE_IS_WITNESS, text).help_elsewhere("ask another device: zoneward node ls there shows \
-                    them all")
-            }
-            ZoneError::Forged(_) => Failure::new(table::STATE_FORGED, text)
-                .help("the device that sent it cannot be trusted: switch it off, then join again with an empty home"),
+            ZoneError::Witness => Failure::new(table::NODE_IS_WITNESS, text)
+                .help_elsewhere("run this on another node: zoneward node ls there lists all nodes"),
+            ZoneError::Forged(_) => Failure::new(table::STATE_FORGED, text).help(
+                "the node that sent it cannot be trusted: switch that node off, then join again with an empty \
+                     state directory",
+            ),
             ZoneError::Served => Failure::new(table::DAEMON_RUNNING, text)
-                .help("end zoneward up (Ctrl-C, or systemctl stop zoneward), then run this again"),
+                .help("stop zoneward up (Ctrl-C, or systemctl stop zoneward), then run this command again"),
             ZoneError::Command(e) => of_command(e),
-            ZoneError::Cluster(_) => Failure::new(table::CLUSTER_NOT_STARTED, text)
-                .help("is another program listening there? zoneward up --listen ADDR"),
-            ZoneError::SecretAway { .. } => Failure::new(table::NEWEST_SECRET_MISSING, text)
-                .help("start another device of the zone: zoneward node ls shows who answers. Nothing was changed"),
-            ZoneError::Unsigned { .. } => Failure::new(table::HEAD_UNSIGNED, text)
-                .help("start the zone's daemons: zoneward node ls shows who answers. They then publish the head"),
-            ZoneError::LeaseEnded => {
-                Failure::new(table::LEASE_ENDED, text).help("nothing to do here: zoneward status --all shows the progress")
-            }
+            ZoneError::Cluster(_) => Failure::new(table::CLUSTER_NOT_STARTED, text).help(
+                "if another program is listening on that address, choose a different one: zoneward up --listen \
+                     ADDR",
+            ),
+            ZoneError::SecretAway { .. } => Failure::new(table::NEWEST_SECRET_MISSING, text).help(
+                "start another node of the zone: zoneward node ls shows which nodes are online. Nothing was \
+                     changed",
+            ),
+            ZoneError::Unsigned { .. } => Failure::new(table::HEAD_UNSIGNED, text).help(
+                "start the zone's daemons: zoneward node ls shows which nodes are online. The daemons then \
+                     publish the head record",
+            ),
+            ZoneError::LeaseEnded => Failure::new(table::LEASE_ENDED, text)
+                .help("no action is needed: zoneward status --all shows the progress"),
             ZoneError::Target(t) => from_target(t),
-            ZoneError::NoTarget(_) => Failure::new(table::NO_USABLE_TARGET, text)
-                .help("is the target mounted and switched on? zoneward target ls says why; zoneward target resume ends a pause"),
-            ZoneError::TargetUrl(_) => {
-                Failure::new(table::BAD_TARGET_URL, text).help("zoneward target set NAME --url URL gives it another one")
-            }
-            ZoneError::Destination { why, .. } => {
-                Failure::new(table::RESTORE_INTO_TARGET_OR_HOME, Text::of(e)).why(Text::of(why)).help("give another place")
-            }
-            ZoneError::SourceEmpty { .. } | ZoneError::SourceUnrestored { .. } | ZoneError::SourceMoved { .. } | ZoneError::DiskChanged { .. } | ZoneError::Source { .. } => of_source(e),
+            ZoneError::NoTarget(_) => Failure::new(table::NO_USABLE_TARGET, text).help(
+                "is the target mounted and switched on? zoneward target ls shows the reason; zoneward target \
+                     resume resumes a paused target",
+            ),
+            ZoneError::TargetUrl(_) => Failure::new(table::BAD_TARGET_URL, text)
+                .help("zoneward target set NAME --url URL changes the target's URL"),
+            ZoneError::Destination { why, .. } => Failure::new(table::RESTORE_INTO_TARGET_OR_HOME, Text::of(e))
+                .why(Text::of(why))
+                .help("choose another destination"),
+            ZoneError::SourceEmpty { .. }
+            | ZoneError::SourceUnrestored { .. }
+            | ZoneError::SourceMoved { .. }
+            | ZoneError::DiskChanged { .. }
+            | ZoneError::Source { .. } => of_source(e),
             ZoneError::Hook { .. }
             | ZoneError::Workload { .. }
             | ZoneError::Snapshot { .. }
@@ -142,30 +157,31 @@ impl From<&ZoneError> for Failure {
             | ZoneError::InMirror { .. }
             | ZoneError::Elsewhere { .. }
             | ZoneError::Unmapped { .. }
-| ZoneError::ChosenAway { .. }
+            | ZoneError::ChosenAway { .. }
             | ZoneError::NoBase { .. }
             | ZoneError::SourceSilent { .. } => of_source(e),
             ZoneError::OnlyPart(_) => Failure::new(table::ONLY_PART, text)
-                .help("restore without --delete, or choose a whole backup: zoneward checkpoints"),
+                .help("restore without --delete, or choose a complete checkpoint: zoneward checkpoints"),
             ZoneError::OwnerOnly(_) => Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY),
             ZoneError::Sealed(_) => Failure::new(table::SEALED_ELSEWHERE, text).help(
-                "no backup runs until this is mended. This user must be able to open /dev/tpmrm0. If the board or its \
-                 TPM is another one: zoneward key unseal",
+                "no backups run until this is fixed. This user must be able to open /dev/tpmrm0. If the motherboard \
+                 or its TPM was replaced: zoneward key unseal",
             ),
             ZoneError::NotCovered { path, at_ms, before_ms, after_ms, seq, doubts } => {
                 not_covered(&crate::text::units::shown(path), *at_ms, [*before_ms, *after_ms], *seq, doubts)
             }
-            ZoneError::NoTpm(_) => Failure::new(table::NO_TPM, text)
-                .help("nothing was changed. It needs systemd 250, a TPM 2.0, and the right to open /dev/tpmrm0"),
+            ZoneError::NoTpm(_) => Failure::new(table::NO_TPM, text).help(
+                "nothing was changed. Sealing requires systemd 250, a TPM 2.0, and permission to open /dev/tpmrm0",
+            ),
             ZoneError::Exposed(_) => Failure::new(table::SECRET_EXPOSED, text),
             ZoneError::OlderHome { .. } => Failure::new(table::OLDER_HOME, text).help(
-                "nothing was changed on the target. To keep the backups of both states: zoneward zone reunite. To go on \
-                 with this older one alone: zoneward backup --allow-older-home. After zoneward zone recover-quorum, run \
-                 that again",
+                "nothing was changed on the target. To keep the checkpoints of both states: zoneward zone reunite. \
+                 To continue with only this older state: zoneward backup --allow-older-home. If you ran zoneward \
+                 zone recover-quorum, run it again",
             ),
             ZoneError::Forked => Failure::new(table::HISTORIES_DIFFER, text)
-                .why("a device that votes was put back to an earlier state")
-                .help("stop the daemon on the device that stays on, and type there: zoneward zone reunite"),
+                .why("a voting node was reverted to an earlier state")
+                .help("stop the daemon on the node that stays on, and run this there: zoneward zone reunite"),
             ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help_elsewhere(ANEW),
             ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
                 .help("otherwise recover the zone from a target: zoneward --home DIR recover --target URL"),
@@ -177,30 +193,33 @@ impl From<&ZoneError> for Failure {
                 Failure::new(table::SECRET_DAMAGED, text).help_elsewhere(ANEW)
             }
             ZoneError::Interrupted => Failure::new(table::INTERRUPTED, "interrupted")
-                .help("run it again: it continues after the last sealed sector"),
+                .help("run the command again: it resumes after the last completed sector"),
             ZoneError::Restore(RestoreError::Interrupted) => ZoneError::Interrupted.into(),
-            e if e.is_damage() => Failure::new(table::DATA_DAMAGED, text)
-                .help("zoneward check --read-data names what is affected. This gives back all that is whole, also without a list of files: zoneward sector salvage --to DIR"),
-            ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_)
-                if e.needs_owner_key() =>
-            {
+            e if e.is_damage() => Failure::new(table::DATA_DAMAGED, text).help(
+                "zoneward check --read-data lists what is affected. To extract all intact files, even without \
+                     a file list: zoneward sector salvage --to DIR",
+            ),
+            ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_) if e.needs_owner_key() => {
                 Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY)
             }
             ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_) => {
-                Failure::new(table::DATA_UNREACHABLE, text)
-                    .help("nothing is known to be damaged: try again when the target, or its disk, can be read. If the disk has bad blocks: zoneward sector salvage --to DIR")
+                Failure::new(table::DATA_UNREACHABLE, text).help(
+                    "no damage has been detected: try again when the target or its disk is readable. If the \
+                         disk has bad blocks: zoneward sector salvage --to DIR",
+                )
             }
             e => match target_error(e) {
                 Some(t) => from_target(t),
                 None => Failure::new(table::WORK_FAILED, text)
-                    .help("nothing that was acknowledged is lost; fix the cause and run it again"),
+                    .help("no data that was confirmed as stored is lost; fix the cause and run the command again"),
             },
         }
     }
 }
 
 /// Advice for data that only the owner's key opens.
-pub const OWNER_KEY: &str = "add --with-owner-key: it asks for the passphrase, or the 24 words of the recovery kit";
+pub const OWNER_KEY: &str =
+    "add --with-owner-key: it asks for the passphrase, or the 24 recovery words from the recovery kit";
 
 /// The warning for a reason why a journal or a backup cannot be read.
 pub fn doubt_text(why: &Text) -> Text {
@@ -209,16 +228,17 @@ pub fn doubt_text(why: &Text) -> Text {
 
 /// Sources that are half of one state and half of another are not backed up.
 pub fn in_maintenance(why: Text) -> Failure {
-    Failure::new(table::IN_MAINTENANCE, "nothing is backed up now")
+    Failure::new(table::IN_MAINTENANCE, "cannot run a backup now")
         .why(why)
-        .help_elsewhere("zoneward rollback on that device shows the state of the rollback and how to end it")
+        .help_elsewhere("zoneward rollback on that node shows the state of the rollback and how to end it")
 }
 
 /// A change that the zone's state refuses.
 fn refused(text: Text) -> Failure {
     if text.english().contains(zoneward_model::sources::mirrors::MIRRORED) {
         return Failure::new(table::CHANGE_REFUSED, text).help(
-            "zoneward mirror ls shows them; zoneward mirror switch or takeover moves the source, and zoneward mirror remove ends a mirror",
+            "zoneward mirror ls lists the mirrors; zoneward mirror switch or takeover moves the source, and zoneward \
+             mirror remove removes a mirror",
         );
     }
     Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows the zone's state")
@@ -226,12 +246,12 @@ fn refused(text: Text) -> Failure {
 
 /// Too few voters answer. `sent`: they went away while the command was under way.
 pub fn no_majority(text: Text, sent: bool) -> Failure {
-    let cure =
-        "switch these devices on and start zoneward up there. If they are lost for good: zoneward zone recover-quorum";
+    let cure = "switch these nodes on and start zoneward up on them. If they are permanently lost: zoneward zone \
+         recover-quorum";
     match sent {
         false => Failure::new(table::NO_LEADER, text).help(cure),
         true => Failure::new(table::OUTCOME_UNKNOWN, text)
-            .why("the command was under way, and may still take effect when they are back")
+            .why("the command was already in progress, and may still take effect when the nodes are back online")
             .help(cure),
     }
 }
@@ -239,7 +259,7 @@ pub fn no_majority(text: Text, sent: bool) -> Failure {
 /// A change on a node that waits for `zone upgrade`. It has no leader until then.
 pub fn awaits_upgrade() -> Failure {
     Failure::new(table::NO_LEADER, Text::of(&StoreError::AwaitsUpgrade))
-        .help("update and start all devices, then run on one of them: zoneward zone upgrade")
+        .help("update and start all nodes, then run on one of them: zoneward zone upgrade")
 }
 
 /// A command that did not come through.
@@ -249,17 +269,20 @@ fn of_command(e: &CommandError) -> Failure {
         CommandError::Refused { code: RefusalCode::Maintenance, .. } => in_maintenance(text),
         CommandError::Refused { code: RefusalCode::Member, .. } => Failure::new(table::NOT_A_MEMBER, text)
             .help_elsewhere(
-                "zoneward node ls on another device lists the zone. To come back, join again with an empty home",
+                "zoneward node ls on another node lists the zone's nodes. To rejoin, join again with an empty state \
+                 directory",
             ),
         CommandError::Refused { code: RefusalCode::Upgrade, .. } => awaits_upgrade(),
         CommandError::Refused { .. } => refused(text),
-        CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
-            .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),
+        CommandError::NoLeader => Failure::new(table::NO_LEADER, text).help(
+            "start zoneward up on the other nodes. If more than half of them are lost: zoneward zone \
+                 recover-quorum",
+        ),
         CommandError::NoMajority { sent, .. } => no_majority(text, *sent),
         CommandError::Unknown => Failure::new(table::OUTCOME_UNKNOWN, text)
             .help("zoneward status --all shows whether the command took effect"),
         CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => {
-            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status --all shows this device's state")
+            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status --all shows this node's state")
         }
     }
 }
@@ -269,24 +292,28 @@ pub fn of_source(e: &ZoneError) -> Failure {
     let text = chain(e);
     match e {
         ZoneError::SourceEmpty { path, .. } => Failure::new(table::SOURCE_EMPTY, text).help(t!(
-            "is its disk mounted? Stored data stays. If it should be empty: zoneward backup {} --allow-empty",
+            "is its disk mounted? Existing backups are kept. If the source is meant to be empty: zoneward backup {} \
+             --allow-empty",
             named(path)
         )),
         ZoneError::SourceUnrestored { .. } => Failure::new(table::SOURCE_EMPTY, text)
-            .help("zoneward restore latest --in-place brings them back. Stored data stays"),
+            .help("zoneward restore latest --in-place restores the files. Existing backups are kept"),
         ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, text),
         ZoneError::DiskChanged { path, .. } => Failure::new(table::SOURCE_MOVED, text).help(t!(
-            "mount the right disk. Stored data stays. If this one is right: zoneward backup {} --allow-empty",
+            "mount the correct disk. Existing backups are kept. If this is the correct disk: zoneward backup {} \
+             --allow-empty",
             named(path)
         )),
-        ZoneError::Hook { what: "before", .. } => Failure::new(table::HOOK_FAILED, text)
-            .help("fix the command, or set another one: zoneward source set PATH --before CMD. Stored data stays"),
+        ZoneError::Hook { what: "before", .. } => Failure::new(table::HOOK_FAILED, text).help(
+            "fix the command, or set another one: zoneward source set PATH --before CMD. Existing backups are kept",
+        ),
         ZoneError::Hook { .. } => Failure::new(table::HOOK_FAILED, text).help(
-            "fix the command, or set another one: zoneward source set PATH --snapshot-command CMD. Stored data stays",
+            "fix the command, or set another one: zoneward source set PATH --snapshot-command CMD. Existing backups \
+             are kept",
         ),
         ZoneError::Workload { path, source } => match source {
             WorkloadError::Empty(_) => Failure::new(table::SOURCE_EMPTY, text).help(t!(
-                "its stored backups are untouched. If it is right as it is: zoneward backup {} --allow-empty",
+                "its stored backups are untouched. If this is intended: zoneward backup {} --allow-empty",
                 named(path)
             )),
             WorkloadError::Exists(_) => {
@@ -297,32 +324,35 @@ pub fn of_source(e: &ZoneError) -> Failure {
                 Failure::new(table::TOOL_FAILED, text).help(unreached::advice(*protocol, why))
             }
             WorkloadError::Asleep(_) => Failure::new(table::TOOL_FAILED, text)
-                .help("its stored backups are untouched. It is backed up when it answers again"),
+                .help("its stored backups are untouched. It will be backed up when it responds again"),
             _ => Failure::new(table::TOOL_FAILED, text).help(t!(
                 "its stored backups are untouched; zoneward explain ZW-{} says what to do",
                 table::TOOL_FAILED.number
             )),
         },
         ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
-            .help("to read the live files when no snapshot can be made: zoneward source set PATH --snapshot auto"),
+            .help("to read the live files when no snapshot can be created: zoneward source set PATH --snapshot auto"),
         ZoneError::ChosenAway { path, .. } => Failure::new(table::NO_USABLE_TARGET, text).help(t!(
-            "bring one of them back, or let it use any target: zoneward source set {} --target all",
+            "make one of these targets available, or let the source use any target: zoneward source set {} --target \
+             all",
             named(path)
         )),
         ZoneError::NoBase { path, source } => {
             let kind = if source.is_damage() { table::DATA_DAMAGED } else { table::DATA_UNREACHABLE };
             Failure::new(kind, text).help(t!(
-                "try again when its target can be read, or store all of it again: zoneward backup --full {}",
+                "try again when its target is readable, or run a full backup of the source: zoneward backup --full {}",
                 named(path)
             ))
         }
-        ZoneError::SourceSilent { .. } => Failure::new(table::SOURCE_SILENT, text)
-            .help("is its server on? umount -l ends the wait, --exclude leaves it out. Stored data stays"),
+        ZoneError::SourceSilent { .. } => Failure::new(table::SOURCE_SILENT, text).help(
+            "is its server running? Unmount it with umount -l to stop waiting, or exclude it with --exclude. \
+                 Existing backups are kept",
+        ),
         ZoneError::Unmapped { .. } => {
             Failure::new(table::DFS_UNMAPPED, text).help("set its path: zoneward dfs map NAME PATH --node NODE")
         }
         ZoneError::OwnSource { path, .. } => Failure::new(table::SOURCE_IS_HOME_OR_KIT, text).help(t!(
-            "every backup already holds what is needed from it; remove the source: zoneward source remove {}",
+            "every checkpoint already includes what is needed from it; remove the source: zoneward source remove {}",
             named(path)
         )),
         ZoneError::InMirror { .. } => {
@@ -331,17 +361,20 @@ pub fn of_source(e: &ZoneError) -> Failure {
         ZoneError::Pattern { path, .. } => Failure::new(table::SOURCE_PATTERN_UNUSABLE, text)
             .help(t!("remove the pattern: zoneward source set {} --no-exclude PATTERN", named(path))),
         ZoneError::Elsewhere { .. } => Failure::new(table::SOURCE_NEEDS_DAEMON, text)
-            .help("its own device backs it up; zoneward up lets the devices speak with each other"),
-        ZoneError::PathNotAllowed { path, .. } => Failure::new(table::SOURCE_NOT_ALLOWED, text)
-            .help(t!("another device added it. If the zone may read it: zoneward source allow {}", named(path))),
+            .help("the node that has this source backs it up; zoneward up lets the nodes communicate"),
+        ZoneError::PathNotAllowed { path, .. } => Failure::new(table::SOURCE_NOT_ALLOWED, text).help(t!(
+            "another node added this source. To allow the zone to read it: zoneward source allow {}",
+            named(path)
+        )),
         ZoneError::WasWriteOnly { path, .. } => Failure::new(table::SOURCE_WAS_WRITE_ONLY, text)
-            .help(t!("to keep other devices from reading it: zoneward source set {} --write-only", named(path))),
+            .help(t!("to keep other nodes from reading it: zoneward source set {} --write-only", named(path))),
         ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text).help_elsewhere(t!(
-            "check the command, then allow it on that device: zoneward source allow {}",
+            "review the command, then allow it on that node: zoneward source allow {}",
             named(path)
         )),
         ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(t!(
-            "is its disk mounted, and may this user read it? To stop backing it up: zoneward source remove {}",
+            "is its disk mounted, and does this user have permission to read it? To stop backing it up: zoneward \
+             source remove {}",
             named(path)
         )),
         _ => Failure::new(table::SOURCE_UNREADABLE, text).help("zoneward source ls shows what is backed up, and how"),
@@ -378,22 +411,23 @@ pub fn from_target(e: &TargetError) -> Failure {
     let f = Failure::new(kind, chain(e));
     match (e, e.retry()) {
         (TargetError::Auth { .. }, _) => f.help(
-            "fix the file of credentials; if the zone already has this target, run: zoneward target credentials NAME \
+            "fix the credentials file; if the zone already has this target, run: zoneward target credentials NAME \
              --credentials-file FILE",
         ),
         (TargetError::FilesEnd { .. }, _) => f.help("run the command again"),
         (TargetError::OtherTarget { op: Op::CreateTarget, what, .. }, _) => f.help(taken(what)),
         (TargetError::Full { .. }, _) => f.help(crate::text::space_advice::make_space()),
         (TargetError::Denied { source, .. }, _) if source.raw_os_error() == Some(Errno::ROFS.raw_os_error()) => {
-            f.help("its disk is read-only, perhaps after a disk error (dmesg says more): mount it for writing")
+            f.help("its disk is read-only, perhaps after a disk error (see dmesg): remount it read-write")
         }
         (TargetError::Denied { source, .. }, _) if source.raw_os_error().is_none() => f.help(
-            "check the target's URL, and on its server the rights of this user or key (docs/targets.md lists them)",
+            "check the target's URL, and the permissions of this user or key on the server (docs/targets.md lists \
+             them)",
         ),
         (TargetError::Denied { .. }, _) => {
             f.help("if the folder is yours: sudo chown -R \"$(id -u):$(id -g)\" FOLDER; then run the command again")
         }
-        (_, TargetRetry::Later) => f.help("try again when it can be reached"),
+        (_, TargetRetry::Later) => f.help("try again when the target is reachable"),
         (_, TargetRetry::Operator) => f.help("fix the cause, then run the command again"),
         (_, TargetRetry::Never) => f,
     }
@@ -402,17 +436,16 @@ pub fn from_target(e: &TargetError) -> Failure {
 /// A place that was to become a target holds somebody's backups: perhaps those of a zone whose state directory burnt.
 fn taken(place: &str) -> Text {
     let place = typed(place);
-    t!(
-        "if these backups are yours and their zone's home is lost: zoneward recover --target {place}. Otherwise name another place"
-    )
+    t!("if these backups are yours and their zone's state directory is lost: zoneward recover --target {place}. \
+         Otherwise choose another target")
 }
 
 impl From<NoSuchCheckpoint> for Failure {
     fn from(e: NoSuchCheckpoint) -> Self {
         let help = match e {
             NoSuchCheckpoint::Unknown(_) => {
-                "zoneward checkpoints lists them. A target server or a locked bucket may still keep a deleted one: \
-                 zoneward recover --kept"
+                "zoneward checkpoints lists them. A target server or a locked bucket may still have a deleted \
+                 checkpoint: zoneward recover --kept"
             }
             _ => "zoneward checkpoints lists them",
         };
@@ -424,10 +457,12 @@ impl From<ServeError> for Failure {
     fn from(e: ServeError) -> Self {
         match &e {
             ServeError::Busy(_) => Failure::new(table::TARGET_SERVER_FAILED.with_exit(exit::BUSY), chain(&e))
-                .help("a server runs for these zones already; to restart it, stop it first"),
+                .help("a server is already running for these zones; to restart it, stop it first"),
             ServeError::Io { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
-                Failure::new(table::TARGET_SERVER_FAILED, chain(&e))
-                    .help("run it as the owner of this file, or give the folder to the current user with chown -R")
+                Failure::new(table::TARGET_SERVER_FAILED, chain(&e)).help(
+                    "run the command as the owner of this file, or make the current user the folder's owner \
+                         with chown -R",
+                )
             }
             _ => Failure::new(table::TARGET_SERVER_FAILED, chain(&e)),
         }
@@ -438,12 +473,13 @@ impl From<TokenError> for Failure {
     fn from(e: TokenError) -> Self {
         match &e {
             TokenError::BadName => Failure::new(table::TARGET_TOKENS_UNUSABLE.with_exit(exit::USAGE), Text::of(&e))
-                .help("as in --account ann"),
+                .help("for example, --account ann"),
             TokenError::NoSuchToken(_) => {
                 Failure::new(table::TARGET_TOKENS_UNUSABLE, Text::of(&e)).help("zoneward target token ls lists them")
             }
-            _ => Failure::new(table::TARGET_TOKENS_UNUSABLE, chain(&e))
-                .help("run it as the user who serves this folder, or as root; --data names the folder of the server"),
+            _ => Failure::new(table::TARGET_TOKENS_UNUSABLE, chain(&e)).help(
+                "run the command as the user who runs the server, or as root; --data specifies the server's folder",
+            ),
         }
     }
 }

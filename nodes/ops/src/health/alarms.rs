@@ -52,15 +52,15 @@ pub fn warning(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Vec
     let mut lines = vec![match alarm.evidence.cause {
         AlarmCause::Ruined => {
             t!(
-                "{shown} has files that look ruined, as by ransomware: {} since backup {seq}",
+                "{shown} has files that look encrypted or damaged, possibly by ransomware: {} since checkpoint {seq}",
                 count(alarm.evidence.files)
             )
         }
-        AlarmCause::Changed => t!("{shown} is suspect: most of it changed at once in backup {seq}"),
-        AlarmCause::Unrestored => t!("{shown} may be an older copy since backup {seq}"),
+        AlarmCause::Changed => t!("{shown} looks suspicious: most of it changed at once in checkpoint {seq}"),
+        AlarmCause::Unrestored => t!("{shown} may be an outdated copy since checkpoint {seq}"),
     }];
     if alarm.is_of_corruption() {
-        lines.push(t!("to get their good versions: zoneward undo {}", next_commands::path(&name)));
+        lines.push(t!("to restore the last good versions: zoneward undo {}", next_commands::path(&name)));
     } else {
         lines.extend(rollback_advice(state, me, source, alarm));
     }
@@ -70,7 +70,7 @@ pub fn warning(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Vec
 /// The warning for corrupted files that are in moments of the source `name`, and in no backup yet.
 pub fn moments_warning(name: &[u8], ruin: &CorruptedMoments) -> Text {
     t!(
-        "the moments of {} since {} have files that look ruined, as by ransomware: {}",
+        "the recovery points of {} since {} have files that look encrypted or damaged, possibly by ransomware: {}",
         show_path(name),
         exact(ruin.since_ms),
         count(ruin.files)
@@ -100,7 +100,7 @@ pub fn rollback_command(state: &State, me: NodeId, source: &Source, alarm: &Alar
 }
 
 pub fn rollback_advice(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Option<Text> {
-    Some(t!("to get all of it as it was before: {}", rollback_command(state, me, source, alarm)?))
+    Some(t!("to roll all of it back to its earlier state: {}", rollback_command(state, me, source, alarm)?))
 }
 
 /// Finds the corrupted files of a source, with or without an alarm. Changes nothing.
@@ -111,9 +111,9 @@ pub fn examine(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<U
     let state = zone.state();
     let advice = state.alarm_of(source.id).and_then(|alarm| rollback_advice(state, zone.node(), source, &alarm));
     let name = show_path(&state.name_on(zone.node(), source));
-    Err(Failure::new(table::WORKLOAD_UNFIT, t!("{name} can only go back as a whole"))
+    Err(Failure::new(table::WORKLOAD_UNFIT, t!("{name} can only be rolled back as a whole"))
         .why("it is not stored file by file")
-        .help(advice.unwrap_or_else(|| t!("zoneward checkpoints lists the backups"))))
+        .help(advice.unwrap_or_else(|| t!("zoneward checkpoints lists the checkpoints"))))
 }
 
 /// Restores the good versions, in place or into a folder. The report is filled also if that fails. Returns whether this
@@ -146,7 +146,7 @@ pub fn undo(
     }
     if !found.gone.is_empty() {
         outcome.warnings.push(t!(
-            "files that were deleted since the last good backup, and stay so: {}",
+            "files that were deleted since the last good checkpoint and are not restored: {}",
             count(found.gone.len() as u64)
         ));
     }
@@ -157,7 +157,8 @@ pub fn undo(
     // Without the last good backup, corrupted files look as if they had always been encrypted.
     if is_in_doubt || last_good(&state, &alarm).is_none() {
         outcome.warnings.push(t!(
-            "the alarm stays open, because not all files could be judged. If they are well: zoneward undo {} --that-was-me",
+            "the alarm stays open, because not all files could be checked. If they are intact: zoneward undo {} \
+             --that-was-me",
             next_commands::path(&found.name)
         ));
         return Ok(outcome);
@@ -165,7 +166,8 @@ pub fn undo(
     if found.is_offline() {
         outcome
             .warnings
-            .push(t!("an alarm can be ended only when the other devices answer. Type this command again then"));
+            .push(t!("an alarm can be cleared only while the other nodes are reachable. Run this command again when \
+                 they are"));
         return Ok(outcome);
     }
     let answer =
@@ -180,7 +182,7 @@ pub fn undo(
 
 /// Takes the row of a source's corrupted files off the list of what is not back yet.
 pub fn note_undone(home: &Path, source: SourceId) {
-    zoneward_zone::util::log::dropped("note that a source is back", pending_items::note_undone(home, source));
+    zoneward_zone::util::log::dropped("record that a source was restored", pending_items::note_undone(home, source));
 }
 
 /// Warns of a mass change that an undo does not revert, with the commands for both cases: damage, or the person's work.
@@ -189,12 +191,13 @@ pub fn other_change_warnings(state: &State, me: NodeId, found: &Undo) -> Vec<Tex
     let Some(alarm) = state.alarm_of(found.source.id) else { return Vec::new() };
     let name = next_commands::path(&found.name);
     let mut lines = vec![t!(
-        "the alarm stays open, because most other files have changed too, and may be damaged further in: {}",
+        "the alarm stays open, because most other files have changed too, and may be damaged beyond their first \
+         bytes: {}",
         count(change.files)
     )];
     lines.extend(rollback_advice(state, me, &found.source, &Alarm { good: Some(change.before), ..alarm }));
-    lines.push(t!("after that, make a backup and end the alarm: zoneward undo {name} --apply"));
-    lines.push(t!("if they are well: zoneward undo {name} --that-was-me"));
+    lines.push(t!("after that, run a backup and clear the alarm: zoneward undo {name} --apply"));
+    lines.push(t!("if they are intact: zoneward undo {name} --that-was-me"));
     lines
 }
 

@@ -82,7 +82,8 @@ pub fn tell_repaired(zone: &Zone, work: ParityWork, reporter: &dyn Reporter) {
     for (id, files) in parity_repair::tend(zone, work, |id| due.contains(&id)) {
         let name = zone.state().targets.get(&id).map_or("", |t| &t.name);
         let files = plural(files.len() as u64, "file", "files");
-        reporter.warn(&t!("target {name} had damage in {files}, and its parity has mended what it can. The disk may be failing: zoneward check --read-data"));
+        reporter.warn(&t!("target {name} had damage in {files}, which was repaired from parity where possible. The \
+             disk may be failing: zoneward check --read-data"));
     }
 }
 

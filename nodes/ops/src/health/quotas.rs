@@ -61,11 +61,11 @@ pub fn parse_day(text: &str) -> Result<TermInput<u64>, Text> {
     if text.is_empty() {
         return Ok(TermInput(None));
     }
-    let wrong = |_| t!("a day, as in 2027-03-01");
+    let wrong = |_| t!("a date, such as 2027-03-01");
     let day: jiff::civil::Date = text.parse().map_err(wrong)?;
     let at = day.to_zoned(jiff::tz::TimeZone::UTC).map_err(wrong)?.timestamp().as_millisecond();
     let at = u64::try_from(at).ok().filter(|t| *t > 0);
-    at.map(|t| TermInput(Some(t))).ok_or_else(|| t!("a day after 1970-01-01"))
+    at.map(|t| TermInput(Some(t))).ok_or_else(|| t!("a date after 1970-01-01"))
 }
 
 /// Reads a number of bytes, `2TiB`.
@@ -173,10 +173,10 @@ fn until(o: &TargetOutlook) -> Option<Text> {
     let left = o.renew_in_days?;
     let (is, was) = match o.paid_is_said {
         true => ("paid until", "WAS PAID UNTIL"),
-        false => ("lets us in until", "LET US IN UNTIL"),
+        false => ("access expires on", "ACCESS EXPIRED ON"),
     };
     Some(match left {
-        0.. => t!("{is:t} {at}: renew in {}", plural(left.unsigned_abs(), "day", "days")),
+        0.. => t!("{is:t} {at}: renew within {}", plural(left.unsigned_abs(), "day", "days")),
         _ => t!("{was:t} {at}"),
     })
 }

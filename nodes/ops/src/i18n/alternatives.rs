@@ -12,16 +12,16 @@ pub(crate) fn either(first: &'static str, second: &'static str) -> Option<Comman
 
 pub fn of_next(next: &NextStep) -> Option<CommandLeadIns> {
     match next {
-        NextStep::StartNode { .. } => either("start it", "mark it faulty from another device, if it is broken"),
+        NextStep::StartNode { .. } => either("start it", "mark it faulty from another node, if it is broken"),
         NextStep::StartVoter { .. } => either(
             "start it",
-            "go on with a device that is left, but only if more than half of the votes are lost for good",
+            "continue on a remaining node, but only if more than half of the voting nodes are permanently lost",
         ),
         NextStep::FixSource { is_empty: true, .. } => {
-            either("bring its files back, and back it up", "store it as it is, if you emptied it")
+            either("restore its files, and back it up", "back it up as it is, if you emptied it yourself")
         }
-        NextStep::DropTarget { .. } => either("attach it, and look again", "remove it, if it is destroyed"),
-        NextStep::StartWitness { .. } => either("start it", "remove it on another device, if it is broken"),
+        NextStep::DropTarget { .. } => either("connect it, and check again", "remove it, if it is destroyed"),
+        NextStep::StartWitness { .. } => either("start it", "remove it from another node, if it is broken"),
         _ => None,
     }
 }

@@ -20,9 +20,9 @@ pub(crate) fn is_measured_in_percent(name: &str) -> bool {
 /// A mass change in words.
 pub(crate) fn sudden_text(path: &str, seq: u64, files: u64, of: u64) -> Text {
     if is_measured_in_percent(path) {
-        return t!("in backup {seq}, {files} percent of the data of {path} had changed or gone at once");
+        return t!("in checkpoint {seq}, {files} percent of the data in {path} was changed or deleted at once");
     }
-    t!("in backup {seq}, {files} of {of} files of {path} had changed or gone at once")
+    t!("in checkpoint {seq}, {files} of {of} files in {path} were changed or deleted at once")
 }
 
 /// The mass changes that an alarm of corruption stands for. Scripts look for these sentences among the `concerns` of
@@ -44,12 +44,12 @@ pub fn hold_text(state: &State, hold: &RetentionHold) -> Text {
     let path = |id| state.source_ever(id).map_or_else(|| id.to_string(), |s| show_path(&state.full_name(s)));
     match hold {
         RetentionHold::LastVerified(source) => {
-            t!("{} has no other backup that was checked and found whole", path(*source))
+            t!("{} has no other checkpoint that was verified as intact", path(*source))
         }
         RetentionHold::Pinned(MassChange { source, seq, files, of }) => {
-            t!("it holds the files from before a sudden change: {}", sudden_text(&path(*source), *seq, *files, *of))
+            t!("it contains the files from before a mass change: {}", sudden_text(&path(*source), *seq, *files, *of))
         }
-        RetentionHold::Alarm(source) => t!("an alarm of {} holds it", path(*source)),
+        RetentionHold::Alarm(source) => t!("it is kept because of an alarm for {}", path(*source)),
         RetentionHold::Much { gone, of } => t!("{} of {} would no longer be needed", bytes(*gone), bytes(*of)),
     }
 }

@@ -2,7 +2,7 @@ use zoneward_model::health::safety_rating::{Level, RatingFinding};
 
 use super::*;
 use crate::health::issues::fixtures::causes;
-use crate::health::issues::safety_rating::{cause, json, lines};
+use crate::health::issues::safety_rating::{cause, json, title};
 
 #[test]
 fn every_level_and_cause_has_words_in_both_languages() {
@@ -18,12 +18,13 @@ fn every_level_and_cause_has_words_in_both_languages() {
                 let level =
                     Level { number: n, reason: c.clone(), also: vec![RatingFinding { number: 1, cause: c.clone() }] };
                 for lang in [Lang::En, Lang::Zh] {
-                    let lines = Vec::from_iter(lines(ladder, &level).iter().map(|line| translated(lang, line)));
-                    assert_eq!(lines.len(), 4);
-                    let head = &lines[0];
+                    let head = translated(lang, title(ladder, &level));
                     assert!(head.contains(&n.to_string()) && head.contains(&translated(lang, &consequence)), "{head}");
-                    assert!(lines[2].contains("zoneward ") && lines[3].contains("zoneward "), "{lines:?}");
                 }
+                assert!(
+                    super::next_commands::commands(&c.next()).iter().any(|it| it.english().contains("zoneward ")),
+                    "{c:?}"
+                );
                 for text in [cause(&c), next(&c.next())] {
                     assert!(is_chinese(&translated(Lang::Zh, text)), "{c:?}");
                 }

@@ -63,7 +63,7 @@ pub(super) fn catch_up(
         Ok(at_ms) => at_ms,
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
         Err(e) => {
-            work.warnings.push(t!("the moments after backup {} are left out: {}", backup.seq, in_brief(&e)));
+            work.warnings.push(t!("skipped the recovery points after checkpoint {}: {}", backup.seq, in_brief(&e)));
             work.warnings.push(t!("to see them after the takeover: zoneward versions {}", work.folder));
             None
         }
@@ -74,7 +74,7 @@ pub(super) fn catch_up(
 impl CatchUp<'_, '_> {
     fn run(&mut self, zone: &Zone, trees: Option<&mut MirrorTrees>) -> Result<Option<u64>, Failure> {
         for target in zone.unreachable() {
-            self.warnings.push(t!("target {} cannot be reached, and may have later moments", target.name));
+            self.warnings.push(t!("target {} cannot be reached, and may have newer recovery points", target.name));
         }
         let Some(view) = moment::newest(zone, &[self.source], &self.watch.progress.stop)? else { return Ok(None) };
         let view = view.beside(zone.state());
@@ -95,21 +95,23 @@ impl CatchUp<'_, '_> {
         let mut left_out = None;
         if self.ruined > 0 {
             self.warnings.push(t!(
-                "the last moment of {} has files that look ruined, as by ransomware: {}",
+                "the last recovery point of {} has files that look encrypted or damaged, possibly by ransomware: {}",
                 self.folder,
                 count(self.ruined)
             ));
             if !self.takes_corruption {
-                left_out = Some(t!("so the moment {time} is left out"));
+                left_out = Some(t!("the recovery point {time} is therefore skipped"));
             }
         } else if taken.iter().any(|taken| taken.is_emptied) {
             // A dying device or a mistake may have emptied the folder.
-            left_out = Some(t!("the moment {time} is left out, because most files are gone in it"));
+            left_out = Some(t!("the recovery point {time} is skipped, because most files are missing from it"));
         }
         if let Some(why) = left_out {
             self.warnings.push(why);
-            self.warnings
-                .push(t!("to get it after the takeover: zoneward restore latest:{} --at {time} --to DIR", self.folder));
+            self.warnings.push(t!(
+                "to restore it after the takeover: zoneward restore latest:{} --at {time} --to DIR",
+                self.folder
+            ));
             return Ok(None);
         }
         if let Some(trees) = trees {

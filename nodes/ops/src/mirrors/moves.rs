@@ -85,7 +85,7 @@ fn answers(cx: &OpContext, node: NodeId) -> bool {
 }
 
 fn not_moved(why: impl Into<Text>) -> Failure {
-    Failure::new(table::NOT_MOVED, "nothing has moved").why(why)
+    Failure::new(table::NOT_MOVED, "the source was not moved").why(why)
 }
 
 /// The steps of one move that wait for the zone. Each gives up when the new device no longer answers.
@@ -117,7 +117,7 @@ impl MoveWaiter<'_, '_> {
                     self.cx.ask_for(AwaitedWork::Move { source: *source, to: self.to }, state.revision)?;
                 }
                 if self.to != self.cx.me() && !answers(self.cx, self.to) {
-                    return Ok(Err(t!("{} does not answer", state.label(self.to))));
+                    return Ok(Err(t!("{} does not respond", state.label(self.to))));
                 }
                 asked = Instant::now();
             }
@@ -155,14 +155,14 @@ impl MoveWaiter<'_, '_> {
             return Err(not_moved(&refusal.why));
         }
         if self.sources.iter().any(|id| state.rest_of(*id).is_some()) {
-            return Err(not_moved("its backup is stored in parts, and is not whole yet"));
+            return Err(not_moved("its backup is being stored in parts and is not complete yet"));
         }
         let is_read = |id: &SourceId| match made.and_then(|made| made.content_of(*id)) {
             Some(task) => task.state == TaskState::Done,
             None => false,
         };
         if !self.sources.iter().all(is_read) {
-            return Err(not_moved("the backup was given up meanwhile"));
+            return Err(not_moved("the backup was cancelled in the meantime"));
         }
         Ok((state.clone(), checkpoint))
     }
@@ -175,7 +175,8 @@ impl MoveWaiter<'_, '_> {
             let mut failure = None;
             for id in self.sources {
                 let source = known(state, *id)?;
-                let mirror = source.mirror_on(self.to).ok_or_else(|| not_moved("the mirror was removed meanwhile"))?;
+                let mirror =
+                    source.mirror_on(self.to).ok_or_else(|| not_moved("the mirror was removed in the meantime"))?;
                 is_ready &= state.is_ready(source, mirror);
                 failure = failure.or(mirror.report.failure.as_ref());
             }
@@ -184,7 +185,7 @@ impl MoveWaiter<'_, '_> {
                 return Ok(is_ready);
             };
             if failing_since.get_or_insert_with(Instant::now).elapsed() > FAILING {
-                return Err(not_moved(t!("the mirror on {} is behind: {why}", state.label(self.to))));
+                return Err(not_moved(t!("the mirror on {} is out of date: {why}", state.label(self.to))));
             }
             Ok(is_ready)
         };
@@ -204,9 +205,12 @@ impl MoveWaiter<'_, '_> {
             Err(why) => Some(why),
         };
         let Some(why) = failure else { return Ok(()) };
-        Err(Failure::new(table::PROGRAM_FAILED, "the source has moved, but its program is not known to run")
-            .why(why)
-            .help("its new device tries again by itself; zoneward mirror ls shows how that goes"))
+        Err(Failure::new(
+            table::PROGRAM_FAILED,
+            "the source has moved, but it is not confirmed that its program is running",
+        )
+        .why(why)
+        .help("its new node retries automatically; zoneward mirror ls shows the progress"))
     }
 
     /// Waits for the program, and adds the warnings of suspect files. Those may be why it does not start.
@@ -220,7 +224,7 @@ impl MoveWaiter<'_, '_> {
                 let path = word(&one.path);
                 warnings.push(t!("{path} has files that changed during their backup, and may be corrupt: {torn}"));
             }
-            let advice = t!("to get their good versions: zoneward undo {}", word(&one.path));
+            let advice = t!("to restore the last good versions: zoneward undo {}", word(&one.path));
             let has_corrupted_moments = one.suspect.as_ref().is_some_and(|suspect| suspect.corrupted_in_moments > 0);
             let took_corruption = one.moment_ms.is_some() && has_corrupted_moments;
             if took_corruption && !warnings.contains(&advice) {
@@ -297,7 +301,7 @@ pub fn switch(
     }
     let name = state.label(to);
     if !answers(cx, to) {
-        return Err(not_moved(t!("{name} does not answer")));
+        return Err(not_moved(t!("{name} does not respond")));
     }
     let mut warnings = check_new_device(cx, &state, &folders, to)?;
     // The warnings come before the slow steps, so that a person can still interrupt the move.
@@ -318,7 +322,10 @@ pub fn switch(
         programs.push(watch.lock(|| folder.records.try_lock(MirrorLock::Program))?);
     }
     let moved = hand_over(&waiter, &folders, how, &mut warnings).map_err(|e| {
-        e.help("unless the source has moved, the daemon starts the program here again; zoneward mirror ls shows that")
+        e.help(
+            "unless the source has moved, the daemon restarts the program on this node; zoneward mirror ls shows \
+             the status",
+        )
     })?;
     drop(programs);
     waiter.finish(&moved, &mut warnings)?;
@@ -365,7 +372,7 @@ fn hand_over(
     warnings: &mut Vec<Text>,
 ) -> Result<Vec<MovedSource>, Failure> {
     let cx = waiter.cx;
-    (waiter.watch.say)(t!("stopping the program, and bringing its last changes"));
+    (waiter.watch.say)(t!("stopping the program and transferring its last changes"));
     for folder in folders {
         let settings = folder.records.settings()?;
         if settings.stop.is_none() {
@@ -384,12 +391,12 @@ fn hand_over(
         let Some(task) = state.checkpoints.get(&checkpoint).and_then(|c| c.content_of(folder.id)) else { continue };
         let path = folder.path.display();
         if task.stats.unsteady > 0 {
-            return Err(not_moved(t!("something still writes in {path}")));
+            return Err(not_moved(t!("something is still writing to {path}")));
         }
         let left = task.stats.excluded + task.stats.unread;
         if left > 0 {
             let left = plural(left, "path", "paths");
-            warnings.push(t!("excluded or unreadable, and so put aside on this device: {left} of {path}"));
+            warnings.push(t!("excluded or unreadable, and therefore moved aside on this node: {left} in {path}"));
         }
     }
     let state = waiter.mirrors(deadline)?;
@@ -406,8 +413,10 @@ fn hand_over(
 fn check_switch<'s>(cx: &OpContext, state: &State, source: &'s Source, to: NodeId) -> Result<&'s Path, Failure> {
     let shown = show_path(&source.path);
     if !source.is_live_on(cx.me()) {
-        return Err(refused(t!("{shown} is not live on this device"))
-            .help(t!("type this on its device. If that is dead: zoneward mirror takeover {}", word(&source.path))));
+        return Err(refused(t!("{shown} is not live on this node")).help(t!(
+            "run this command on the live node. If that node has failed: zoneward mirror takeover {}",
+            word(&source.path)
+        )));
     }
     let takes_work = state.nodes.get(&to).is_some_and(|node| node.standing == MemberState::Member);
     let none = || refused(t!("{} has no mirror of {shown}", state.label(to))).help("zoneward mirror ls lists them");
@@ -452,13 +461,16 @@ pub fn takeover(
         {
             let live = state.label(live);
             let me = crate::errors::typed(&state.label(me));
-            return Err(refused(t!("{live} answers, and a takeover would lose its last work"))
+            return Err(refused(t!("{live} is still responding, and a takeover would lose its latest changes"))
                 .help(t!("on {live}: zoneward mirror switch {} --to {me}", word(&source.path))));
         }
         let version = match request.checkpoint.and_then(|id| state.checkpoints.get(&id)) {
             None => newest(&state, source)?,
             Some(c) => c.version_of(*id).ok_or_else(|| {
-                Failure::new(table::NO_SUCH_PATH, t!("backup {} does not hold {}", c.seq, show_path(&source.path)))
+                Failure::new(
+                    table::NO_SUCH_PATH,
+                    t!("checkpoint {} does not contain {}", c.seq, show_path(&source.path)),
+                )
             })?,
         };
         // The live device is lost, so an obstacle is only a warning here.
@@ -488,7 +500,7 @@ pub fn takeover(
     }
     cx.propose(Command::MoveSources { sources: turns, to: me, how: MoveReason::Takeover }).map_err(|e| {
         match e.refusal() {
-            Some(RefusalCode::State) => not_moved("the live device has come back, or another mirror was quicker"),
+            Some(RefusalCode::State) => not_moved("the live node is online again, or another mirror took over first"),
             _ => e,
         }
     })?;
@@ -531,7 +543,7 @@ fn fetch_backup(
         warnings.push(in_brief(&not_whole));
     }
     let why = in_brief(&failure);
-    warnings.push(t!("backup {} cannot be fetched, so the files stay as they are: {why}", version.seq));
+    warnings.push(t!("cannot fetch checkpoint {}, so the files are left unchanged: {why}", version.seq));
     Ok(warnings)
 }
 
@@ -566,7 +578,7 @@ fn with_way_out(failure: Failure, trees: &MirrorTrees, wanted: MirrorVersion, pa
         return failure;
     }
     let way = t!(
-        "to take over with the older files that are there: zoneward mirror takeover {} --checkpoint {} --apply",
+        "to take over with the older files already in the mirror: zoneward mirror takeover {} --checkpoint {} --apply",
         word(path),
         held.seq
     );

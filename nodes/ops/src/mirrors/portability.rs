@@ -29,12 +29,14 @@ pub(super) fn obstacle(state: &State, source: &Source, to: NodeId, ready: Readin
     let name = word(&state.full_name(source));
     if !ready.allows_commands {
         return Some(t!(
-            "the source has commands for its backups. Check them, and allow them on {device}: zoneward source allow {name}"
+            "the source runs commands during its backups. Review them, and allow them on {device}: zoneward source \
+             allow {name}"
         ));
     }
     if !ready.has_snapshots {
         return Some(t!(
-            "the mirror on {device} cannot have the source's kind of snapshot: zoneward source set {name} --snapshot auto"
+            "the mirror on {device} does not support the source's snapshot type: zoneward source set {name} \
+             --snapshot auto"
         ));
     }
     None
@@ -44,13 +46,14 @@ pub(super) fn obstacle(state: &State, source: &Source, to: NodeId, ready: Readin
 pub(super) fn losses(cx: &OpContext, source: &Source, to: NodeId, as_stored: bool, live: Option<&Path>) -> Vec<Text> {
     let extras = match cx.read_zone(|zone| Ok(MirrorExtras::of(zone, source)?)) {
         Ok(extras) => extras,
-        Err(e) => return vec![t!("it is not known which special rights will not travel: {}", e.what)],
+        Err(e) => return vec![t!("cannot determine which special permissions the mirror will not keep: {}", e.what)],
     };
     let state = cx.state();
     let mut all = Vec::new();
     if extras.with_rights.count > 0 && !as_stored {
         all.push(t!(
-            "special rights do not travel to {}, as those of {}. To keep them, type on both devices: zoneward mirror set {} --as-stored",
+            "special permissions, such as those of {1}, are not copied to {0}. To keep them, run on both nodes: \
+             zoneward mirror set {2} --as-stored",
             state.label(to),
             some(&extras.with_rights),
             word(&state.full_name(source))
@@ -58,13 +61,15 @@ pub(super) fn losses(cx: &OpContext, source: &Source, to: NodeId, as_stored: boo
     }
     for inner in state.sources.values().filter(|inner| restricted::path_in(&state, source, inner).is_some()) {
         let inner = show_path(&inner.path);
-        all.push(t!("the mirror will lack the source {inner}, which is write-only or restricted to other targets"));
+        all.push(t!(
+            "the mirror will not include the source {inner}, which is write-only or restricted to other targets"
+        ));
     }
     let Some(live) = live else { return all };
     let has_subvolumes = is_subvolume(live) || (is_on_btrfs(live) && extras.subvolumes.count > 0);
     if has_subvolumes {
         let names = if is_subvolume(live) { live.display().to_string() } else { some(&extras.subvolumes) };
-        all.push(t!("a btrfs subvolume becomes a plain folder, on this device too: {names}"));
+        all.push(t!("btrfs subvolumes become plain folders, on this node too: {names}"));
     }
     all
 }

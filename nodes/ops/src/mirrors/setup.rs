@@ -63,16 +63,18 @@ impl SettingsChange {
         let bad = |what: Text| Err(Failure::new(table::BAD_COMMAND_LINE, what));
         let commands = [&new.start, &new.stop, &new.check];
         if commands.into_iter().flatten().any(|text| text.len() > HOOK_LEN_MAX) {
-            return bad(t!("a command may have {HOOK_LEN_MAX} bytes: put a longer one into a script"));
+            return bad(t!("a command can be at most {HOOK_LEN_MAX} bytes long: put a longer one in a script"));
         }
         match new.auto_s {
             None if new.check.is_some() => bad(t!("--check works only with --auto")),
             Some(seconds) if !AUTO_S.contains(&seconds) => {
-                bad(t!("--auto takes from {} to {} seconds", AUTO_S.start(), AUTO_S.end()))
+                bad(t!("--auto must be between {} and {} seconds", AUTO_S.start(), AUTO_S.end()))
             }
-            Some(_) if new.stop.is_none() => bad(t!("--auto needs --stop, or the program could run on both devices")),
-            Some(_) if self.auto_s.is_some() && votes(cx)? < 3 => Err(refused("--auto needs three devices that vote")
-                .help("add a third one, or a witness: zoneward node invite --witness")),
+            Some(_) if new.stop.is_none() => {
+                bad(t!("--auto requires --stop, otherwise the program could run on both nodes"))
+            }
+            Some(_) if self.auto_s.is_some() && votes(cx)? < 3 => Err(refused("--auto requires three voting nodes")
+                .help("add a third node or a witness: zoneward node invite --witness")),
             _ => Ok(new),
         }
     }
@@ -96,7 +98,7 @@ pub(super) fn shorter_auto_s(one: Option<u32>, other: Option<u32>) -> Option<u32
 fn live_device(source: &Source) -> Result<NodeId, Failure> {
     source.live_device().ok_or_else(|| {
         refused(t!("{} cannot have a mirror", show_path(&source.path)))
-            .why("only a folder of one device can, and only if it is not write-only")
+            .why("only a folder that belongs to a single node and is not write-only can be mirrored")
     })
 }
 
@@ -117,7 +119,7 @@ pub(super) fn refuse_overlap(cx: &OpContext, state: &State, source: &Source, pat
         }
     }
     let why = if let Some(home) = home {
-        t!("it overlaps the home {}", home.display())
+        t!("it overlaps the state directory {}", home.display())
     } else if let Some(target) = targets_met(state, path, |target| cx.reaches(target)).pop() {
         t!("it overlaps the target {target}")
     } else if let Some(other) = sources.find(|other| meets(&real(other))) {
@@ -147,8 +149,8 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     let path = real(&request.to);
     let source = known(&state, request.source)?;
     if live_device(source)? == me {
-        return Err(refused(t!("{} is live on this device", show_path(&source.path)))
-            .help("type this command on the device that is to have the mirror"));
+        return Err(refused(t!("{} is live on this node", show_path(&source.path)))
+            .help("run this command on the node that will hold the mirror"));
     }
     let own = source.mirrors.folders.get(&me);
     // A mirror that exists can only be adopted again, at the same path.
@@ -156,8 +158,8 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
         && (own.is_apart || path_of(own) != path || !request.adopt)
     {
         own_mirror(&state, source, me)?;
-        return Err(refused(t!("this device has a mirror of that source already: {}", show_path(&own.path)))
-            .help("zoneward mirror set changes its settings; zoneward mirror remove ends it"));
+        return Err(refused(t!("this node already has a mirror of that source: {}", show_path(&own.path)))
+            .help("zoneward mirror set changes its settings; zoneward mirror remove removes it"));
     }
     if path.components().any(|part| part == std::path::Component::ParentDir) {
         return Err(Failure::new(table::BAD_PATH, t!("{} is not a path", request.to.display())));
@@ -169,8 +171,8 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     };
     let is_adopted = request.adopt && path.is_dir();
     if !is_empty_or_missing && !is_adopted {
-        return Err(refused(t!("{} is no empty folder", path.display()))
-            .help("--adopt uses the files in a folder, and puts aside those that the backup does not have"));
+        return Err(refused(t!("{} is not an empty folder", path.display()))
+            .help("--adopt reuses the files in the folder, and moves aside those that are not in the backup"));
     }
     let records = MirrorRecords::of(cx.home(), source.id);
     let id = source.id;
@@ -185,7 +187,7 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
 
     let mut trees = watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?;
     MirrorTrees::prepare(&path)
-        .map_err(|e| Failure::from(e).help("no mirror was added; mend the cause, or choose another folder"))?;
+        .map_err(|e| Failure::from(e).help("no mirror was added; fix the cause, or choose another folder"))?;
     trees.follow(&path, None)?;
     records.set_settings(&settings)?;
     records.set_program(&ProgramState::Stopped)?;
@@ -239,24 +241,25 @@ fn weaknesses(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Re
     let live = live_device(source)?;
     let name = state.label(live);
     if votes(cx)? < 3 {
-        all.push(t!("with fewer than three votes, a takeover may need zoneward zone recover-quorum first. A witness spares that: zoneward node invite --witness"));
+        all.push(t!("with fewer than three voting nodes, a takeover may need zoneward zone recover-quorum first. To \
+             avoid that, add a witness: zoneward node invite --witness"));
     }
     if !state.targets.keys().any(|target| cx.reaches(*target)) {
-        all.push(t!("this device reaches no target by itself: without {name}, it may be unable to back up"));
+        all.push(t!("this node cannot reach any target directly: without {name}, it may be unable to back up"));
     }
     let is_bound = |pattern: &&String| pattern.as_bytes().starts_with(&source.path);
     if let Some(pattern) = source.excludes.iter().find(is_bound)
         && path.as_os_str().as_bytes() != source.path
     {
-        all.push(t!("the pattern {pattern} names the live folder, so it excludes nothing here after a move"));
+        all.push(t!("the pattern {pattern} contains the path of the live folder, so it will exclude nothing on this \
+             node after the source moves"));
     }
     let ready = Readiness::of(cx.home(), source, path)?;
     all.extend(portability::obstacle(state, source, cx.me(), ready));
     all.extend(portability::losses(cx, source, cx.me(), ready.as_stored, None));
     if source.grounds.get(&live).is_some_and(has_mount_point) {
-        all.push(t!(
-            "on {name}, a file system is mounted on the source or in it. So it cannot switch, and after a takeover {name} needs a new mirror in a folder of that disk"
-        ));
+        all.push(t!("on {name}, a file system is mounted at or inside the source. A planned switch is therefore not \
+             possible, and after a takeover {name} needs a new mirror in a folder on that disk"));
     }
     Ok(all)
 }
@@ -300,12 +303,14 @@ pub fn set(
     let mut warnings = Vec::new();
     let automatic_folders = folders.values().filter(|folder| folder.auto_s.is_some()).count();
     if new.auto_s.is_some() && automatic_folders < 2 {
-        warnings.push(t!("--auto takes effect once it is set on the live device and on a mirror's"));
+        warnings.push(t!("--auto takes effect once it is set on both the live node and a mirror node"));
     }
     let has_moved_here = is_live && !source.mirrors.moves.is_empty();
     let gets_start = old.start.is_none() && new.start.is_some();
     if has_moved_here && gets_start {
-        warnings.push(t!("--start runs at the next move or boot: start the program yourself if it does not run"));
+        warnings.push(t!(
+            "--start runs at the next switch, takeover or boot: start the program manually if it is not running"
+        ));
     }
     Ok(OpOutcome::with_warnings((), warnings))
 }
@@ -323,7 +328,7 @@ pub fn remove(
     let folder = source.mirrors.folders.get(&node).ok_or_else(|| none().help("zoneward mirror ls lists them"))?;
     if source.is_live_on(node) && source.mirrors.folders.len() > 1 {
         return Err(refused(t!("{} is the live folder", show_path(&folder.path)))
-            .help(t!("name the device of a mirror: zoneward mirror remove {} --node NAME", word(&folder.path))));
+            .help(t!("specify the mirror's node: zoneward mirror remove {} --node NAME", word(&folder.path))));
     }
     let records = MirrorRecords::of(cx.home(), id);
     let starts = node == cx.me() && source.is_live_on(node) && records.settings()?.start.is_some();
@@ -334,7 +339,7 @@ pub fn remove(
     }
     let mut warnings = Vec::new();
     if starts {
-        warnings.push(t!("Zoneward no longer starts the program: let it start by itself again"));
+        warnings.push(t!("Zoneward no longer starts the program: enable its own autostart again"));
     }
     Ok(OpOutcome::with_warnings(path_of(folder).to_owned(), warnings))
 }

@@ -28,7 +28,7 @@ use crate::{OpContext, OpOutcome};
 pub(super) fn newest(state: &State, source: &Source) -> Result<MirrorVersion, Failure> {
     state.newest_version(source.id).ok_or_else(|| {
         Failure::new(table::NO_SUCH_CHECKPOINT, t!("{} has no backup yet", show_path(&source.path)))
-            .help("the mirror is filled after the first one: zoneward backup")
+            .help("the mirror is filled after the first backup: zoneward backup")
     })
 }
 
@@ -64,7 +64,9 @@ pub fn update(
     warnings.extend(alarms::warnings(&cx.state(), cx.me(), value.0.checkpoint, &[source]));
     match keep_good(cx, &mut trees, id, watch) {
         Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
-        Err(e) => warnings.push(t!("the last good version may be missing beside the mirror: {}", in_brief(&e))),
+        Err(e) => {
+            warnings.push(t!("the last intact version may not have been saved next to the mirror: {}", in_brief(&e)))
+        }
         Ok(()) => {}
     }
     Ok(OpOutcome::with_warnings(Some(value), warnings))
@@ -104,10 +106,10 @@ type Brought = (MirrorVersion, MirrorUpdate, Result<(), Failure>);
 pub(super) fn outcome((version, updated, told): Brought) -> OpOutcome<(MirrorVersion, MirrorUpdate)> {
     let mut warnings = Vec::new();
     if let Err(failure) = told {
-        warnings.push(t!("the zone is told of the update later: {}", failure.what));
+        warnings.push(t!("the update will be reported to the zone later: {}", failure.what));
     }
     if let Some(why) = &updated.untidy {
-        warnings.push(t!("an older version is not tidied yet: {why}"));
+        warnings.push(t!("an older version has not been cleaned up yet: {why}"));
     }
     OpOutcome::with_warnings((version, updated), warnings)
 }
@@ -165,7 +167,7 @@ pub(super) fn bring(
 fn apart(source: &Source, me: NodeId) -> Result<&MirrorFolder, Failure> {
     match source.mirrors.folders.get(&me) {
         Some(folder) if folder.is_apart => Ok(folder),
-        _ => Err(refused(t!("no other device has taken over {} from this one", show_path(&source.path)))
+        _ => Err(refused(t!("no other node has taken over {} from this one", show_path(&source.path)))
             .help("zoneward mirror ls shows each folder")),
     }
 }
@@ -184,7 +186,8 @@ fn check_rejoin(cx: &OpContext, state: &State, source: &Source, path: &Path) -> 
         let name = word(&state.full_name(source));
         let inside = word(path.join("mirror").as_os_str().as_encoded_bytes());
         Failure::from(e).help(t!(
-            "its files stay. For a new mirror beside them: zoneward mirror remove {name} && zoneward mirror add {name} --to {inside}"
+            "its files are kept. To create a new mirror next to them: zoneward mirror remove {name} && zoneward \
+             mirror add {name} --to {inside}"
         ))
     })
 }
@@ -214,7 +217,8 @@ pub fn rejoin(
     let records = MirrorRecords::of(cx.home(), id);
     let path = path_of(folder);
     check_rejoin(cx, &state, source, path)?;
-    require_folder(path).map_err(|e| e.help("if its disk is a new one, make the folder, and type this again"))?;
+    require_folder(path)
+        .map_err(|e| e.help("if its disk was replaced, create the folder and run this command again"))?;
     let _program = watch.lock(|| records.try_lock(MirrorLock::Program))?;
     if records.program()? != Some(ProgramState::Stopped) {
         ProgramCommands { records: &records, settings: &records.settings()?, folder: path }.stop()?;

@@ -129,7 +129,7 @@ impl MirrorView {
         let is_live = source.is_live_on(node);
         let is_current = state.is_current(source, folder);
         let is_due = source.mirror_on(node).is_some() && !is_current;
-        let off = (is_due && !is_heard).then(|| t!("{device} does not answer"));
+        let off = (is_due && !is_heard).then(|| t!("{device} does not respond"));
         let why = off.or_else(|| report.failure.clone());
         let shown = match report.holds {
             _ if is_live => FolderState::Live,
@@ -186,7 +186,7 @@ pub fn status_lines(state: &State, is_heard: &dyn Fn(NodeId) -> bool) -> Vec<Tex
         lines.extend(folders.map(
             |MirrorView { source, device, state, as_of_ms, .. }| match as_of_ms.map(local_time) {
                 Some(time) => {
-                    t!("the mirror of {source} on {device} is {:t}, with the files of {time}", state.name())
+                    t!("the mirror of {source} on {device} is {:t}, with files as of {time}", state.name())
                 }
                 None => t!("the mirror of {source} on {device} has no files yet"),
             },

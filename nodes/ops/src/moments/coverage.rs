@@ -24,7 +24,7 @@ use crate::text::units::{plural, show_path, utc_time};
 
 /// The warning for a source whose journal is whole on no target.
 const JOURNAL_LOST: &str =
-    "no target has a whole journal of its newest moments. They are safe again after a backup on its device";
+    "no target has a complete journal of its newest recovery points. Run a backup on its node to protect them again";
 
 /// Each time from one end to the other can be restored.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -116,7 +116,10 @@ impl CoverageView {
         let sources: Vec<_> = zone.state().sources.values().filter(|source| source.continuous).collect();
         let mut timeline = Timeline::default();
         if !sources.is_empty() {
-            dropped("read the journals of the home", zone.home_alone().map(|home| timeline = Timeline::read(&home)));
+            dropped(
+                "read the journals in the state directory",
+                zone.home_alone().map(|home| timeline = Timeline::read(&home)),
+            );
         }
         let reports = daemon.into_iter().flat_map(|status| status.reports.values());
         let following: Vec<_> = reports.flat_map(|report| report.following.clone()).collect();
@@ -152,7 +155,7 @@ impl CoverageView {
             && let Some(why) = &self.unsent_why
         {
             let since = exact(since_ms / 1000 * 1000);
-            lines.push(t!("but no target has its changes since {since}: {why}"));
+            lines.push(t!("but its changes since {since} are not on any target yet: {why}"));
         }
         if let Some(warning) = self.warning {
             lines.push(Text::from(warning));
@@ -165,15 +168,18 @@ impl CoverageView {
         let path = next_commands::path(&self.name);
         let gaps = plural(self.gaps as u64, "gap", "gaps");
         let Some(newest) = self.newest else {
-            return t!("no moment of {source} is known here. To ask the targets: zoneward versions {path}");
+            return t!(
+                "this node knows of no recovery points for {source}. To query the targets: zoneward versions {path}"
+            );
         };
         let newest = in_seconds(newest);
         let from = exact(newest.from_ms);
         let until = exact(newest.until_ms);
         if self.gaps == 0 {
-            t!("{source} is covered from {from} until {until}")
+            t!("{source} has recovery points from {from} to {until}")
         } else {
-            t!("{source} is covered from {from} until {until}, after {gaps}: zoneward versions {path}")
+            t!("{source} has recovery points from {from} to {until}, with {gaps} before that: zoneward versions \
+                 {path}")
         }
     }
 }

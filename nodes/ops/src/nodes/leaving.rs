@@ -71,7 +71,8 @@ pub fn mandate(
     zone.refresh();
     if !is_majority(&votes.voters, &behind(zone.state(), zone.state().mandates(), voters)) {
         reporter.warn(&t!(
-            "too few devices confirmed the new voters, so a recovery will stop and ask until the owner has signed"
+            "too few nodes confirmed the new list of voting nodes. Until the owner signs it, a recovery will stop \
+             and ask for confirmation"
         ));
     }
 }
@@ -85,18 +86,18 @@ pub fn walk(client: &dyn Membership, steps: &[MemberChange]) -> Result<(), Failu
 }
 
 pub fn stuck(node: &str) -> Failure {
-    Failure::new(table::TOO_FEW_VOTERS, t!("without {node}, too few of the devices that vote are heard"))
-        .why("the remaining devices would have no majority; nothing was changed")
+    Failure::new(table::TOO_FEW_VOTERS, t!("without {node}, too few voting nodes are reachable"))
+        .why("the remaining nodes would have no quorum; nothing was changed")
         .help(
-            "start the other devices first (zoneward node ls), or remove those that will not come back. If more \
-             than half of the votes are lost for good: zoneward zone recover-quorum",
+            "start the other nodes first (zoneward node ls), or remove those that will not return. If more than half \
+             of the voting nodes are permanently lost: zoneward zone recover-quorum",
         )
 }
 
 pub fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
     if id == zone.node() {
-        return Err(Failure::new(table::NODE_IS_THIS_ONE, "this is the device that you are on")
-            .help("run the command on another device"));
+        return Err(Failure::new(table::NODE_IS_THIS_ONE, "you are running the command on that node")
+            .help("run the command on another node"));
     }
     Ok(())
 }
@@ -109,12 +110,12 @@ pub fn ended(zone: &mut Zone, reporter: &dyn Reporter, holds: impl Fn(&State) ->
     let mut said = false;
     while holds(zone.state()) {
         if !said {
-            reporter.say(&t!("waiting for the device to finish its work …"));
+            reporter.say(&t!("waiting for the node to finish its work …"));
             said = true;
         }
         if Instant::now() > until || stop.load(std::sync::atomic::Ordering::Relaxed) {
-            return Err(Failure::new(table::NODE_HOLDS_WORK, "the device still holds work")
-                .help("wait for it, or mark it as broken: zoneward node mark-faulty NAME"));
+            return Err(Failure::new(table::NODE_HOLDS_WORK, "the node still has unfinished work")
+                .help("wait for it, or mark it as faulty: zoneward node mark-faulty NAME"));
         }
         std::thread::sleep(POLL);
         zone.refresh();
@@ -134,9 +135,9 @@ fn drain(zone: &mut Zone, reporter: &dyn Reporter, id: NodeId) -> Result<(), Fai
 fn taken_back(zone: &mut Zone, id: NodeId, node: &str, before: MemberState, failed: Failure) -> Failure {
     let back = set_standing(&OpContext::of_zone(zone, || None), id, before);
     match back {
-        Ok(()) => failed.help(t!("{node} stays in the zone, as it was; try again")),
+        Ok(()) => failed.help(t!("{node} remains in the zone, unchanged; try again")),
         Err(_) => failed
-            .help(t!("{node} stays in the zone and takes no new work: zoneward node drain {} --undo", typed(node))),
+            .help(t!("{node} remains in the zone but accepts no new work: zoneward node drain {} --undo", typed(node))),
     }
 }
 
@@ -145,10 +146,11 @@ pub fn refuse_only_reader(state: &State, id: NodeId, node: &str) -> Result<(), F
     let only_its_sources: Vec<String> =
         state.sources.values().filter(|s| s.nodes == [id]).map(|s| show_path(&state.full_name(s))).collect();
     if !only_its_sources.is_empty() {
-        return Err(Failure::new(table::NODE_IS_ONLY_READER, t!("only {node} can read some sources"))
+        return Err(Failure::new(table::NODE_IS_ONLY_READER, t!("some sources can be read only by {node}"))
             .why(Text::join(only_its_sources.iter(), ", "))
             .help(
-                "give them another device (zoneward source set PATH --node NAME), or add --yes: their backups stay",
+                "assign them to another node (zoneward source set PATH --node NAME), or add --yes: their backups are \
+                 kept",
             ));
     }
     Ok(())
@@ -208,7 +210,7 @@ pub fn lost_device(zone: &Zone, name: &str) -> Result<(NodeId, String), Failure>
     if let Some((id, label)) = lost.find(|(_, label)| label == name) {
         return Ok((id, state.device_name(id).map_or(label, str::to_owned)));
     }
-    let failure = Failure::new(table::NO_SUCH_NODE, t!("no lost device is called {name:?}"));
+    let failure = Failure::new(table::NO_SUCH_NODE, t!("there is no lost node named {name:?}"));
     if state.nodes.values().any(|n| n.name == name) {
         let name = typed(name);
         return Err(
@@ -216,5 +218,5 @@ pub fn lost_device(zone: &Zone, name: &str) -> Result<(NodeId, String), Failure>
         );
     }
     Err(failure
-        .help("zoneward status lists the devices that are not back yet. For a further one: zoneward node invite"))
+        .help("zoneward status lists the nodes that are not yet restored. To add a new node: zoneward node invite"))
 }

@@ -20,9 +20,9 @@ pub fn sign(zone: &mut Zone, shown: &State, owner: &dyn Signer) -> Result<(), Fa
 }
 
 fn changed(why: Text) -> Failure {
-    Failure::new(table::ROSTER_CHANGED, "the list of devices changed meanwhile, and is not signed")
+    Failure::new(table::ROSTER_CHANGED, "the list of nodes changed in the meantime, so it was not signed")
         .why(why)
-        .help("look at it again: zoneward node confirm")
+        .help("review it again: zoneward node confirm")
 }
 
 /// The fate of a device's last moments, if no target answers that has them.
@@ -79,15 +79,17 @@ pub fn measure_journals(zone: &mut Zone, node: NodeId, moments: LastMomentsPolic
     {
         return Err(Failure::new(
             table::MOMENTS_AWAY,
-            t!("the last moments of {device} may lie on targets that do not answer: {names}"),
+            t!("the last recovery points of {device} may be stored on targets that do not respond: {names}"),
         )
-        .why("only the moments count that are seen when a device leaves")
+        .why("only recovery points that can be found when a node is removed remain valid")
         .help(t!(
-            "plug in or start the target, and try again. To give them up: zoneward node remove {} --yes --lose-moments",
+            "connect or start the target, and try again. To abandon those recovery points: zoneward node remove {} \
+             --yes --lose-moments",
             typed(&device)
         )));
     }
-    Ok(Some(t!("these targets did not answer, so moments of {device} that only they have no longer count: {names}")))
+    Ok(Some(t!("these targets did not respond, so recovery points of {device} that are stored only on them are no \
+         longer valid: {names}")))
 }
 
 fn change(zone: &mut Zone, command: Command, owner: Option<&dyn Signer>) -> Result<(), Failure> {

@@ -18,7 +18,7 @@ pub fn map(cx: &OpContext, name: &str, node: Option<NodeId>, path: &Path) -> Res
     let path = place(path)?;
     cx.propose(Command::MapName { name: name.into(), node, path: Some(path.clone()) })?;
     let old = before.policy.names.get(name).and_then(|m| node.map_or(m.everywhere.as_ref(), |id| m.nodes.get(&id)));
-    let warning = old.filter(|old| **old != path).map(|old| t!("{} no longer lies at {old}", dfs_path(name)));
+    let warning = old.filter(|old| **old != path).map(|old| t!("{} no longer points to {old}", dfs_path(name)));
     Ok(OpOutcome::with_warnings(path, Vec::from_iter(warning)))
 }
 
@@ -37,7 +37,7 @@ pub fn plain(text: &str) -> Result<String, Failure> {
         return Ok(name.to_owned());
     }
     Err(Failure::new(table::BAD_DFS_NAME, t!("{text:?} is not a valid dfs name"))
-        .why("a name consists of letters, digits and -_."))
+        .why("a name may contain only letters, digits and -_."))
 }
 
 /// A dfs name's path as the state keeps it. The path need not exist now, or on this node.
@@ -46,6 +46,6 @@ fn place(path: &Path) -> Result<String, Failure> {
     let text = path.components().collect::<std::path::PathBuf>().to_str().map(str::to_owned);
     text.filter(|t| is_place(t)).ok_or_else(|| {
         Failure::new(table::BAD_PATH, t!("{} cannot be the path of a dfs name", path.display()))
-            .why("the path must be absolute, in UTF-8, and without ..")
+            .why("the path must be absolute and valid UTF-8, and must not contain ..")
     })
 }

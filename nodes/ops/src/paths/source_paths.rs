@@ -24,7 +24,7 @@ pub fn no_source(shown: &str) -> Failure {
     let parts = shown.split_once("://").and_then(|(kind, rest)| Some((kind, rest.rsplit_once('@')?.1)));
     let shown = parts.map_or_else(|| shown.to_owned(), |(kind, place)| format!("{kind}://…@{place}"));
     Failure::new(table::NO_SUCH_SOURCE, t!("{shown} is not a source"))
-        .help("zoneward source ls lists them; zoneward find PATTERN looks for files")
+        .help("zoneward source ls lists the sources; zoneward find PATTERN searches for files")
         .missing("no source has this id")
 }
 
@@ -34,9 +34,9 @@ pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, O
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     refuse_silent(&absolute, &|_| true, true, &crate::process::interrupt::stop()).map_err(ZoneError::from)?;
     let real = std::fs::canonicalize(path).map_err(|e| {
-        Failure::new(table::SOURCE_UNREADABLE, t!("the source {} cannot be read", path.display()))
+        Failure::new(table::SOURCE_UNREADABLE, t!("cannot read the source {}", path.display()))
             .why(Text::of(&e))
-            .help("name a path that is there; zoneward source ls lists the known ones")
+            .help("specify an existing path; zoneward source ls lists the configured sources")
     })?;
     if let Some(why) = not_storable(&real) {
         return Err(Failure::new(table::SOURCE_UNREADABLE, t!("{} cannot be a source", path.display())).why(why));
@@ -50,8 +50,8 @@ pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, O
     let there = real.display();
     if is_source(&real) {
         let note = t!(
-            "the link {shown} leads to {there}, which is a source itself and stays that one; to follow the link: zoneward \
-             source remove {}, then zoneward backup {}",
+            "the link {shown} points to {there}, which is already a source and remains the source; to follow the \
+             link instead: zoneward source remove {}, then zoneward backup {}",
             crate::i18n::next_commands::path(real.as_os_str().as_bytes()),
             crate::i18n::next_commands::path(link.as_os_str().as_bytes())
         );
@@ -60,7 +60,7 @@ pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, O
     Ok(match follow(&link) {
         Ok(_) => (link, None),
         Err(e) => {
-            let note = t!("{there} is backed up, wherever the link leads later: {}", chain(&e));
+            let note = t!("{there} will be backed up, even if the link later points elsewhere: {}", chain(&e));
             (real, Some(note))
         }
     })

@@ -90,7 +90,7 @@ pub fn listed<'n>(names: impl IntoIterator<Item = &'n Vec<u8>>) -> Text {
 
 impl From<AmbiguousPath> for Failure {
     fn from(AmbiguousPath(names): AmbiguousPath) -> Self {
-        Self::new(table::DEVICE_NEEDED, "several devices have this path").help(t!("name one: {}", listed(&names)))
+        Self::new(table::DEVICE_NEEDED, "several nodes have this path").help(t!("specify one: {}", listed(&names)))
     }
 }
 
@@ -114,8 +114,8 @@ pub fn one_name(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Resul
     if names.iter().all(|name| is_within(name, &top)) {
         return Ok(top);
     }
-    Err(Failure::new(table::DEVICE_NEEDED, "the sources at this path are not shown in one folder")
-        .help(t!("name one: {}", listed(&names))))
+    Err(Failure::new(table::DEVICE_NEEDED, "the sources at this path cannot be shown as one folder")
+        .help(t!("specify one: {}", listed(&names))))
 }
 
 /// The part of a listing that a typed path asks for. A path without a device lists the files of all devices.
@@ -294,7 +294,7 @@ pub fn touched<'z>(
 }
 
 /// Help for a path that no checkpoint in question holds.
-pub const FIND: &str = "zoneward find PATTERN looks in all backups";
+pub const FIND: &str = "zoneward find PATTERN searches all checkpoints";
 
 /// The moment that holds typed paths at a time, or at their newest. `None`: the checkpoint itself is meant.
 pub fn view_of(
@@ -313,13 +313,15 @@ pub fn view_of(
         && when.at_ms().is_some()
         && sources.is_empty()
     {
-        return Err(Failure::new(table::NO_SUCH_PATH, t!("no backup holds {}", shown(path))).help(FIND));
+        return Err(Failure::new(table::NO_SUCH_PATH, t!("no checkpoint contains {}", shown(path))).help(FIND));
     }
     // A signal ends the process, and the temporary files go with it.
     let view = when.view(zone, &sources, &Default::default());
     if view.is_err() && when == RestoreTime::Newest {
         let seq = zone.state().checkpoints.get(&checkpoint).map_or(0, |c| c.seq);
-        reporter.warn(&t!("the newest moment cannot be read. For the newest backup, write {seq} in place of latest"));
+        reporter.warn(&t!(
+            "cannot read the newest recovery point. To use the newest checkpoint, specify {seq} instead of latest"
+        ));
     }
     Ok(view?)
 }

@@ -17,7 +17,7 @@ use crate::paths::stored_names::{first_missing, meant, name, patterns, refuse_da
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     Excludes::new(patterns, false).map_err(|e| {
-        Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(Text::of(&e)).help(crate::paths::patterns::HELP)
+        Failure::new(table::BAD_PATTERN, "invalid pattern").why(Text::of(&e)).help(crate::paths::patterns::HELP)
     })
 }
 

@@ -28,7 +28,7 @@ use crate::i18n::retention_holds::hold_text;
 use crate::notifications::alerts::changes::ChangeKind;
 use crate::{OpContext, OpOutcome};
 
-const LIST_FORGOTTEN: &str = "zoneward checkpoints --forgotten lists the forgotten ones";
+const LIST_FORGOTTEN: &str = "zoneward checkpoints --forgotten lists the forgotten checkpoints";
 
 /// The checkpoints that are to go.
 pub enum ForgetSelection {
@@ -65,7 +65,10 @@ pub fn plan(cx: &OpContext, selection: ForgetSelection, now: bool) -> Result<OpO
     let for_moments = state.for_moments();
     let needed: Vec<_> = checkpoints.iter().copied().filter(|id| for_moments.contains(id)).collect();
     if !needed.is_empty() {
-        warnings.push(t!("the moments before and after these backups go with them: {}", numbers(&state, &needed)));
+        warnings.push(t!(
+            "the recovery points before and after these checkpoints are deleted with them: {}",
+            numbers(&state, &needed)
+        ));
     }
     let needs_owner = needs_owner(&state, &checkpoints);
     Ok(OpOutcome::with_warnings(ForgetPlan { checkpoints, judged, needs_owner }, warnings))
@@ -81,9 +84,9 @@ fn by_rules(
     let by_former = if uses_own_rules { BTreeSet::from_iter(kept_by_former(state)) } else { BTreeSet::new() };
     let rules = if uses_own_rules { own_rules(state) } else { Some(given) };
     let Some(rules) = rules else {
-        return Err(Failure::new(table::BAD_FORGET_RULES, "neither backups nor rules were given")
-            .why("rules that keep nothing would forget everything")
-            .help("name backups, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5"));
+        return Err(Failure::new(table::BAD_FORGET_RULES, "no checkpoints and no retention policy were specified")
+            .why("a retention policy that keeps nothing would forget all checkpoints")
+            .help("specify checkpoints or a retention policy: zoneward forget --keep-daily 7 --keep-weekly 5"));
     };
     let judge = if uses_own_rules { judge_by_policy } else { judge };
     let mut judged = judge(state, &rules, &TimeZone::system());
@@ -103,9 +106,9 @@ fn refuse_newest(state: &State, ids: &[CheckpointId]) -> Result<(), Failure> {
     if let Some(newest) = state.complete().last()
         && ids.contains(&newest.id)
     {
-        let failure =
-            Failure::new(table::NEWEST_CHECKPOINT_STAYS, "the newest backup stays").why("the next backup builds on it");
-        return Err(as_conflict(failure).help("make another one first: zoneward backup"));
+        let failure = Failure::new(table::NEWEST_CHECKPOINT_STAYS, "the newest checkpoint cannot be deleted")
+            .why("the next backup is based on it");
+        return Err(as_conflict(failure).help("create a newer checkpoint first: zoneward backup"));
     }
     Ok(())
 }
@@ -146,10 +149,10 @@ pub fn forget(
     refuse_newest(&state, &checkpoints)?;
     for checkpoint in records(&state, &checkpoints) {
         if !checkpoint.is_complete() {
-            return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the backup is not complete")));
+            return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the checkpoint is not complete")));
         }
         if !can_forget(checkpoint, now) {
-            let what = t!("backup {} is forgotten already", checkpoint.seq);
+            let what = t!("checkpoint {} is already forgotten", checkpoint.seq);
             return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)).help(LIST_FORGOTTEN));
         }
     }
@@ -204,7 +207,7 @@ pub fn undelete(
 ) -> Result<OpOutcome<Vec<CheckpointId>>, Failure> {
     let state = cx.state();
     if let Some(checkpoint) = records(&state, ids).find(|checkpoint| checkpoint.forgotten.is_none()) {
-        let what = t!("backup {} is not forgotten", checkpoint.seq);
+        let what = t!("checkpoint {} is not forgotten", checkpoint.seq);
         return Err(as_conflict(Failure::new(table::NOT_FORGOTTEN, what)).help(LIST_FORGOTTEN));
     }
     let kept_anyway = BTreeSet::from_iter(match own_rules(&state) {

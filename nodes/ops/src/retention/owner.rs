@@ -36,7 +36,7 @@ pub(super) fn ask_owner(
 pub fn excuse(cx: &OpContext, node: NodeId, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<()>, Failure> {
     let state = cx.state();
     if node == cx.me() {
-        return Err(Failure::new(table::CHANGE_REFUSED, "this device is not away"));
+        return Err(Failure::new(table::CHANGE_REFUSED, "this node is not offline"));
     }
     if let Some(record) = state.nodes.get(&node)
         && record.counts_time()
@@ -64,12 +64,15 @@ pub(super) fn keys_at_hand(
 
 /// The warning for a change that could not be signed.
 pub(super) fn unsigned(failure: &Failure) -> Text {
-    t!("the change counts as made without the passphrase: {}", failure.what)
+    t!("the change is treated as made without the passphrase: {}", failure.what)
 }
 
 /// Signs one act for the zone as it is in `state`.
 pub fn owner_word(keys: &OwnerKeys, state: &State, act: OwnerAction<'_>) -> Result<OwnerApproval, Failure> {
-    let record = state.zone.as_ref().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
+    let record = state
+        .zone
+        .as_ref()
+        .ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "there is no zone in this state directory"))?;
     // The zone's time may be ahead of this machine's.
     let expires_ms = now_ms().max(state.last_time_ms) + WORD_MS;
     let signature = STANDARD.encode(keys.signing_key().sign(&message(record, act, expires_ms)));

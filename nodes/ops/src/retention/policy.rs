@@ -149,14 +149,14 @@ fn check_rules(rules: &RetentionPolicy) -> Result<(), Failure> {
     check_tags(&rules.tags, "/rules/tags")?;
     if rules.tags.len() > TAGS_MAX {
         let most = t!("at most {TAGS_MAX}");
-        return Err(Failure::new(table::CHANGE_REFUSED, "the rules keep too many tags")
+        return Err(Failure::new(table::CHANGE_REFUSED, "the retention policy keeps too many tags")
             .why(&most)
             .at("/rules/tags", most));
     }
     if !rules.keep_something() {
-        return Err(Failure::new(table::BAD_FORGET_RULES, "these rules would keep nothing")
+        return Err(Failure::new(table::BAD_FORGET_RULES, "this retention policy would keep nothing")
             .help("zoneward retention set --keep-daily 7 --keep-weekly 5 --keep-monthly 12")
-            .at("/rules", "rules that keep nothing would forget everything; null keeps all"));
+            .at("/rules", "a retention policy that keeps nothing would forget all checkpoints; null keeps all"));
     }
     Ok(())
 }
@@ -164,13 +164,13 @@ fn check_rules(rules: &RetentionPolicy) -> Result<(), Failure> {
 /// Returns whether this grace period is shorter than the present one, and so needs the owner's signature.
 fn check_grace(state: &State, grace_s: u32, has_owner: bool) -> Result<bool, Failure> {
     if grace_s > GRACE_S_MAX {
-        return Err(Failure::new(table::CHANGE_REFUSED, "the grace may be ten years at most")
+        return Err(Failure::new(table::CHANGE_REFUSED, "the grace period can be at most ten years")
             .at("/grace_seconds", t!("0 … {GRACE_S_MAX}")));
     }
     let is_shorter = grace_s < state.policy.grace_s;
     if is_shorter && !has_owner {
-        let why = "otherwise anyone who controls a device could delete backups at once";
-        return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can make the grace shorter")
+        let why = "otherwise anyone who controls a node could delete checkpoints immediately";
+        return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can shorten the grace period")
             .why(why)
             .help("confirm with the owner's passphrase: add --owner")
             .for_owner(why, t!("zoneward retention set --grace {grace_s}s --owner")));
@@ -182,7 +182,8 @@ fn check_grace(state: &State, grace_s: u32, has_owner: bool) -> Result<bool, Fai
 fn keep_moments(seconds: u32) -> Result<Command, Failure> {
     let (least, most) = KEEP_RANGE_S.into_inner();
     if !KEEP_RANGE_S.contains(&seconds) {
-        let what = t!("moments are kept for at least {} and at most {}", span(least.into()), span(most.into()));
+        let what =
+            t!("recovery points must be kept for at least {} and at most {}", span(least.into()), span(most.into()));
         return Err(Failure::new(table::CHANGE_REFUSED, what).at("/keep_moments_seconds", t!("{least} … {most}")));
     }
     Ok(Command::KeepMoments { seconds })
@@ -199,10 +200,12 @@ fn forgotten_warning(state: &State, rules: Option<&RetentionPolicy>) -> Option<T
     if seqs.is_empty() {
         return None;
     }
-    Some(t!("backups that would be kept now are forgotten already. To keep them: zoneward undelete {seqs}"))
+    Some(t!("some checkpoints that would now be kept are already forgotten. To keep them: zoneward undelete {seqs}"))
 }
 
 fn write_only_warnings(state: &State) -> impl Iterator<Item = Text> {
     let paths = state.sources.values().filter(|s| s.write_only).map(|s| show_path(&state.full_name(s)));
-    paths.map(|path| t!("{path} is write-only, so the zone cannot prune it: only full backups let its old data go"))
+    paths.map(|path| {
+        t!("{path} is write-only, so the zone cannot prune it: its old data can be deleted only after a full backup")
+    })
 }

@@ -80,19 +80,28 @@ pub fn lines(state: &State) -> Vec<Text> {
     let mut all = Vec::new();
     if let Some(first) = former.rules.first() {
         let left = left(first.until_ms);
-        all.push(t!("shorter rules were set without the passphrase, so the former ones still count for {left}"));
+        all.push(t!(
+            "the retention policy was shortened without the passphrase, so the previous policy still applies \
+             for {left}"
+        ));
         all.extend(ways(rules_command(state.policy.retention.as_ref()), rules_command(first.value.as_ref())));
     }
     if let Some(moments) = &former.moments_s {
         let left = left(moments.until_ms);
-        all.push(t!("--keep-moments was shortened without the passphrase, so the former time still counts for {left}"));
+        all.push(t!(
+            "--keep-moments was shortened without the passphrase, so the previous value still applies for {left}"
+        ));
         all.extend(ways(moments_command(state.keep_moments_s()), moments_command(moments.value)));
     }
     let mut untagged = kept_by_former(state);
     untagged.retain(|id| former.untagged.contains_key(id));
     if let Some(until_ms) = untagged.iter().filter_map(|id| former.untagged.get(id)).min() {
         let seqs = numbers(state, &untagged);
-        all.push(t!("backups got other tags without the passphrase, so they still stay for {}", left(*until_ms)));
+        all.push(t!(
+            "the tags of some checkpoints were changed without the passphrase, so those checkpoints are \
+             still kept for {}",
+            left(*until_ms)
+        ));
         all.extend(ways(t!("zoneward forget {seqs} --apply"), t!("zoneward tag {seqs} --add undeleted")));
     }
     all

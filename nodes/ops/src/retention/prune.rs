@@ -25,9 +25,9 @@ pub fn refuse_while_served(home: &Path) -> Result<(), Failure> {
     if is_served(home) {
         return Err(Failure::new(
             table::WORKLOAD_UNFIT,
-            "a disk or a machine runs from a backup, and a prune would take its blocks away",
+            "a disk or virtual machine is running from a checkpoint, and a prune would remove blocks that it uses",
         )
-        .help("wait until zoneward start or zoneward restore --into has ended"));
+        .help("wait until zoneward start or zoneward restore --into has finished"));
     }
     Ok(())
 }
@@ -35,7 +35,7 @@ pub fn refuse_while_served(home: &Path) -> Result<(), Failure> {
 /// Refuses a prune that deletes much, unless the owner confirms it.
 pub fn demand_owner(preview: &PrunePreview, has_owner: bool) -> Result<(), Failure> {
     if preview.is_much() && !has_owner {
-        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
+        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this needs the owner's confirmation")
             .why(t!("{} of {} would be deleted", bytes(preview.freed()), bytes(preview.bytes())))
             .help("confirm with the owner's passphrase: add --owner"));
     }
@@ -56,7 +56,8 @@ pub fn awaited_readers(cx: &OpContext) -> Vec<Text> {
     };
     let line = |device: NodeId| {
         t!(
-            "the files stay on the targets while {} reads from a backup, as a started copy or a restore does",
+            "the files remain on the targets while {} is reading a checkpoint, for example for a test instance or a \
+             restore",
             state.label(device)
         )
     };

@@ -21,7 +21,7 @@ pub fn lines(state: &State, outlooks: &BTreeMap<TargetId, TargetOutlook>) -> Vec
     if state.policy.retention.is_some() || state.newest().is_none() {
         return Vec::new();
     }
-    let mut lines = vec![t!("every backup is kept, so the backups only grow. To keep fewer: {SET_STANDARD:t}")];
+    let mut lines = vec![t!("all checkpoints are kept, so storage use only grows. To keep fewer: {SET_STANDARD:t}")];
     for target in state.usable_targets() {
         if let Some(outlook) = outlooks.get(&target.id) {
             lines.push(line(target, outlook, usual_len(state, target.id)));
@@ -34,18 +34,24 @@ fn line(target: &TargetRecord, outlook: &TargetOutlook, usual_len: Option<u64>) 
     let name = &target.name;
     let Some(free) = outlook.free_bytes else {
         let set = t!("zoneward target set {} --quota SIZE", typed(name));
-        return t!("the room of target {name} is unknown. To learn when it will be full: {set}");
+        return t!("the capacity of target {name} is unknown. To see when it will be full: {set}");
     };
     let backups_left = usual_len.and_then(|len| free.checked_div(len));
     match (outlook.full_in_days, backups_left) {
         (_, Some(0)) => t!("target {name} has only {} left: {}", bytes(free), make_space()),
         (Some(days), _) => {
-            t!("target {name} has {} left, and is full in about {}", bytes(free), plural(days, "day", "days"))
+            t!("target {name} has {} left, and will be full in about {}", bytes(free), plural(days, "day", "days"))
         }
         (None, Some(n)) => {
-            t!("target {name} has {} left, and is full after about {} more of these backups", bytes(free), count(n))
+            t!(
+                "target {name} has {} left, and will be full after about {} more of these backups",
+                bytes(free),
+                count(n)
+            )
         }
-        (None, None) => t!("target {name} has {} left; further backups will tell when it is full", bytes(free)),
+        (None, None) => {
+            t!("target {name} has {} left; more backups are needed to estimate when it will be full", bytes(free))
+        }
     }
 }
 

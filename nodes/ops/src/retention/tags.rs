@@ -25,10 +25,10 @@ use crate::{OpContext, OpOutcome};
 
 /// Refuses invalid tags. Commas are reserved for lists. `field` is the list's place in the request.
 pub fn check_tags<'a>(tags: impl IntoIterator<Item = &'a String>, field: &str) -> Result<(), Failure> {
-    let rule = "a tag is 1 to 100 bytes of text without commas and control characters";
+    let rule = "a tag must be 1 to 100 bytes of text without commas or control characters";
     for (i, tag) in tags.into_iter().enumerate() {
         if !is_valid_tag(tag) {
-            return Err(Failure::new(table::BAD_TAG, t!("{tag:?} cannot be a tag"))
+            return Err(Failure::new(table::BAD_TAG, t!("{tag:?} is not a valid tag"))
                 .why(rule)
                 .at(format!("{field}/{i}"), rule));
         }
@@ -47,7 +47,10 @@ pub fn check_new_tags(tags: &[String]) -> Result<(), Failure> {
     check_tags(tags, "")?;
     let count = BTreeSet::from_iter(tags).len();
     if count > TAGS_MAX {
-        return Err(Failure::new(table::BAD_TAG, t!("a backup may have {TAGS_MAX} tags, and these are {count}")));
+        return Err(Failure::new(
+            table::BAD_TAG,
+            t!("a checkpoint can have at most {TAGS_MAX} tags, but {count} were given"),
+        ));
     }
     Ok(())
 }
@@ -113,7 +116,9 @@ pub fn tag_as_owner(
             back.push(checkpoint.id);
         } else if is_forgotten && !added.is_empty() {
             let seq = checkpoint.seq;
-            warnings.push(t!("backup {seq} is forgotten, and this tag does not keep it: zoneward undelete {seq}"));
+            warnings.push(t!(
+                "checkpoint {seq} is forgotten, and this tag does not prevent its deletion: zoneward undelete {seq}"
+            ));
         }
     }
     let untagged =
@@ -147,9 +152,9 @@ fn removal_warnings(state: &State, ids: &[CheckpointId], added: &[&String], remo
     let mut warnings = Vec::new();
     for tag in removed {
         if added.contains(&tag) {
-            warnings.push(t!("the tag {} is both added and removed: it is removed", typed(tag)));
+            warnings.push(t!("the tag {} was given both to add and to remove: it is removed", typed(tag)));
         } else if !records(state, ids).any(|c| c.tags.contains(tag)) {
-            warnings.push(t!("none of these backups has the tag {}", typed(tag)));
+            warnings.push(t!("none of these checkpoints has the tag {}", typed(tag)));
         }
     }
     warnings
@@ -194,8 +199,8 @@ pub fn that_was_me(
 
 pub(super) fn tags_command(checkpoint: &Checkpoint, tags: BTreeSet<String>) -> Result<Command, Failure> {
     if tags.len() > TAGS_MAX {
-        let failure = Failure::new(table::BAD_TAG, t!("backup {} would have too many tags", checkpoint.seq))
-            .help(t!("it may have {TAGS_MAX}; remove one: zoneward tag {} --remove TAG", checkpoint.seq));
+        let failure = Failure::new(table::BAD_TAG, t!("checkpoint {} would have too many tags", checkpoint.seq))
+            .help(t!("the limit is {TAGS_MAX}; remove one: zoneward tag {} --remove TAG", checkpoint.seq));
         return Err(as_conflict(failure));
     }
     Ok(Command::SetTags { checkpoint: checkpoint.id, tags })
@@ -213,7 +218,7 @@ fn near_miss_warning(state: &State, tag: &str) -> Option<Text> {
         return None;
     }
     let kept = similar(&rules.tags, tag)?;
-    Some(t!("the zone's rules keep the tag {}, but not {}", typed(kept), typed(tag)))
+    Some(t!("the retention policy keeps the tag {}, but not {}", typed(kept), typed(tag)))
 }
 
 /// Warns of tags in rules that no checkpoint has, or that some spell differently.
@@ -224,9 +229,10 @@ pub(super) fn unused_tag_warnings(state: &State, kept: &BTreeSet<String>) -> Vec
         let name = typed(tag);
         let unkept = used.iter().copied().filter(|other| !kept.contains(*other));
         if let Some(other) = similar(unkept, tag) {
-            warnings.push(t!("--keep-tag {name} does not keep the tag {}: spell it the same", typed(other)));
+            warnings
+                .push(t!("--keep-tag {name} does not match the tag {}: the spelling must be identical", typed(other)));
         } else if !used.contains(tag) {
-            warnings.push(t!("no backup has the tag {name}, so it keeps none now"));
+            warnings.push(t!("no checkpoint has the tag {name}, so it currently keeps nothing"));
         }
     }
     warnings
@@ -237,7 +243,11 @@ pub(super) fn kept_tag_warnings(state: &State, ids: &[CheckpointId]) -> Vec<Text
     let Some(rules) = own_rules(state) else { return Vec::new() };
     let warning = |checkpoint: &Checkpoint| {
         let tag = checkpoint.tags.intersection(&rules.tags).next()?;
-        Some(t!("this includes backup {}, whose tag {} the zone's rules keep", checkpoint.seq, typed(tag)))
+        Some(t!(
+            "this includes checkpoint {}, which the retention policy keeps for its tag {}",
+            checkpoint.seq,
+            typed(tag)
+        ))
     };
     records(state, ids).filter_map(warning).collect()
 }

@@ -35,8 +35,9 @@ pub struct TargetReport {
 /// Reports the unknown files of each target. With `apply`, it also marks and releases them.
 pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<Vec<TargetReport>>, Failure> {
     if cx.state().feature_level() < LEVEL {
-        return Err(Failure::new(table::CHANGE_REFUSED, "freeing unreferenced sectors needs feature level 6")
-            .help("the zone reaches it once all devices run this release. zoneward status names those that do not"));
+        return Err(Failure::new(table::CHANGE_REFUSED, "freeing unreferenced sectors needs feature level 6").help(
+            "the zone reaches that level once all nodes run this release. zoneward status lists those that do not",
+        ));
     }
     let owner = cx.read_zone(unlock)?;
     let scan = cx.read_zone(|zone| Ok(TargetScan::read(zone, &owner)))?;
@@ -45,7 +46,7 @@ pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<O
     let state = cx.confirmed_state()?;
     if let Some(id) = scan.failed_with_unknown_head(&state) {
         let name = state.targets.get(&id).map_or_else(|| id.to_string(), |target| target.name.clone());
-        let what = t!("target {name} cannot be checked, and its backups may need sectors on the other targets");
+        let what = t!("target {name} cannot be checked, and its checkpoints may need sectors on the other targets");
         return Err(Failure::new(table::TARGET_FAILED, what)
             .why(scan.failed[&id].clone())
             .help("connect that target and run a backup, or remove the target from the zone"));
@@ -92,8 +93,8 @@ fn present_nodes(cx: &OpContext) -> Result<BTreeSet<NodeId>, Failure> {
     }
     for (node, has_unadopted_backups) in &answers {
         if *has_unadopted_backups {
-            let what = t!("device {} has backups that the zone has not adopted yet", cx.state().label(*node));
-            return Err(Failure::new(table::CHANGE_REFUSED, what).help("run a backup on that device, and try again"));
+            let what = t!("node {} has offline backups that the zone has not imported yet", cx.state().label(*node));
+            return Err(Failure::new(table::CHANGE_REFUSED, what).help("run a backup on that node, and try again"));
         }
     }
     Ok(answers.into_keys().collect())

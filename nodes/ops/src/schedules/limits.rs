@@ -52,7 +52,8 @@ fn changed(old: &[WorkLimit], request: &SetLimits) -> Result<OpOutcome<Vec<WorkL
                 all.insert(0, limit);
                 warnings = lifted(old, &limit);
             } else if all == old {
-                warnings.push(t!("no limit has the window {}, so none is removed: zoneward schedule ls", new.window));
+                warnings
+                    .push(t!("no limit has the window {}, so nothing was removed: zoneward schedule ls", new.window));
             }
             check_count(all.len())?;
             Ok(OpOutcome::with_warnings(all, warnings))
@@ -103,7 +104,8 @@ fn lifted(old: &[WorkLimit], new: &WorkLimit) -> Vec<Text> {
     let texts = lost.map(|l| text(&l)).filter(|text| !text.is_empty());
     texts
         .map(|text| {
-            t!("in {hours} this no longer counts: {text}. Give --upload, --download and --cpu together to keep each")
+            t!("during {hours} this limit no longer applies: {text}. Specify --upload, --download and --cpu \
+                 together to keep all of them")
         })
         .collect()
 }
@@ -111,9 +113,9 @@ fn lifted(old: &[WorkLimit], new: &WorkLimit) -> Vec<Text> {
 /// The values of a limit, in words.
 pub fn text(l: &WorkLimit) -> Text {
     let mut what = Vec::new();
-    what.extend(l.upload_bytes_s.map(|n| t!("at most {}/s to targets", bytes(n))));
-    what.extend(l.download_bytes_s.map(|n| t!("at most {}/s from targets", bytes(n))));
-    what.extend(l.cpu_percent.map(|p| t!("at most {p} % of the cores")));
+    what.extend(l.upload_bytes_s.map(|n| t!("upload at most {}/s", bytes(n))));
+    what.extend(l.download_bytes_s.map(|n| t!("download at most {}/s", bytes(n))));
+    what.extend(l.cpu_percent.map(|p| t!("at most {p} % of the CPU cores")));
     Text::join(what.iter(), ", ")
 }
 

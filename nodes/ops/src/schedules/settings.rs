@@ -20,9 +20,10 @@ pub fn set_conditions(cx: &OpContext, conditions: Conditions, seen: Option<Diges
 
 pub fn set_audits(cx: &OpContext, audits: AuditPolicy, seen: Option<Digest>) -> Result<OpOutcome<()>, Failure> {
     if !audits.is_valid() {
-        return Err(Failure::new(table::BAD_AUDIT_TIMES, "these audit times cannot be used")
-            .why("a time is longer than ten years, or copies would be read whole more often than they are sampled")
-            .help("give --read-all and --read-all-s3 a time no shorter than --every, or never")
+        return Err(Failure::new(table::BAD_AUDIT_TIMES, "these audit intervals are not valid")
+            .why("an interval is longer than ten years, or copies would be read in full more often than they are \
+                 sampled")
+            .help("set --read-all and --read-all-s3 to an interval no shorter than --every, or to never")
             .at(
                 "/every_seconds",
                 "must be above 0, and no longer than the times for full reads unless those are 0; no time may exceed ten years",

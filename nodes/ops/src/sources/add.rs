@@ -157,31 +157,31 @@ fn dfs_path(state: &State, name: SourceName<'_>, typed: &Path) -> Result<Vec<u8>
     {
         return Ok(path);
     }
-    Err(Failure::new(table::BAD_DFS_NAME, t!("{} is not a dfs name that the zone knows", typed.display()))
+    Err(Failure::new(table::BAD_DFS_NAME, t!("{} is not a known dfs name in this zone", typed.display()))
         .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them")
-        .at("/path", "the zone does not know this dfs name"))
+        .at("/path", "this dfs name is not defined in the zone"))
 }
 
 /// The stored path of a folder on this device, and a warning if it is a link that is not followed later.
 fn resolved(state: &State, me: NodeId, typed: &Path) -> Result<(Vec<u8>, Option<Text>), Failure> {
     let (path, warning) = source_paths::kept(state, me, typed).map_err(|e| {
-        let detail = t!("this device cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
+        let detail = t!("this node cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
         e.at("/path", detail)
     })?;
     Ok((path.into_os_string().into_encoded_bytes(), warning))
 }
 
 fn whose(state: &State, source: &Source) -> Text {
-    t!("{} is a source of {}", show_path(&source.path), devices_of(state, source))
+    t!("{} is a source on {}", show_path(&source.path), devices_of(state, source))
 }
 
 /// Fails if the readers of `new` have a source at its path already.
 fn refuse_known(state: &State, new: &Source, link_warning: Option<&Text>) -> Result<(), Failure> {
     let Some(old) = state.sources_at(&new.path).into_iter().find(|old| !old.clashes(new)) else { return Ok(()) };
     let what = if old.nodes.is_empty() {
-        t!("there is a source of this path")
+        t!("a source with this path already exists")
     } else {
-        t!("there is a source of this path: {} reads it", devices_of(state, old))
+        t!("a source with this path already exists: {} reads it", devices_of(state, old))
     };
     let mut why = what.clone();
     if let Some(warning) = link_warning {
@@ -207,7 +207,7 @@ fn known<'s>(
         if are_named && drops_a_reader {
             let set = t!("zoneward source set {}", next_commands::path(&state.full_name(old)));
             return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(state, old))
-                .help(t!("name all of them, or change its devices: {set} --node NAME")));
+                .help(t!("specify all of its nodes, or change them: {set} --node NAME")));
         }
         return Ok(Some(old));
     }

@@ -53,7 +53,7 @@ pub fn find(state: &State, me: NodeId) -> Vec<Application> {
 /// Tries, allows and adds an application. The asker only picks it: this device supplies its name and its address.
 pub fn add(cx: &OpContext, application: &str, id: SourceId) -> Result<OpOutcome<ChangedSource>, Failure> {
     cx.require_setup()?;
-    let gone = "no such application runs on this device, or it is a source already";
+    let gone = "no such application is running on this node, or it is already a source";
     let found = find(&cx.state(), cx.me()).into_iter().find(|found| found.id == application);
     let found = found.ok_or_else(|| Failure::new(table::NO_SUCH_SOURCE, gone).missing(gone))?;
     let reading = ReadChange { from: found.from, is_found: true, ..ReadChange::default() };

@@ -28,7 +28,7 @@ pub fn map(cx: &OpContext, name: &str, url: &S3Url, credentials: &Credentials) -
     cx.propose(command)?;
     Ok(OpOutcome::with_warnings(
         (),
-        old.iter().map(|old| t!("{} no longer lies at {}", dfs_path(name), old.url)).collect(),
+        old.iter().map(|old| t!("{} no longer points to {}", dfs_path(name), old.url)).collect(),
     ))
 }
 
@@ -36,6 +36,6 @@ pub fn refuse_other_kind(state: &State, name: &str, is_bucket: bool) -> Result<(
     if state.policy.names.get(name).is_none_or(|old| old.bucket.is_some() == is_bucket) {
         return Ok(());
     }
-    Err(Failure::new(table::BAD_DFS_NAME, t!("{} cannot stand for both a folder and a bucket", dfs_path(name)))
+    Err(Failure::new(table::BAD_DFS_NAME, t!("{} cannot refer to both a folder and a bucket", dfs_path(name)))
         .help("choose another name; zoneward dfs ls lists those in use"))
 }

@@ -129,7 +129,7 @@ pub fn remove(cx: &OpContext, id: SourceId, seen: Option<Digest>) -> Result<OpOu
     for (name, schedule) in before.policy.schedules.iter() {
         let had_only_this = !schedule.sources.is_empty() && schedule.sources.iter().all(|source| *source == id);
         if had_only_this {
-            warnings.push(t!("schedule {name} had no other source, and is removed too"));
+            warnings.push(t!("schedule {name} had no other source, so it was removed too"));
         }
     }
     let not_cleaned =
@@ -148,7 +148,8 @@ fn refuse_to_expose(state: &State, source: &Source) -> Result<(), Failure> {
     let [outer, inner] = [outer, source].map(|source| next_commands::path(&state.full_name(source)));
     let pattern = typed(&escaped(&show_path(&source.path)));
     Err(Failure::new(table::CONFLICT, what).help(t!(
-        "exclude it there first: zoneward source set {outer} --also-exclude {pattern}. Or lift its restrictions: zoneward source set {inner} --zone-readable --target all"
+        "exclude it from that source first: zoneward source set {outer} --also-exclude {pattern}. Or remove its \
+         restrictions: zoneward source set {inner} --zone-readable --target all"
     )))
 }
 
@@ -196,7 +197,7 @@ pub fn forget_older_keys(cx: &OpContext, id: SourceId) -> Result<OpOutcome<()>, 
     if !source.write_only {
         let name = show_path(&state.name_on(cx.me(), source));
         return Err(Failure::new(table::NOT_WRITE_ONLY, t!("{name} is not write-only"))
-            .why("the zone could still read its later backups")
+            .why("the zone could still read its future backups")
             .help("first: zoneward source set PATH --write-only"));
     }
     let databases = state.sources.values().filter(|other| other.write_only && companions::was_found_in(other, source));

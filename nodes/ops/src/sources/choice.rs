@@ -19,7 +19,7 @@ pub(super) fn choose(cx: &OpContext, source: &mut Source, asked: &[TargetId]) ->
         let field = format!("/targets/{i}");
         let target = crate::targets::known(&state, *id).map_err(|e| e.at(&field, "no target has this id"))?;
         if target.leaving {
-            let what = t!("target {} is being emptied, and takes no copies", target.name);
+            let what = t!("target {} is being evacuated and accepts no new copies", target.name);
             return Err(Failure::new(table::CHANGE_REFUSED, &what).at(field, what));
         }
     }
@@ -35,15 +35,17 @@ pub(super) fn notes(state: &State, before: Option<&Source>, source: &Source) -> 
     let is_new = before.is_none_or(|old| old.targets != source.targets);
     let is_limited = copies < state.copies_wanted(&Source { targets: TargetChoice::new(), ..source.clone() });
     if is_limited && (is_new || before.is_some_and(|old| old.copies != source.copies)) {
-        notes.push(t!("{path} gets one copy on each chosen target, so only {copies}"));
+        notes.push(t!("{path} gets one copy on each selected target, so only {copies} in total"));
     }
     let layers = state.layers.values().filter(|l| l.source == source.id).map(|l| &l.id);
     let own = if is_new { state.needed_by(layers).0 } else { Default::default() };
     for target in state.targets_with(&own).into_iter().filter(|t| !state.is_chosen(&source.targets, t.id)) {
-        notes.push(t!("older data of {path} stays on target {} for as long as a backup needs it", target.name));
+        notes.push(t!("older data of {path} remains on target {} as long as a checkpoint needs it", target.name));
     }
     if !own.is_disjoint(&state.of_other_choice(source)) {
-        notes.push(t!("{path} shares stored data with sources of other targets: its next backup stores that again"));
+        notes.push(t!(
+            "{path} shares stored data with sources that use other targets: its next backup will store that data again"
+        ));
     }
     if is_new {
         notes.extend(unbound(state, source));
@@ -69,7 +71,8 @@ fn notes_of_copies(source: &Source, copies: Vec<EarlierCopies<'_>>) -> Vec<Text>
     let path = show_path(&source.path);
     let note = |EarlierCopies { outer, first, last }| {
         t!(
-            "the backups of {} numbered {first} to {last} may contain {path} without its restrictions. Those copies stay until you forget these backups and prune",
+            "checkpoints {first} to {last} of {} may contain {path} without its restrictions. Those copies remain \
+             until you forget these checkpoints and prune",
             show_path(&outer.path)
         )
     };

@@ -66,7 +66,7 @@ pub fn allow(cx: &OpContext, request: AllowRequest) -> Result<OpOutcome<Allowed>
 }
 
 fn not_a_reader() -> Failure {
-    let why = "this device does not read the source";
+    let why = "this node does not read the source";
     Failure::new(table::CONFLICT, why).conflict(why)
 }
 
@@ -85,8 +85,11 @@ pub fn disallow(cx: &OpContext, typed: &Path, source: Option<SourceId>) -> Resul
     let meant = [of_source, std::path::absolute(typed).ok(), Some(zoneward_zone::home::real(typed))];
     let listed = consent.paths()?;
     let Some(path) = meant.into_iter().flatten().find(|path| listed.contains(path)) else {
-        return Err(Failure::new(table::NO_SUCH_SOURCE, t!("{} is not on this device's list", shown(typed)))
-            .help("zoneward source ls shows the allowed paths"));
+        return Err(Failure::new(
+            table::NO_SUCH_SOURCE,
+            t!("{} is not on this node's list of allowed paths", shown(typed)),
+        )
+        .help("zoneward source ls shows the allowed paths"));
     };
     consent.disallow(&path)?;
     let is_still_permitted = match source {
@@ -96,7 +99,7 @@ pub fn disallow(cx: &OpContext, typed: &Path, source: Option<SourceId>) -> Resul
     let mut warnings = Vec::new();
     if is_still_permitted || consent.paths()?.iter().any(|above| path.starts_with(above)) {
         warnings.push(t!(
-            "it can still be read: it lies in another allowed path, or on a share that another device has too"
+            "it can still be read: it is inside another allowed path, or on a share that another node also uses"
         ));
     }
     Ok(OpOutcome::with_warnings(path, warnings))

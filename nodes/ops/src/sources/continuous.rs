@@ -16,17 +16,17 @@ pub(super) fn check(cx: &OpContext, source: &Source) -> Result<(), Failure> {
     let why = if !source.continuous {
         return Ok(());
     } else if source.write_only {
-        "every device of the zone can read the moments, so the source would not be write-only"
+        "every node in the zone can read recovery points, so the source would not be write-only"
     } else if !source.can_be_continuous() {
         "only folders, PostgreSQL and MariaDB report their changes"
     } else if state.bucket_of(&source.path).is_some() {
         "a bucket does not report its changes"
     } else if source.reading.snapshot == SnapshotKind::Command {
-        "moments are read from the live files, and a snapshot command may show other ones"
+        "recovery points are read from the live files, but a snapshot command may provide different files"
     } else {
         return Ok(());
     };
-    Err(Failure::new(table::WORKLOAD_UNFIT, t!("{} cannot be continuous", show_path(&source.path)))
+    Err(Failure::new(table::WORKLOAD_UNFIT, t!("{} cannot be backed up continuously", show_path(&source.path)))
         .why(why)
         .help("nothing was changed. With --continuous=no, a schedule can still back it up often")
         .at("/continuous", why))

@@ -27,20 +27,20 @@ pub(super) fn make_way(cx: &OpContext, source: &Source) -> Result<(), Failure> {
 
 fn check(state: &State, source: &Source) -> Result<(), Failure> {
     let taken = |s: &Source| {
-        let of = if s.nodes.is_empty() { t!("all devices") } else { Text::plain(devices_of(state, s)) };
-        Failure::new(table::SOURCE_OF_OTHER_DEVICE, t!("{} is a source of {of}", show_path(&s.path)))
+        let of = if s.nodes.is_empty() { t!("all nodes") } else { Text::plain(devices_of(state, s)) };
+        Failure::new(table::SOURCE_OF_OTHER_DEVICE, t!("{} is a source on {of}", show_path(&s.path)))
     };
     if let Some(s) = state.sources_at(&source.path).into_iter().find(|s| s.id != source.id && !s.clashes(source)) {
-        let help = t!("remove that one first: zoneward source remove {}", next_commands::path(&state.full_name(s)));
-        return Err(taken(s).why("a device cannot read two sources of one path").help(help));
+        let help = t!("remove that source first: zoneward source remove {}", next_commands::path(&state.full_name(s)));
+        return Err(taken(s).why("a node cannot read two sources with the same path").help(help));
     }
     let old = state.sources.get(&source.id);
     if let Some((old, other)) = old.and_then(|old| Some((old, mixed_with(state, old, source)?))) {
         let name = show_path(&state.full_name(old));
         let word = next_commands::path(&state.full_name(old));
         return Err(taken(other)
-            .why(t!("stored backups would show its files and those of {name} as one tree"))
-            .help(t!("run zoneward source remove {word}, and add the path as a new source. The backups stay")));
+            .why(t!("existing checkpoints would show its files and those of {name} as one folder tree"))
+            .help(t!("run zoneward source remove {word}, and add the path as a new source. The backups are kept")));
     }
     Ok(())
 }
@@ -63,5 +63,6 @@ pub fn restore_step(state: &State, source: &Source, before: &[NodeId]) -> Option
     let device = state.label(*heir);
     let path = crate::i18n::next_commands::path(&source.path);
     let is_stored = state.layers.values().any(|l| l.source == source.id);
-    is_stored.then(|| t!("next, on {device}, if it lacks the files: zoneward restore latest {path} --in-place"))
+    is_stored
+        .then(|| t!("next, if the files are missing on {device}, run there: zoneward restore latest {path} --in-place"))
 }

@@ -18,7 +18,7 @@ pub(super) fn switch(
 ) -> Result<Option<Command>, Failure> {
     let name = show_path(&source.path);
     if !source.is_database() {
-        let what = t!("{name} is no database server, so it takes no --auto-drill");
+        let what = t!("{name} is not a database server, so --auto-drill does not apply");
         return match asked {
             Some(true) => Err(Failure::new(table::WORKLOAD_UNFIT, &what).at("/auto_drill", what)),
             _ => Ok(None),
@@ -27,7 +27,8 @@ pub(super) fn switch(
     // A dump can hold programs of any of the server's users, and only root can keep them from the zone's keys.
     if is_new && asked.is_none() && !rustix::process::geteuid().is_root() {
         notes.push(SourceNote::Workload(t!(
-            "{name} is not drilled by itself, because programs in its databases would run with your rights. If you trust all its users, add --auto-drill"
+            "{name} gets no automatic drills, because code in its databases would run with your permissions. If you \
+             trust all its users, add --auto-drill"
         )));
         return Ok(None);
     }

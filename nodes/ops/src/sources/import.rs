@@ -55,8 +55,8 @@ fn unreadable(folder: &Path) -> impl Fn(std::io::Error) -> Failure {
     move |e| Failure::new(table::SOURCE_UNREADABLE, t!("cannot read {}", shown(folder))).why(Text::of(&e))
 }
 
-const GIVE_DATES: &str =
-    "--dates mtime takes the times of the folders, and DIR@TIME gives one, as in old@2024-05-01T03:00";
+const GIVE_DATES: &str = "--dates mtime uses the folders' modification times, and DIR@TIME sets a date explicitly, as in \
+     old@2024-05-01T03:00";
 
 /// Reads `2024-05-01`, with a time and an offset if they follow, from the beginning of a name.
 fn date_at(text: &str, zone: &TimeZone) -> Option<u64> {
@@ -158,8 +158,12 @@ fn place_of(path: &Path, all: &[PathBuf]) -> Result<PathBuf, Failure> {
     // A slash at its end would have the last link followed.
     for inside in PathBuf::from_iter(path).ancestors().take_while(|above| above.starts_with(top)) {
         if let Ok(to) = inside.read_link() {
-            return Err(unfit(t!("{} is a link to {}, and an import follows none", shown(inside), shown(&to)))
-                .help("leave that date out, or name the folder in the old backup that has its files"));
+            return Err(unfit(t!(
+                "{} is a link to {}, and an import does not follow links",
+                shown(inside),
+                shown(&to)
+            ))
+            .help("skip that date, or specify the folder in the old backup that contains its files"));
         }
     }
     Ok(follow(path)?.path)
@@ -178,7 +182,7 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
         }
         let taken_ms = time.map_or_else(|| date_of(folder, &folders, dates), Ok)?;
         if taken_ms > now_ms() {
-            return Err(unfit(t!("the date of {} lies in the future", shown(folder))).help(GIVE_DATES));
+            return Err(unfit(t!("the date of {} is in the future", shown(folder))).help(GIVE_DATES));
         }
         all.push(OldBackup { taken_ms, folder: folder.clone(), place, series: 1, stamps });
     }
@@ -214,7 +218,7 @@ pub fn refuse_borg_mount(all: &[OldBackup]) -> Result<(), Failure> {
     let is_of_borg =
         |old: &&OldBackup| mount_of(&mounts, &old.place).is_some_and(|mount| mount.device == Path::new("borgfs"));
     let Some(old) = all.iter().find(is_of_borg) else { return Ok(()) };
-    Err(Failure::new(table::CONFLICT, t!("{} is in a mount of BorgBackup, which hides ACLs", shown(&old.folder)))
+    Err(Failure::new(table::CONFLICT, t!("{} is in a BorgBackup mount, which hides ACLs", shown(&old.folder)))
         .why("without its ACL, a private file can become readable by its group")
         .help("import the archives with borg extract, as docs/moving-in.md shows. If no file has an ACL, add --without-acls"))
 }
@@ -224,12 +228,12 @@ pub fn name(state: &State, typed_name: &Path) -> Result<Vec<u8>, Failure> {
     let is_plain = typed_name.is_absolute() && typed_name.components().all(|part| part != Component::ParentDir);
     let path = PathBuf::from_iter(typed_name.components());
     if !is_plain {
-        return Err(unfit(t!("the name is an absolute path, as in /old/laptop. It need not exist")));
+        return Err(unfit(t!("the name must be an absolute path, such as /old/laptop. It does not have to exist")));
     }
     match state.sources.values().find(|source| source.path == path.as_os_str().as_bytes() && source.taken_ms.is_none())
     {
-        Some(source) => Err(Failure::new(table::CONFLICT, t!("{} is a source", show_path(&source.path)))
-            .help("its own backups would mix with the old ones: choose another name, as in /old/laptop")),
+        Some(source) => Err(Failure::new(table::CONFLICT, t!("{} is already a source", show_path(&source.path)))
+            .help("its own backups would be mixed with the imported ones: choose another name, such as /old/laptop")),
         None => Ok(path.into_os_string().into_encoded_bytes()),
     }
 }

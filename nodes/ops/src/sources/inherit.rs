@@ -37,7 +37,7 @@ pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &So
         let name = show_path(&inner.path);
         if is_own_database && has_new_patterns && is_excluded(&state, cx.me(), inner) {
             super::remove(cx, inner.id, None)?;
-            notes.push(t!("the source {name} is removed, because its data is excluded now. Its backups stay"));
+            notes.push(t!("the source {name} was removed, because its data is now excluded. Its backups are kept"));
             continue;
         }
         let settings = match before {
@@ -52,7 +52,7 @@ pub(super) fn follow_folder(cx: &OpContext, before: Option<&Source>, folder: &So
         };
         if settings.write_only.is_some() || settings.targets.is_some() || settings.copies.is_some() {
             super::change(cx, ChangeSource { id: inner.id, readers: None, settings, seen: None })?;
-            notes.push(t!("the source {name} is inside this one, and has taken its settings"));
+            notes.push(t!("the source {name} is inside this one, and has inherited its settings"));
         }
     }
     Ok(notes)

@@ -29,13 +29,16 @@ pub fn parse(protocol: Protocol, from: Option<&str>) -> Result<RemoteAddress, Fa
 /// Fails unless there are credentials exactly if the protocol takes some.
 pub fn require_login(protocol: Protocol, has_one: bool) -> Result<(), Failure> {
     let form = match protocol {
-        Protocol::Rclone if has_one => return Err(unfit("/credentials", "rclone signs in by itself: rclone config")),
+        Protocol::Rclone if has_one => {
+            return Err(unfit("/credentials", "rclone manages its own credentials: rclone config"));
+        }
         Protocol::Smb if !has_one => r#"{"user": "…", "password": "…"}"#,
         Protocol::Sftp if !has_one => r#"{"user": "…", "host_key": "…", "private_key": "…"}"#,
         _ => return Ok(()),
     };
     Err(Failure::new(table::CREDENTIALS_NEEDED, "this address needs credentials")
-        .help(t!("put {form} in a file that only you can read, and name it: --credentials-file FILE (docs/other-computers.md)"))
+        .help(t!("put {form} in a file that only you can read, and specify it: --credentials-file FILE \
+             (docs/other-computers.md)"))
         .in_field("/credentials"))
 }
 

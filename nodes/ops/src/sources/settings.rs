@@ -135,7 +135,7 @@ impl PatternChange {
 }
 
 fn invalid(e: PatternError) -> Failure {
-    Failure::new(table::BAD_PATTERN, "a pattern is wrong")
+    Failure::new(table::BAD_PATTERN, "invalid pattern")
         .why(Text::of(&e))
         .help(crate::paths::patterns::HELP)
         .at("/excludes", Text::of(&e))
@@ -177,11 +177,12 @@ impl ReadChange {
         }
         match options.fault() {
             None => Ok(()),
-            Some(ReadFault::SnapshotCommand) => {
-                Err(Failure::new(table::BAD_HOOK, "--snapshot command and --snapshot-command CMD go together"))
-            }
+            Some(ReadFault::SnapshotCommand) => Err(Failure::new(
+                table::BAD_HOOK,
+                "--snapshot command and --snapshot-command CMD must be used together",
+            )),
             Some(fault) => Err(Failure::new(table::BAD_HOOK, t!("{:t} cannot be used", fault.subject()))
-                .why(t!("it may have at most {HOOK_LEN_MAX} bytes"))),
+                .why(t!("it can be at most {HOOK_LEN_MAX} bytes long"))),
         }
     }
 }
@@ -189,8 +190,8 @@ impl ReadChange {
 /// The readers of a request as the state keeps them: sorted, and each once. A device that has left still counts.
 pub(super) fn checked_readers(state: &State, asked: &[NodeId]) -> Result<Vec<NodeId>, Failure> {
     if let Some((i, id)) = asked.iter().enumerate().find(|(_, id)| state.device_name(**id).is_none()) {
-        let failure = Failure::new(table::NO_SUCH_NODE, t!("no device is called {:?}", id.to_string()));
-        return Err(failure.at(format!("/nodes/{i}"), "no device has this id"));
+        let failure = Failure::new(table::NO_SUCH_NODE, t!("there is no node named {:?}", id.to_string()));
+        return Err(failure.at(format!("/nodes/{i}"), "no node has this id"));
     }
     Ok(asked.iter().copied().collect::<BTreeSet<_>>().into_iter().collect())
 }

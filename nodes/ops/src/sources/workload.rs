@@ -35,11 +35,12 @@ pub(super) fn path(name: SourceName<'_>) -> Result<Vec<u8>, Failure> {
     }
     let (rule, example) = match name.workload() {
         Some(Workload::Disk | Workload::Vm) => (
-            "the name after :// has only letters, digits and -_.",
-            "for example: zoneward source add disk://system --from DEVICE. A machine of libvirt goes by its name or its UUID",
+            "the name after :// may contain only letters, digits and -_.",
+            "for example: zoneward source add disk://system --from DEVICE. Specify a libvirt virtual machine by its \
+             name or UUID",
         ),
         Some(Workload::Remote(_)) => (
-            "the name after :// is a label of letters, digits and -_. The address follows --from",
+            "the name after :// is only a label of letters, digits and -_. Specify the address with --from",
             "for example: zoneward source add smb://ann --from ann-laptop.local/Users/Ann --credentials-file FILE",
         ),
         _ => (
@@ -104,7 +105,7 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         return Err(unfit(field, t!("this {option} does not apply to {}", show_path(&source.path))));
     }
     if kind.is_some() && source.nodes.len() != 1 {
-        return Err(unfit("/nodes", "a source of this kind belongs to exactly one device"));
+        return Err(unfit("/nodes", "a source of this type must belong to exactly one node"));
     }
     if reading.password_file.as_ref().is_some_and(|path| !path.starts_with('/')) {
         return Err(unfit("/password_file", "the password file needs an absolute path"));
@@ -113,12 +114,13 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
         (Some(Workload::Disk | Workload::Vm), Some(path)) if path.starts_with('/') => Ok(()),
         (Some(Workload::Remote(_)), _) => Ok(()),
         (Some(Workload::Disk), _) => {
-            Err(unfit("/from", "a disk needs --from with the path of a device or an image file"))
+            Err(unfit("/from", "a disk needs --from with the path of a block device or an image file"))
         }
         (Some(Workload::Vm), uri) if uri.is_none_or(|uri| zoneward_sources::kinds::vm::URIS.contains(&uri)) => Ok(()),
         (Some(Workload::Vm), _) => Err(unfit(
             "/from",
-            "for a machine, --from is qemu:///system, qemu:///session or the path of a QMP socket. Zoneward must run on the machine's host",
+            "for a virtual machine, --from is qemu:///system, qemu:///session or the path of a QMP socket. Zoneward \
+             must run on the machine's host",
         )),
         (_, from) => from.map(ServerLogin::parse).transpose().map(drop).map_err(|why| unfit("/from", why)),
     }
@@ -179,7 +181,7 @@ pub(super) fn unusable(e: ZoneError) -> Failure {
         ZoneError::Workload { source: WorkloadError::Asleep(_), .. } => {
             "nothing was changed. Wake that computer, and try again"
         }
-        _ => "nothing was changed; zoneward explain ZW-1430 lists what each kind needs",
+        _ => "nothing was changed; zoneward explain ZW-1430 lists the requirements for each source type",
     };
     Failure::from(e).help(help)
 }

@@ -40,9 +40,9 @@ impl TargetCandidate {
             let is_emptied = matches!(url, Url::File(folder) if !folder.join(MARKER_NAME).exists());
             let is_taken = t.pointer.is_some() && !is_emptied;
             let kind = if is_taken && !address.shared { table::OTHER_TARGET } else { table::CHANGE_REFUSED };
-            let what = "the zone has this target";
-            let why = t!("the zone has it already, as {}", t.name);
-            let help = t.is_disk().then(|| t!("another disk at the same mount point needs a folder of another name"));
+            let what = "the zone already has this target";
+            let why = t!("the zone already has it, under the name {}", t.name);
+            let help = t.is_disk().then(|| t!("for another disk at the same mount point, use a different folder name"));
             return Err(Failure { help, ..Failure::new(kind, what) }.why(&why).conflict_at(what, "/address", why));
         }
         if let Url::File(at) = url {
@@ -128,7 +128,8 @@ fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<Added, Failure> {
 }
 
 /// The way to have old copies count.
-pub const OLD_COPIES_WAIT: &str = "this target was removed from this zone, and still has its copies. They count again after: zoneward check --with-owner-key";
+pub const OLD_COPIES_WAIT: &str = "this target was previously removed from this zone, and still has its copies. To \
+     use them again: zoneward check --with-owner-key";
 
 /// Lets the copies on a target count that the zone has forgotten with it. Returns their number.
 pub fn take_old_copies(zone: &mut Zone, id: TargetId, owner: &OwnerKeys) -> Result<OpOutcome<u64>, Failure> {
@@ -137,7 +138,7 @@ pub fn take_old_copies(zone: &mut Zone, id: TargetId, owner: &OwnerKeys) -> Resu
     if unopened > 0 {
         let name = zone.state().targets.get(&id).map_or("", |target| &target.name);
         warnings.push(t!(
-            "{} on target {name} cannot be opened, so the zone does not count on that",
+            "{} on target {name} cannot be opened, so the zone does not rely on that data",
             plural(unopened, "sector", "sectors")
         ));
     }

@@ -22,17 +22,17 @@ pub fn parse_budget(text: &str) -> Result<TermInput<u64>, Text> {
 pub fn lines(pace: &AuditPace, now_ms: u64) -> Vec<Text> {
     let Some(budget) = pace.budget_bytes.map(bytes) else { return Vec::new() };
     let spent = bytes(pace.spent_bytes.unwrap_or(0));
-    let mut lines = vec![t!("audits read {spent} in the last 31 days, of a budget of {budget}")];
+    let mut lines = vec![t!("audits read {spent} in the last 31 days; the budget is {budget}")];
     if pace.is_overruled {
-        lines.push(t!("the audit times that you have set win over this budget"));
+        lines.push(t!("the audit intervals that you set override this budget"));
     }
     let mut times = vec![t!("each copy is sampled every {}", span(pace.sample_every_ms / 1000))];
     if let Some(every_ms) = pace.read_every_ms {
-        times.push(t!("read whole about every {}", span(every_ms / 1000)));
+        times.push(t!("read in full about every {}", span(every_ms / 1000)));
     }
     if let Some(at_ms) = pace.oldest_read_ms {
         let age = plural(now_ms.saturating_sub(at_ms) / DAY_MS, "day", "days");
-        times.push(t!("the oldest full reading or upload is {age} old"));
+        times.push(t!("the oldest full read or upload was {age} ago"));
     }
     lines.push(Text::join(times.iter(), "; "));
     lines

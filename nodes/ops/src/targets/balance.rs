@@ -42,7 +42,7 @@ impl Balance {
         }
         let given = friend.map(|friend| match friend.node == me {
             true => usage(Path::new(&friend.data), &friend.account),
-            false => Err(t!("only {} sees that account", state.label(friend.node))),
+            false => Err(t!("only {} can see that account", state.label(friend.node))),
         });
         let known = given.clone().and_then(Result::ok);
         let proof = TargetProof::of(state, target.id);
@@ -75,7 +75,8 @@ pub(super) fn in_return(cx: &OpContext, account: &str, data: &Path) -> Result<Re
     let data = zoneward_zone::home::real(data).display().to_string();
     usage(Path::new(&data), account).map_err(|why| {
         Failure::new(table::TARGET_TOKENS_UNUSABLE, why).help(
-            "type this on the device with your target server; zoneward target token ls --data DIR lists its accounts",
+            "run this on the node that hosts your target server; zoneward target token ls --data DIR lists its \
+             accounts",
         )
     })?;
     Ok(ReciprocalAccount { account: account.to_owned(), node: cx.me(), data })

@@ -105,7 +105,7 @@ impl TargetChange {
         let needs_other_target = self.evacuating == Some(true) && !self.may_await_target;
         let has_other_target = state.usable_targets().any(|other| other.id != old.id);
         if needs_other_target && !has_other_target {
-            let why = "no other target can take its copies: add one, or let a paused one go on";
+            let why = "no other target can take its copies: add one, or resume a paused one";
             return Err(Failure::new(table::LAST_TARGET, why).conflict(why));
         }
         Ok(())
@@ -117,8 +117,9 @@ impl TargetChange {
             return Ok(None);
         }
         let Some(Url::File(path)) = self.url.clone().or_else(|| old.url.parse().ok()) else {
-            return Err(Failure::new(table::BAD_COMMAND_LINE, "--parity is only for a folder").help(
-                "a target server keeps parity unless its own folder has the file parity/off. Other targets get none",
+            return Err(Failure::new(table::BAD_COMMAND_LINE, "--parity applies only to folder targets").help(
+                "a target server stores parity unless its own folder contains the file parity/off. Other targets \
+                 have no parity",
             ));
         };
         Ok(Some(DirectoryTarget::open(&path, Some(old.id)).map_err(ZoneError::from)?))
@@ -174,7 +175,7 @@ pub fn change(cx: &OpContext, target: TargetId, mut change: TargetChange) -> Res
     if let Some(TermInput(Some(len))) = quota
         && len < QUOTA_PLAUSIBLE_MIN
     {
-        warnings.push(t!("a quota of {} holds no backup: give it a unit, as in --quota 500GiB", bytes(len)));
+        warnings.push(t!("a quota of {} is too small for any backup: add a unit, as in --quota 500GiB", bytes(len)));
     }
     warnings.extend(unbound);
 
@@ -249,7 +250,7 @@ fn resolve(
     };
     match (&url, login) {
         (Url::File(_), _) if moved.is_some() => Ok(None),
-        (Url::File(_), _) => Err(unusable_credentials(&t!("a folder needs none"))),
+        (Url::File(_), _) => Err(unusable_credentials(&t!("a local folder does not need credentials"))),
         (_, NewCredentials::Whole(all)) => Ok(Some(all)),
         (_, NewCredentials::Secrets(new)) => {
             let stored = cx.read_zone(|zone| Ok(credentials_of(zone, old.id)?))?;
@@ -304,7 +305,9 @@ pub fn remove(
             table::TARGET_HAS_ONLY_COPY,
             t!("target {name} holds the only copy of {}", plural(only, "sector", "sectors")),
         )
-        .help(t!("zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up")));
+        .help(t!(
+            "zoneward target evacuate {name} copies the data elsewhere first; --lose-copies abandons this data"
+        )));
     }
     if let Some(journal) = state.journals_only_on(target).next()
         && !may_lose
@@ -312,17 +315,19 @@ pub fn remove(
         let device = state.label(journal.node);
         return Err(Failure::new(
             table::TARGET_HAS_ONLY_COPY,
-            t!("target {name} holds the only copy of the last moments of {device}"),
+            t!("target {name} holds the only copy of the last recovery points of {device}"),
         )
-        .why("a running daemon stores them elsewhere once the target is being evacuated, and so does a backup of their source")
+        .why(
+            "a running daemon copies them elsewhere once you evacuate the target, and so does a backup of their source",
+        )
         .help(t!(
-            "zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up"
+            "zoneward target evacuate {name} copies the data elsewhere first; --lose-copies abandons this data"
         )));
     }
     match cx.propose_if(seen, Command::RemoveTarget { target, lose: may_lose }) {
         // The zone refuses to lose its last target. REST passes that refusal on, so its fault stays.
         Err(refusal) if refusal.is(table::CHANGE_REFUSED) && state.targets.len() == 1 => {
-            let last = Failure::new(table::LAST_TARGET, t!("target {name} is the zone's only one"))
+            let last = Failure::new(table::LAST_TARGET, t!("target {name} is the zone's only target"))
                 .help("add another one first: zoneward target add URL");
             Err(Failure { fault: refusal.fault, ..last })
         }

@@ -76,7 +76,7 @@ pub fn test_known(
                 let why = zone.unreachable().iter().find(|u| u.target == id).map(|u| chain(&u.error));
                 Err(Failure::new(table::NO_USABLE_TARGET, t!("target {} cannot be reached", record.name))
                     .why(why.unwrap_or_default())
-                    .help("zoneward target ls says more"))
+                    .help("zoneward target ls shows details"))
             }
             // Only the device that lends it can log in.
             (Some(lent), true) if lent.connection().through().is_some() => {

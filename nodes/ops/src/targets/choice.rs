@@ -22,7 +22,8 @@ pub(crate) fn unbound(state: &State, source: &Source) -> Option<Text> {
         return None;
     }
     Some(t!(
-        "older backups mix {path} with other sources, in {}. Any target may get those, until they are forgotten and pruned",
+        "older checkpoints store {path} together with other sources, in {} of data. That data may be copied to any \
+         target until those checkpoints are forgotten and pruned",
         bytes(len)
     ))
 }
@@ -32,7 +33,7 @@ pub(crate) fn unbound(state: &State, source: &Source) -> Option<Text> {
 pub(super) fn before_leaving(state: &State, target: &TargetRecord) -> Result<Option<Text>, Failure> {
     if let Some(source) = state.sources.values().find(|s| state.is_last_of(&s.targets, target.id)) {
         let name = state.full_name(source);
-        let what = t!("{} has chosen no other target than {}", show_path(&name), target.name);
+        let what = t!("{} is restricted to target {}", show_path(&name), target.name);
         return Err(Failure::new(table::LAST_TARGET, &what)
             .help(t!("choose its new targets first: zoneward source set {} --target NAME", next_commands::path(&name)))
             .conflict(what));
@@ -41,5 +42,8 @@ pub(super) fn before_leaving(state: &State, target: &TargetRecord) -> Result<Opt
     if len == 0 {
         return Ok(None);
     }
-    Ok(Some(t!("{} of older backups had chosen only this target, and may now go to any", bytes(len))))
+    Ok(Some(t!(
+        "{} in older checkpoints was restricted to this target, and may now be stored on any target",
+        bytes(len)
+    )))
 }

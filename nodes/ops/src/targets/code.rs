@@ -49,9 +49,9 @@ pub(super) fn merged(new: Credentials, known: &Credentials) -> Result<Credential
 
 fn parse_code(text: &str) -> Result<TargetCode, Failure> {
     TargetCode::parse(text).map_err(|e| {
-        Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
+        Failure::new(table::BAD_TARGET_CODE, "invalid target code")
             .why(Text::of(&e))
-            .help_elsewhere("copy the whole text that zoneward target qr shows on the other device")
+            .help_elsewhere("copy the complete text that zoneward target qr shows on the other node")
     })
 }
 
@@ -72,12 +72,13 @@ pub fn code(cx: &OpContext, id: TargetId, with_credentials: bool) -> Result<OpOu
     let mut warnings = Vec::new();
     if code.secret {
         warnings.push(t!(
-            "whoever has this text can use target {name} as this zone does, but cannot read its backups. Show it to \
-             nobody else. To revoke it, change the credentials on the server, then run zoneward target credentials"
+            "anyone with this text has the same access to target {name} as this zone, but cannot read its backups. \
+             Do not show it to anyone else. To revoke it, change the credentials on the server, then run zoneward \
+             target credentials"
         ));
     } else if matches!(code.url, Url::File(_)) {
         warnings.push(t!(
-            "{} is a folder of this machine: on another device this path may be a different folder, or missing",
+            "{} is a local folder: on another node this path may be a different folder, or may not exist",
             code.url
         ));
     }

@@ -137,7 +137,7 @@ pub fn all() -> Result<Vec<AttachedDisk>, Text> {
     let done = child::output(&mut lsblk, Stdio::null(), LIMIT, None).map_err(|e| chain(&e))?;
     match done.status.success() {
         true => parse(&done.stdout),
-        false => Err(t!("lsblk ended with {}: {}", done.status, String::from_utf8_lossy(&done.stderr).trim())),
+        false => Err(t!("lsblk failed with {}: {}", done.status, String::from_utf8_lossy(&done.stderr).trim())),
     }
 }
 

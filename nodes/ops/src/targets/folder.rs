@@ -44,17 +44,17 @@ impl FolderWarning {
 
     pub fn text(&self) -> Text {
         match self {
-            Self::NotMounted(point) => t!("/etc/fstab names a disk for {point}, and it is not mounted"),
-            Self::NoDisk(place) => t!("the folder lies in {place}, but on no disk that is mounted there"),
-            Self::NoParent(parent) => t!("neither the folder nor {parent} above it exists: both will be made"),
+            Self::NotMounted(point) => t!("/etc/fstab lists a disk for {point}, but it is not mounted"),
+            Self::NoDisk(place) => t!("the folder is in {place}, but not on any disk mounted there"),
+            Self::NoParent(parent) => t!("neither the folder nor its parent {parent} exists: both will be created"),
             Self::InSource(source) => {
-                t!("the folder lies in the source {source}: one failure takes both")
+                t!("the folder is inside the source {source}: one failure would destroy both")
             }
             Self::DiskOfSource(source) => {
-                t!("the folder lies on the same disk as the source {source}: one failure takes both")
+                t!("the folder is on the same disk as the source {source}: one failure would destroy both")
             }
-            Self::DiskOfHome => t!("the folder lies on the same disk as Zoneward's own data"),
-            Self::Missing => t!("the folder does not exist, and will be made"),
+            Self::DiskOfHome => t!("the folder is on the same disk as Zoneward's state directory"),
+            Self::Missing => t!("the folder does not exist, and will be created"),
         }
     }
 }

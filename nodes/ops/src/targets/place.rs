@@ -17,8 +17,8 @@ use crate::text::units::show_path;
 pub fn parse_url(text: &str) -> Result<Url, Failure> {
     if zoneward_targets::code::is_code(text) {
         // The message does not quote the code, which may carry credentials.
-        return Err(Failure::new(table::TARGET_CODE_MISPLACED, "the code of a target cannot be used here")
-            .help("give the target's URL here. A code is for zoneward target add -"));
+        return Err(Failure::new(table::TARGET_CODE_MISPLACED, "a target code cannot be used here")
+            .help("specify the target's URL here. A target code works only with zoneward target add -"));
     }
     Url::parse_or_path(text).map(Url::worked_out).map_err(|e| {
         // A URL that is refused may hold a password: standard error often ends in a log.
@@ -26,7 +26,7 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
         let what = if secret { t!("this is not a target") } else { t!("{text:?} is not a target") };
         Failure::new(table::BAD_TARGET_URL, what)
             .why(Text::of(&e))
-            .help("name a folder as /mnt/backup or file:///mnt/backup; docs/targets.md has the URLs of servers")
+            .help("specify a folder as /mnt/backup or file:///mnt/backup; see docs/targets.md for server URLs")
     })
 }
 
@@ -75,19 +75,20 @@ pub fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
         {
             return Err(Failure::new(
                 table::HOME_OVERLAPS_TARGET,
-                t!("the target {} lies in the home", folder.display()),
+                t!("the target {} is inside the state directory", folder.display()),
             )
-            .why("if the home is lost, its backups would be lost too")
+            .why("if the state directory were lost, the backups would be lost with it")
             .help("choose another folder for one of them"));
         }
     }
     match target_around(home, targets) {
         None => Ok(()),
-        Some(target) => {
-            Err(Failure::new(table::HOME_OVERLAPS_TARGET, t!("the home {} lies in a target", home.display()))
-                .why(t!("whoever holds {} would hold the zone's keys with its backups", target.display()))
-                .help("choose another folder for one of them"))
-        }
+        Some(target) => Err(Failure::new(
+            table::HOME_OVERLAPS_TARGET,
+            t!("the state directory {} is inside a target", home.display()),
+        )
+        .why(t!("anyone with access to {} would have both the zone's keys and its backups", target.display()))
+        .help("choose another folder for one of them")),
     }
 }
 
@@ -102,7 +103,7 @@ pub fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
     match others.iter().filter_map(folder).find(nested) {
         None => Ok(()),
         Some(other) => {
-            let text = t!("the targets {} and {} overlap: one lies in the other", at.display(), other.display());
+            let text = t!("the targets {} and {} overlap: one is inside the other", at.display(), other.display());
             Err(Failure::new(table::TARGETS_NESTED, text)
                 .why("copies on both would be lost together")
                 .help("choose another folder for one of them"))

@@ -170,7 +170,7 @@ fn has_middle(target: &dyn Target, alias: ZoneAlias, copy: CopyId, start: &[u8])
     if middle == start[third..2 * third] {
         return Ok(());
     }
-    let source = std::io::Error::other(t!("other bytes came back than were asked for"));
+    let source = std::io::Error::other(t!("the data returned differs from what was requested"));
     Err(TargetError::Io { op: Op::Read, what: "a test sector".into(), source })
 }
 
@@ -212,7 +212,7 @@ fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<Moved, Targ
     let moved = done.and_then(|moved| cleared.map(|()| moved))?;
     // Writes overlap, so the last ones can fail without a word.
     if !takes_bytes(target, alias)? {
-        let source = std::io::Error::other(t!("the bytes that were sent did not arrive"));
+        let source = std::io::Error::other(t!("the uploaded data did not arrive"));
         return Err(TargetError::Denied { op: Op::Write, what: "a test sector".into(), source });
     }
     Ok(moved)

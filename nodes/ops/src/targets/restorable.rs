@@ -95,8 +95,8 @@ pub fn disks_needed(state: &State, checkpoints: &[&Checkpoint]) -> Vec<Option<Te
 pub fn older_keys(zone: &Zone) -> Vec<Text> {
     let line = |target: &TargetRecord| {
         t!(
-            "target {} gets the owner's new keys with its next backup. Until then it opens as before the change, so \
-             keep the kit of that time",
+            "target {} will get the owner's new keys with its next backup. Until then it still uses the old keys, so \
+             keep the old recovery kit",
             target.name
         )
     };
@@ -113,9 +113,9 @@ pub fn lines(state: &State, target: &TargetRecord, is_away: bool) -> Vec<Text> {
         let time = local_time(task.as_of_ms);
         let in_oldest = found.as_of.and_then(|oldest| oldest.task(task.source));
         if task.stats.is_part() {
-            details.push(t!("  of {source} it restores only a part: backup {seq} of {time}"));
+            details.push(t!("  {source} can be only partly restored from it: checkpoint {seq} of {time}"));
         } else if in_oldest.is_none_or(|older| older.as_of_ms != task.as_of_ms) {
-            details.push(t!("  of {source} it restores the later backup {seq} of {time}"));
+            details.push(t!("  for {source} it has the newer checkpoint {seq} of {time}"));
         }
     }
     details.sort();
@@ -129,23 +129,23 @@ fn summary(state: &State, target: &TargetRecord, found: &SoleTargetBackups<'_>, 
     let said = match found.as_of {
         None if lacks.is_empty() => return None,
         None if state.is_head_unknown(target) => {
-            t!("what target {name} restores alone is not known until it gets its next backup")
+            t!("the newest complete checkpoint on target {name} is unknown until its next backup")
         }
-        None => t!("target {name} restores nothing without other targets"),
+        None => t!("nothing can be restored from target {name} without other targets"),
         Some(c) => {
             let seq = c.seq;
             let time = local_time(c.content_ms());
             match lacks.len() {
-                0 => t!("target {name} alone restores backup {seq} of {time}"),
+                0 => t!("newest complete checkpoint on target {name}: {seq} of {time}"),
                 1..=NAMED_MAX => {
                     t!(
-                        "target {name} alone restores backup {seq} of {time}, without {}",
+                        "newest checkpoint on target {name}: {seq} of {time}, complete except for {}",
                         Text::join(lacks.iter(), ", ")
                     )
                 }
-                n => t!("target {name} alone restores backup {seq} of {time}, without {n} of its sources"),
+                n => t!("newest checkpoint on target {name}: {seq} of {time}, complete except for {n} of its sources"),
             }
         }
     };
-    Some(if is_away { t!("{said}; it is away") } else { said })
+    Some(if is_away { t!("{said}; the target is offline") } else { said })
 }

@@ -8,8 +8,8 @@ pub const FORGET_NOW: &str = "zoneward forget --older-half --apply --now";
 /// The advice for a full target.
 pub fn make_space() -> Text {
     t!(
-        "to free room today, delete the older half of the backups for good: {FORGET_NOW:t}, then {:t}. Or add another \
-         target: zoneward target add URL",
+        "to free space today, permanently delete the older half of the checkpoints: {FORGET_NOW:t}, then {:t}. Or \
+         add another target: zoneward target add URL",
         prune_command(true)
     )
 }

@@ -57,7 +57,7 @@ pub fn parse_at(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, Text> {
         Some((first, last)) if first == last => Ok(*first),
         Some((first, last)) => {
             let [one, other] = [first, last].map(|ms| shown(&zoned(*ms, zone)));
-            Err(t!("this can mean two times: write {one} or {other}"))
+            Err(t!("this time is ambiguous: write {one} or {other}"))
         }
         None => results.into_iter().next().unwrap_or(Err(refusal)),
     }
@@ -150,9 +150,9 @@ fn local(text: &str, now: &Zoned) -> Result<Timestamp, Text> {
     let (first, second) = found.earlier().ok().zip(found.later().ok()).ok_or(FORMS)?;
     let [one, other] = [first, second].map(|at| shown(&at.to_zoned(zone.clone())));
     match found.offset() {
-        AmbiguousOffset::Gap { .. } => Err(t!("the clocks skipped this time: write {one} or {other}")),
+        AmbiguousOffset::Gap { .. } => Err(t!("this time was skipped by a clock change: write {one} or {other}")),
         AmbiguousOffset::Fold { .. } if second <= now.timestamp() => {
-            Err(t!("the clocks showed this time twice: write {one} or {other}"))
+            Err(t!("this time occurred twice because of a clock change: write {one} or {other}"))
         }
         _ => Ok(first),
     }

@@ -76,7 +76,7 @@ impl Amount {
         let unit = text.trim().trim_start_matches(|c: char| c.is_ascii_digit() || c == '.' || c == ',');
         let number = text.trim().strip_suffix(unit).unwrap_or_default();
         if number.contains(',') {
-            return Err(t!("a comma can mean two things: write 1.5 with a point, and 1500 without a comma"));
+            return Err(t!("a comma is ambiguous: write 1.5 with a point, and 1500 without a comma"));
         }
         let (whole, part) = number.split_once('.').unwrap_or((number, ""));
         let scale = u32::try_from(part.len()).ok().and_then(|places| 10u64.checked_pow(places));
@@ -103,7 +103,7 @@ pub fn parse_size(text: &str) -> Result<u64, Text> {
         "t" | "tb" | "tib" => 40,
         other => return Err(t!("unknown unit {other:?}: use KiB, MiB, GiB or TiB")),
     };
-    amount.times(1 << shift).ok_or_else(|| t!("{text} is too large: a size is below 16 EiB"))
+    amount.times(1 << shift).ok_or_else(|| t!("{text} is too large: a size must be below 16 EiB"))
 }
 
 /// A path for JSON: text where it is text, else with its odd bytes replaced.
@@ -140,7 +140,7 @@ pub fn parse_time(text: &str) -> Result<u32, Text> {
         "h" | "hour" | "hours" | "小时" => 3600,
         "d" | "day" | "days" | "天" => 24 * 3600,
         "w" | "week" | "weeks" | "周" => 7 * 24 * 3600,
-        "m" => return Err(t!("m can mean two things: write min for minutes, and months in days, as 30d")),
+        "m" => return Err(t!("m is ambiguous: write min for minutes, and give months in days, such as 30d")),
         _ => return Err(FORM.into()),
     };
     amount.times(seconds).filter(|n| *n > 0).ok_or_else(|| t!("from 1s to ten years"))
@@ -178,7 +178,7 @@ pub fn parse_price(text: &str) -> Result<zoneward_targets::protocol::OfferedPric
 pub fn parse_class(text: &str) -> Result<u8, Text> {
     let n = parse_size(text)?;
     if !n.is_power_of_two() || !(12..=36).contains(&n.trailing_zeros()) {
-        return Err(t!("a sector class is a power of two from 4KiB to 64GiB"));
+        return Err(t!("a sector class must be a power of two from 4KiB to 64GiB"));
     }
     Ok(n.trailing_zeros() as u8)
 }

@@ -26,7 +26,7 @@ pub fn raise(cx: &OpContext) -> Result<OpOutcome<u32>, Failure> {
     if state.feature_level() < LEVEL
         && let Some(advice) = obstacle_to(LEVEL, &state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))
     {
-        let warning = t!("the zone rises to feature level {LEVEL} once all devices run this release: {advice}");
+        let warning = t!("the zone upgrades to feature level {LEVEL} once all nodes run this release: {advice}");
         return Ok(OpOutcome::with_warnings(state.feature_level(), vec![warning]));
     }
     // A zone of one node already shows the new level, which only a write stores.
@@ -49,7 +49,7 @@ fn obstacle_to(
     for _ in 0..ASKS {
         let Some(reports) = ask() else {
             if behind(needed, state, me, &levels).is_some() {
-                return Some(t!("start the daemon, which asks them: zoneward up"));
+                return Some(t!("start the daemon so that it can query them: zoneward up"));
             }
             return None;
         };

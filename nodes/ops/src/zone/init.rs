@@ -103,7 +103,8 @@ pub fn init(home: &Path, request: &InitRequest<'_>, reporter: &dyn Reporter) -> 
 fn set_rules(zone: &mut Zone, reporter: &dyn Reporter) -> Result<(), Failure> {
     let request = SetRetention { rules: Some(Some(standard())), auto_prune: Some(true), ..SetRetention::default() };
     let done = retention::set(&OpContext::of_zone(zone, || None), request);
-    let done = done.map_err(|f| f.help(t!("the zone is made, but lacks its rules: {SET_STANDARD:t}")))?;
+    let done =
+        done.map_err(|f| f.help(t!("the zone was created, but its retention policy was not set: {SET_STANDARD:t}")))?;
     for warning in &done.warnings {
         reporter.warn(warning);
     }

@@ -39,8 +39,8 @@ pub fn until_ms(state: &State, now_ms: u64) -> Option<u64> {
 pub fn pause(cx: &OpContext, seconds: Option<u32>) -> Result<OpOutcome<()>, Failure> {
     let seconds = seconds.unwrap_or(DEFAULT_HOURS * 3600);
     if !(1..=SECONDS_MAX).contains(&seconds) {
-        return Err(Failure::new(table::CHANGE_REFUSED, "a pause lasts a day at most")
-            .help("to spare one target for longer: zoneward target pause NAME")
+        return Err(Failure::new(table::CHANGE_REFUSED, "a pause can last at most one day")
+            .help("to pause one target for longer: zoneward target pause NAME")
             .at("/seconds", t!("1 … {SECONDS_MAX}")));
     }
     cx.propose(Command::Pause { seconds })?;
@@ -56,7 +56,7 @@ pub fn resume(cx: &OpContext) -> Result<OpOutcome<()>, Failure> {
 pub fn hold_text(why: HoldReason, device: &str) -> Text {
     match why {
         HoldReason::Pause => t!("transfers are paused"),
-        HoldReason::Metered => t!("{device} waits for a line that is not metered"),
-        HoldReason::Battery => t!("{device} waits for mains power"),
+        HoldReason::Metered => t!("{device} is waiting for an unmetered connection"),
+        HoldReason::Battery => t!("{device} is waiting for mains power"),
     }
 }

@@ -41,7 +41,7 @@ use zoneward_zone::init::{TargetAccess, put_owner_key};
 use zoneward_zone::keys::sealed_key;
 use zoneward_zone::util::log::{chain, dropped};
 
-pub use self::devices::tell_steps;
+pub use self::devices::{STOP_OLD_NODES, tell_steps};
 pub use self::files::{FileRecovery, files};
 use self::find_zone::{ChosenZone, choose, lacking, takes_passphrase};
 pub use self::finish::end;
@@ -162,16 +162,17 @@ pub fn exit_of(doubt: Option<StaleStateReason>) -> i32 {
 pub fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
     let Some(recovery) = pending(dir)? else { return Ok(()) };
     let what = match recovery.checkpoint {
-        Some(seq) => t!(" from backup {seq}"),
+        Some(seq) => t!(" from checkpoint {seq}"),
         None => Text::default(),
     };
     Err(Failure::new(
         table::ZONE_RECOVERING,
         t!("this zone is being recovered{what}, and is read-only until that is done"),
     )
-    .why("a backup now would count the missing files as deleted")
+    .why("a backup now would record the missing files as deleted")
     .help(
-        "go on with zoneward recover --to DIR or --in-place. If the files are back already: zoneward recover --finish",
+        "continue with zoneward recover --to DIR or --in-place. If the files are already restored: zoneward recover \
+         --finish",
     ))
 }
 
@@ -209,7 +210,7 @@ pub fn look(home: &Path, search: &ZoneSearch<'_>, is_list: bool, person: &dyn Re
         state_trust::tell_fallbacks(person, &found.state, &found.fallbacks);
         state_trust::tell_gap(person, &found.state, checkpoint, &found.at_hand);
         for name in ransomware::predict(person, &found.state, checkpoint) {
-            person.warn(&t!("or keep all later work, and type after the recovery: zoneward undo {name}"));
+            person.warn(&t!("or keep all later changes, and run this after the recovery: zoneward undo {name}"));
         }
     }
     Ok(LostZone { target, place, chosen, found })
@@ -221,12 +222,15 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
         if let Some(device) = request.replaces {
             refuse_other_device(&person.open()?, device)?;
         }
-        person.say(&t!("the zone's state is here already; going on with its files"));
+        person.say(&t!("the zone metadata is already restored; continuing with the files"));
         return Ok(RecoveredHome { owner: None, doubt: begun.doubt });
     }
     let Some(search) = &request.search else {
-        return Err(Failure::new(table::NO_RECOVERY_TO_RESUME, "there is no recovery to go on with in this home")
-            .help("name a target of the lost zone: zoneward recover --target URL"));
+        return Err(Failure::new(
+            table::NO_RECOVERY_TO_RESUME,
+            "there is no recovery to resume in this state directory",
+        )
+        .help("specify a target of the lost zone: zoneward recover --target URL"));
     };
     if STATE.path(dir).exists() {
         return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
@@ -261,9 +265,9 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     }
     match lacking {
         Some(key) => person.warn(&t!(
-            "some copies are sealed for an owner key that was not given, {}: the key files on the targets stay as they are. The \
-             third sheet of the recovery kit has a code for each key: scan all of them into one file, and recover again with it, \
-             into an empty home",
+            "some copies are encrypted for an owner key that was not provided, {}: the key files on the targets are \
+             left unchanged. The third sheet of the recovery kit has a code for each key: scan all of them into one \
+             file, and use it to recover again into an empty state directory",
             grouped(&key)
         )),
         None if fresh => put_fresh(&file, person)?,
@@ -271,12 +275,13 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     }
     if !file.has_passphrase() {
         person.say(&t!(
-            "this home's owner key is sealed under the 24 words alone: zoneward key passphrase sets a passphrase"
+            "the owner key in this state directory can be unlocked only with the 24 recovery words: zoneward key \
+             passphrase sets a passphrase"
         ));
     }
-    person.say(&t!(
-        "devices of the old zone that still run must not be used any more: they would write as if nothing had happened"
-    ));
+    if request.in_place {
+        person.say(&STOP_OLD_NODES.into());
+    }
     Ok(RecoveredHome { owner: Some(owner.into()), doubt })
 }
 
@@ -286,8 +291,8 @@ fn refuse_other_device(zone: &Zone, device: &str) -> Result<(), Failure> {
     if named == zone.node() {
         return Ok(());
     }
-    Err(Failure::new(table::DEVICE_NEEDED, t!("this recovery did not begin as {device}"))
-        .help("go on without --as, or recover into an empty home"))
+    Err(Failure::new(table::DEVICE_NEEDED, t!("this recovery was not started as {device}"))
+        .help("continue without --as, or recover into an empty state directory"))
 }
 
 /// Gives the targets the key file that was made of printed keys. One that cannot take it now gets it with the next
@@ -295,7 +300,7 @@ fn refuse_other_device(zone: &Zone, device: &str) -> Result<(), Failure> {
 fn put_fresh(file: &OwnerKeyFile, person: &dyn RecoveryUi) -> Result<(), Failure> {
     if let Err(e) = put_owner_key(&mut person.open()?, file, false) {
         person.warn(&t!(
-            "a target does not have the owner's sealed key yet, and gets it with the next backup: {}",
+            "a target does not have the encrypted owner key yet, and will get it with the next backup: {}",
             chain(&e)
         ));
     }

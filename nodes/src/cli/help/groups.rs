@@ -25,54 +25,57 @@ pub(in crate::cli) const GROUPS: [Group; 6] = [
     Group {
         heading: "First steps:",
         described: &[
-            ("try", "Try Zoneward out, in a folder of its own"),
-            ("init", "Create a zone, and name the first place for its backups"),
-            ("backup", "Back up a folder. The zone remembers it"),
-            ("status", "See how safe your files are, and what to do"),
-            ("restore", "Get files back from a backup"),
-            ("ui", "Open the console in a browser"),
+            ("try", "Try out Zoneward in a separate folder"),
+            ("init", "Create a zone and its first backup target"),
+            ("backup", "Back up a folder, and add it as a source"),
+            ("status", "Show how safe your files are, and what to do next"),
+            ("restore", "Restore files from a checkpoint"),
+            ("ui", "Open the web console in a browser"),
         ],
         named: &[],
     },
     Group {
-        heading: "Find and get back:",
+        heading: "Browse and restore:",
         described: &[
-            ("checkpoints", "List the backups"),
-            ("find", "Find a file in the backups"),
-            ("mount", "Browse the backups as a folder"),
-            ("undo", "Get good files back after ransomware"),
-            ("recover", "Begin again after all devices are lost"),
+            ("checkpoints", "List checkpoints (stored backups)"),
+            ("find", "Find files in checkpoints"),
+            ("mount", "Mount checkpoints as a read-only file system"),
+            ("undo", "Restore good versions of files after a ransomware attack"),
+            ("recover", "Recover the zone after all nodes are lost"),
         ],
         named: &["ls", "cat", "versions", "diff", "start", "rollback", "sector"],
     },
     Group {
-        heading: "Set up:",
+        heading: "Configure:",
         described: &[
-            ("source", "Choose what is backed up: folders, databases, machines"),
-            ("target", "Choose where backups go: disks, buckets, servers"),
-            ("schedule", "Choose when backups run"),
-            ("notify", "Hear of troubles by mail or on your phone"),
-            ("config", "Keep all these settings in one file"),
+            ("source", "Manage what is backed up: folders, databases, machines"),
+            ("target", "Manage where backups are stored: disks, buckets, servers"),
+            ("schedule", "Manage backup schedules"),
+            ("notify", "Set up alerts by email or push notification"),
+            ("config", "Export or apply all settings as one file"),
         ],
         named: &["assistant", "pause", "resume", "mirror", "store", "dfs"],
     },
     Group {
-        heading: "Keep and check:",
-        described: &[("retention", "Choose which old backups are kept"), ("check", "Check that the backups are whole")],
+        heading: "Retention and checks:",
+        described: &[
+            ("retention", "Set which old checkpoints are kept"),
+            ("check", "Check the stored data for errors"),
+        ],
         named: &["forget", "undelete", "prune", "tag"],
     },
     Group {
-        heading: "Devices, keys and people:",
+        heading: "Nodes, keys and users:",
         described: &[
-            ("up", "Run this device's daemon, which makes the scheduled backups"),
-            ("node", "Invite, list and remove devices"),
+            ("up", "Run this node's daemon, which performs scheduled backups"),
+            ("node", "Invite, list and remove nodes"),
             ("key", "Change the passphrase, or print a recovery kit"),
         ],
         named: &["join", "zone", "user", "token"],
     },
     Group {
         heading: "Get help:",
-        described: &[("doctor", "Find out what is wrong on this device"), ("explain", "Explain an error's number")],
+        described: &[("doctor", "Diagnose problems on this node"), ("explain", "Explain an error number")],
         named: &["top", "tidy", "help", "man", "completions"],
     },
 ];
@@ -104,6 +107,6 @@ pub(super) fn lines(tree: &Command, page: HelpPage, is_short: bool) -> Vec<Strin
         let options = tree.get_arguments().filter_map(|arg| Some(format!("--{}", arg.get_long()?)));
         lines.extend(page.names("Options:", &Vec::from_iter(options)));
     }
-    lines.push(page.local("zoneward help COMMAND describes a command and all options."));
+    lines.push(page.local("zoneward help COMMAND describes a command and its options."));
     lines
 }

@@ -81,6 +81,6 @@ fn list(entries: &[SummaryEntry], described: usize, page: HelpPage) -> Vec<Strin
     if !named.is_empty() {
         lines.extend(page.row("  ", &Vec::from_iter(named.iter().map(|entry| entry.name.as_str())).join(", ")));
     }
-    lines.extend([String::new(), page.local("--help describes everything, and the options that all commands take.")]);
+    lines.extend([String::new(), page.local("Use --help for full descriptions and the global options.")]);
     lines
 }

@@ -21,10 +21,10 @@ use crate::commands::question::{agrees, is_person, reply_to};
 use crate::commands::{ZoneUse, home, open, open_for};
 use crate::output::Out;
 
-/// Asks nothing of a script. The zone is closed while it waits for an answer.
-pub(crate) fn ask(g: &GlobalArgs, out: Out, kit: &Path, passphrase_on_targets: bool) -> Result<(), Failure> {
+/// Returns whether the kit was confirmed. Asks nothing of a script. The zone is closed while it waits for an answer.
+pub(crate) fn ask(g: &GlobalArgs, out: Out, kit: &Path, passphrase_on_targets: bool) -> Result<bool, Failure> {
     if !is_person(g, out) {
-        return Ok(());
+        return Ok(false);
     }
     let html = confirmation::read(kit)?;
     let is_in_home = kit == Home::guest(&home(g)?).recovery_kit();
@@ -34,21 +34,22 @@ pub(crate) fn ask(g: &GlobalArgs, out: Out, kit: &Path, passphrase_on_targets: b
         out.say(if is_in_home {
             "The recovery kit is confirmed, and its file in the state directory is deleted. Delete any copy that you made for printing."
         } else {
-            "The recovery kit is confirmed. Keep it away from your devices."
+            "The recovery kit is confirmed. Keep it away from your computers."
         });
-        return Ok(());
+        return Ok(true);
     }
     if !passphrase_on_targets {
         offer_passphrase(g, out)?;
     }
-    out.say("When you have printed the kit, confirm it: zoneward key show-recovery --same-words");
-    Ok(())
+    Ok(false)
 }
 
 fn explain(out: Out, kit: &Path, is_in_home: bool) {
     let path = next_commands::path(kit.as_os_str().as_encoded_bytes());
     out.say("");
-    out.say("Print the recovery kit now, or write its 24 words down. To open it, type this in another terminal:");
+    out.say(
+        "Print the recovery kit now, or write down its 24 recovery words. To open it, run this in another terminal:",
+    );
     if needs_sudo() {
         out.answer(format!("  sudo install -m 600 -o \"$USER\" {path} ~/recovery-kit.html"));
         out.answer("  xdg-open ~/recovery-kit.html");
@@ -86,12 +87,15 @@ fn offer_passphrase(g: &GlobalArgs, out: Out) -> Result<(), Failure> {
     if open_for(g, ZoneUse::Read)?.state().targets.is_empty() {
         return Ok(());
     }
-    out.say("The passphrase can open the backups instead. Whoever holds a target can then try to guess it, for as long as they like.");
-    if agrees(&t!("Let the passphrase open the backups on the targets? [y/N]")) {
+    out.say(
+        "The passphrase can unlock the backups instead. Anyone with access to a target can then try to guess it, \
+         with no time limit.",
+    );
+    if agrees(&t!("Allow the passphrase to unlock the backups on the targets? [y/N]")) {
         let mut zone = open(g)?;
         let file = key_file(&zone)?;
         put_owner_key(&mut zone, &file, true)?;
-        out.say("The passphrase and one target now bring everything back.");
+        out.say("You can now recover everything with the passphrase and one target.");
     }
     Ok(())
 }

@@ -29,16 +29,15 @@ pub(crate) const VARIABLE: &str = "ZONEWARD_PASSPHRASE";
 const NEW_VARIABLE: &str = "ZONEWARD_NEW_PASSPHRASE";
 
 /// Said where a state directory's key file has only the words' seal.
-pub(crate) const NO_PASSPHRASE: &str =
-    "this home's owner key is sealed under the 24 words alone: zoneward key passphrase sets a passphrase";
+pub(crate) const NO_PASSPHRASE: &str = "the owner key in this state directory can be unlocked only with the 24 recovery words: zoneward key passphrase \
+     sets a passphrase";
 
 /// Opens the owner's keys with the passphrase, or with the 24 words in its place.
 pub(crate) fn unlock(g: &GlobalArgs, zone: &Zone) -> Result<UnlockedKeys, Failure> {
     let unlocked = unlock_file(g, &zone.home.owner_key(), || sealed_key::shown(zone))?;
     if unlocked.keys.public().sign_public() != zone.owner().sign_public() {
-        return Err(
-            Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file is another zone's").help(OTHER_KEY_FILE)
-        );
+        return Err(Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file belongs to another zone")
+            .help(OTHER_KEY_FILE));
     }
     Ok(unlocked)
 }
@@ -52,7 +51,7 @@ pub(crate) fn unlock_file(
     let bytes = keys::read_file(path)?;
     let file = g.passphrase_file.as_deref();
     let passphrase = match zoneward_ops::zone::recover::find_zone::may_take_passphrase(&bytes) {
-        true => passphrase::get(file, VARIABLE, &t!("passphrase, or the 24 words"))?,
+        true => passphrase::get(file, VARIABLE, &t!("passphrase, or the 24 recovery words"))?,
         false => passphrase::get_words(file, VARIABLE, &t!("24 words of the recovery kit"))?,
     };
     keys::open(path, &bytes, &passphrase, on_targets, |failure| passphrase::named(failure, file, VARIABLE))
@@ -79,16 +78,17 @@ fn tell_kit(out: Out, zone: &Zone, kit: &Path) {
     out.say(t!("The new recovery kit is in {}", kit.display()));
     let waiting = older_keys(zone);
     out.say(if waiting.is_empty() {
-        "Print it, store it outside this zone, delete the file. Older kits no longer open this zone: destroy them."
+        "Print it, store it outside this zone, and delete the file. Older kits no longer unlock this zone: destroy \
+         them."
     } else {
-        "Print it, store it outside this zone, delete the file. Do not destroy the older kit yet."
+        "Print it, store it outside this zone, and delete the file. Do not destroy the older kit yet."
     });
     for line in &waiting {
         out.warn(line);
     }
     if let Some(until) = change::kept_until(zone) {
         out.say(t!(
-            "Until {} the old words still open the old key, because targets keep replaced files that long",
+            "Until {}, the old recovery words still unlock the old key, because targets keep replaced files that long",
             day(until)
         ));
     }
@@ -108,7 +108,7 @@ fn same_words(g: &GlobalArgs, out: Out, kit: Option<&Path>) -> Result<i32, Failu
     let words = Words::parse(&typed).map_err(|e| {
         let f = Failure::new(table::WRONG_PASSPHRASE, "this needs the 24 words of the recovery kit")
             .why(Text::of(&e))
-            .help("if you lost them: zoneward key show-recovery makes new ones");
+            .help("if you lost them: zoneward key show-recovery creates new ones");
         passphrase::named(f, file, VARIABLE)
     })?;
     let opened = keys::open_with_words(&out, &zone, &bytes, &words)?;
@@ -116,14 +116,18 @@ fn same_words(g: &GlobalArgs, out: Out, kit: Option<&Path>) -> Result<i32, Failu
     settle(&zone.home, false)?;
     zoneward_ops::access::kit::credentials::note(&zone)?;
     if let Err(e) = KitProof::of(zone.state()).write(&zone.home) {
-        out.warn(t!("the home cannot note that the words were tried, so status will ask for them again: {e}"));
+        out.warn(t!("cannot record in the state directory that the recovery words were tested, so status will ask \
+             for them again: {e}"));
     }
     out.json(&serde_json::json!({
         "schema": "zoneward.key/1", "recovery_kit": zoneward_ops::text::units::shown(&kit), "same_words": true,
         "owner_fingerprint": zone.state().zone.as_ref().map(|z| z.owner_fingerprint),
     }));
-    out.say(t!("The words are right. The kit with today's targets is in {}", kit.display()));
-    out.say("Print it, store it outside this zone, delete the file. The words are the old ones, so older kits open this zone too.");
+    out.say(t!("The recovery words are correct. The kit with the current targets is in {}", kit.display()));
+    out.say(
+        "Print it, store it outside this zone, and delete the file. The recovery words are unchanged, so older \
+         kits still unlock this zone.",
+    );
     Ok(0)
 }
 
@@ -173,13 +177,13 @@ fn change(out: Out, zone: &mut Zone, u: &mut UnlockedKeys, command: &KeyCommand,
     // Only the targets' files record that choice, so it would end for good.
     if passphrase.is_none() && change::passphrase_on_targets(zone) {
         return Err(Failure::new(table::PASSPHRASE_NEEDED, "a passphrase is needed")
-            .why("the passphrase opens this zone's targets too, and new words need a new one")
+            .why("the passphrase also unlocks this zone's targets, so new recovery words need a new passphrase")
             .help("set ZONEWARD_NEW_PASSPHRASE, or give --new-passphrase-file FILE. Nothing was changed"));
     }
     if let (KeyCommand::Passphrase { .. }, Some(new)) = (command, passphrase) {
         change::set_passphrase(zone, u, new)?;
         out.json(&serde_json::json!({"schema": "zoneward.key/1", "passphrase_changed": true}));
-        out.say("the passphrase is changed; the 24 words stay as they are");
+        out.say("changed the passphrase; the 24 recovery words are unchanged");
         for line in older_keys(zone) {
             out.warn(line);
         }
@@ -192,11 +196,12 @@ fn change(out: Out, zone: &mut Zone, u: &mut UnlockedKeys, command: &KeyCommand,
     tell_kit(out, zone, kit);
     if let KeyCommand::Rotate { .. } = command {
         let old = zone.state().copies.values().filter(|c| !c.is_open()).count();
-        out.say(t!("{old} stored copies still open with the old key; the new kit holds both"));
+        out.say(t!("{old} stored copies are still encrypted with the old key; the new kit contains both keys"));
         let left = change::rotations_left(&u.keys);
         if left <= 3 {
             out.warn(t!(
-                "rotations that this zone has left: {left}. New words alone need none: zoneward key show-recovery"
+                "key rotations left for this zone: {left}. Changing only the recovery words does not use one: \
+                 zoneward key show-recovery"
             ));
         }
     }

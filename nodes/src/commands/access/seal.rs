@@ -29,7 +29,7 @@ const NOTICE_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
 /// A daemon must prove by its start that it can open the secrets, and not at some boot months later.
 fn refuse_daemon(g: &GlobalArgs) -> Result<(), Failure> {
-    daemon::refuse(g, "a daemon serves this home", "stop it first, then run this command again")
+    daemon::refuse(g, "a daemon is using this state directory", "stop it first, then run this command again")
 }
 
 pub(crate) fn seal(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
@@ -44,12 +44,17 @@ pub(crate) fn seal(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     })?;
     at_rest::seal(&zone.home, zone.node(), file.public())?;
     out.json(&serde_json::json!({"schema": "zoneward.key/1", "sealed": true}));
-    out.say("this device's secrets are sealed to its TPM. If the board is exchanged or its TPM cleared: zoneward key unseal");
+    out.say(
+        "this node's secrets are sealed to its TPM. If the mainboard is replaced or its TPM is cleared: zoneward \
+         key unseal",
+    );
     if zone.state().policy.store.is_some() {
-        out.warn("the store is not sealed: this disk still gives away its keys, and so all its objects");
+        out.warn(
+            "the store is not sealed: anyone with this disk can still read the store's keys, and thus all its objects",
+        );
     }
     if zone.home.recovery_kit().exists() {
-        out.warn("the recovery kit in the home still opens everything: print it, and delete the file");
+        out.warn("the recovery kit in the state directory still unlocks everything: print it, and delete the file");
     }
     Ok(0)
 }
@@ -59,14 +64,14 @@ pub(crate) fn unseal(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let home = Home::open(&home(g)?)?;
     match at_rest::unseal(&home, None) {
         Err(ZoneError::Sealed(why)) => {
-            out.warn(t!("the TPM does not open this device's secrets, so the owner's key has to: {why}"));
+            out.warn(t!("the TPM cannot unseal this node's secrets, so the owner's key is needed: {why}"));
             let owner = unlock_file(g, &home.owner_key(), Vec::new)?;
             at_rest::unseal(&home, Some(&owner.keys))?;
         }
         done => done?,
     }
     out.json(&serde_json::json!({"schema": "zoneward.key/1", "sealed": false}));
-    out.say("this device's secrets are not sealed: file modes alone protect them");
+    out.say("this node's secrets are not sealed: only file permissions protect them");
     Ok(0)
 }
 
@@ -80,7 +85,7 @@ pub(crate) fn offer(g: &GlobalArgs, out: Out) {
     if !is_person(g, out) || !home(g).is_ok_and(is_open) || !at_rest::can_seal() {
         return;
     }
-    if agrees(&t!("Seal this device's secrets to its TPM, so that its disk alone opens no backup? [y/N]"))
+    if agrees(&t!("Seal this node's secrets to its TPM, so that its disk alone cannot unlock any backup? [y/N]"))
         && let Err(f) = seal(g, out)
     {
         out.warn(t!("zoneward key seal failed: {}", f.why.unwrap_or(f.what)));
@@ -111,7 +116,7 @@ pub(crate) fn tell_failure(g: &GlobalArgs, out: Out, failure: &Failure) {
                 Ok(_) => arrived = true,
                 Err(why) => {
                     arrived |= why.in_part;
-                    out.warn(t!("a notice did not arrive through {}: {why}", channel.name));
+                    out.warn(t!("could not deliver a notification through {}: {why}", channel.name));
                 }
             }
         }
@@ -121,6 +126,6 @@ pub(crate) fn tell_failure(g: &GlobalArgs, out: Out, failure: &Failure) {
         Ok(())
     };
     if let Err(f) = tell() {
-        out.warn(t!("no notice was sent: {}", f.why.unwrap_or(f.what)));
+        out.warn(t!("no notification was sent: {}", f.why.unwrap_or(f.what)));
     }
 }

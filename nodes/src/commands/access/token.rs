@@ -25,7 +25,7 @@ pub fn token(g: &GlobalArgs, out: Out, command: TokenCommand) -> Result<i32, Fai
         }
         TokenCommand::Revoke { token } => {
             tokens::revoke(&context(g, &mut zone), &token)?;
-            out.say("the token is revoked");
+            out.say("revoked the token");
             if out.json {
                 show(&zone, out);
             }
@@ -42,7 +42,7 @@ fn show_new(zone: &Zone, out: Out, secret: &TokenSecret, expires_ms: u64) -> Res
     if !out.quiet && !out.json {
         // A script catches standard output, so that has the token alone.
         tell(t!(
-            "It is shown only once. It expires on {}; zoneward token revoke {:.8} ends it at once.",
+            "It is shown only once. It expires on {}; zoneward token revoke {:.8} revokes it immediately.",
             utc_time(expires_ms),
             token.to_string()
         ));

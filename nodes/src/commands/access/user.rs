@@ -91,7 +91,7 @@ fn set(zone: &mut Zone, a: &SetUserArgs) -> Result<Text, Failure> {
             .help("--name, --source, --drop-source, --max-priority, --max-copies or --quota"));
     }
     put(&OpContext::of_zone(zone, || None), User { name: name.clone(), sources, rights, ..old })?;
-    Ok(t!("user {name} is changed"))
+    Ok(t!("updated user {name}"))
 }
 
 fn lock(zone: &mut Zone, name: &str, locked: bool) -> Result<Text, Failure> {
@@ -100,14 +100,14 @@ fn lock(zone: &mut Zone, name: &str, locked: bool) -> Result<Text, Failure> {
         put(&OpContext::of_zone(zone, || None), User { locked, ..old })?;
     }
     Ok(match locked {
-        true => t!("user {name} is locked: nothing of theirs is changed, exported or imported; backups go on"),
+        true => t!("user {name} is locked: their data cannot be changed, exported or imported; backups continue"),
         false => t!("user {name} is no longer locked"),
     })
 }
 
 fn remove(zone: &mut Zone, name: &str) -> Result<Text, Failure> {
     users::remove(&OpContext::of_zone(zone, || None), name)?;
-    Ok(t!("user {name} is forgotten; their sources are still backed up. Existing exports still open with their key"))
+    Ok(t!("removed user {name}; their sources are still backed up. Their key still unlocks existing exports"))
 }
 
 fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> {
@@ -126,11 +126,12 @@ fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> 
     out.json(&serde_json::json!({
         "schema": "zoneward.user-key/1", "user": name, "recovery_kit": shown(&a.kit), "fingerprint": fingerprint,
     }));
-    out.say(t!("The kit of {} is in {}", name, a.kit.display()));
+    out.say(t!("The recovery kit of {} is in {}", name, a.kit.display()));
     out.say(
-        "It is theirs: let them print it or write the 24 words down, then delete the file. The zone keeps no words.",
+        "Let them print it or write down the 24 recovery words, then delete the file. The zone does not store the \
+         words.",
     );
-    out.say(t!("next: zoneward user export {} --to PLACE", zoneward_ops::errors::typed(&name)));
+    out.say(t!("next: zoneward user export {} --to URL", zoneward_ops::errors::typed(&name)));
     Ok(0)
 }
 

@@ -175,7 +175,7 @@ pub fn back_up(desk: &AssistantDesk) -> Result<(), Failure> {
         });
         // The folders are added in any case.
         if let Err(failure) = begun {
-            desk.g.out().warn(t!("the first backup waits for the next planned time: {}", failure.what));
+            desk.g.out().warn(t!("the first backup is deferred to the next scheduled time: {}", failure.what));
         }
     }
     Ok(())

@@ -61,7 +61,7 @@ pub fn pages(config: &mut ServiceConfig) {
 fn list(desk: &AssistantDesk) -> Result<PendingItems, Failure> {
     let mut zone = open_for(&desk.g, ZoneUse::Read)?;
     let board = &desk.rest;
-    let locked = || Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed");
+    let locked = || Failure::new(table::PASSPHRASE_NEEDED, "the 24 recovery words are required");
     let own = match RemainingRows::of(&mut zone, &[], |_| board.keys.lock().clone().ok_or_else(locked)) {
         Err(failure) if failure.is(table::PASSPHRASE_NEEDED) => None,
         own => Some(own?),

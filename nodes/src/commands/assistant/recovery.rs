@@ -62,7 +62,7 @@ impl<'a> BrowserRecovery<'a> {
     }
 
     fn way(&self) -> Result<&Way, Failure> {
-        self.way.ok_or_else(|| Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed"))
+        self.way.ok_or_else(|| Failure::new(table::PASSPHRASE_NEEDED, "the 24 recovery words are required"))
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) fn unless_majority(g: &GlobalArgs, out: Out, zone: Zone, a: &BackupAr
     }
     // The zone would not learn of the change.
     if a.rules.any() || a.priority.is_some() || a.copies.is_some() || a.shared || !a.node.is_empty() {
-        return Err(apart.why("this device can back up alone, but cannot change a setting: leave those options out"));
+        return Err(apart.why("this node can run an offline backup, but cannot change settings: omit those options"));
     }
     let zone = zone.aside()?;
     out.warn(&apart.what);
@@ -36,12 +36,15 @@ pub(crate) fn refuse_shared(zone: &Zone, sources: &[SourceId]) -> Result<(), Fai
     let mut named = sources.iter().filter_map(|id| zone.state().sources.get(id));
     let Some(shared) = named.find(|s| zone.is_offline() && !s.is_only_on(zone.node())) else { return Ok(()) };
     let name = show_path(&zone.state().full_name(shared));
-    Err(Failure::new(table::NO_LEADER, t!("{name} is not this device's alone, so its backup needs the other devices"))
-        .help("zoneward backup without a path backs up this device's own sources"))
+    Err(Failure::new(
+        table::NO_LEADER,
+        t!("{name} does not belong to this node alone, so backing it up requires the other nodes"),
+    )
+    .help("zoneward backup without a path backs up this node's own sources"))
 }
 
 /// Writes the records, and says where the backup lies.
 pub(crate) fn finish(zone: &mut Zone) -> Result<Text, Failure> {
     let targets = Vec::from_iter(write_records(zone)?).join(", ");
-    Ok(t!("stored on {targets}; the other devices do not know it yet"))
+    Ok(t!("stored on {targets}; the other nodes do not know about this backup yet"))
 }

@@ -24,7 +24,7 @@ pub(super) fn offer(
             if let Some(c) = zone.state().reading(s.id)
                 && !interrupted.contains(&c.id)
             {
-                return Err(Failure::new(table::CONFLICT, t!("backup {} is being made", c.seq)));
+                return Err(Failure::new(table::CONFLICT, t!("checkpoint {} is still being created", c.seq)));
             }
             let offer =
                 InputOffer::new(zone.home.dir(), s.id, std::io::stdin(), zoneward_ops::process::interrupt::stop());
@@ -32,7 +32,7 @@ pub(super) fn offer(
         }
         _ => Err(Failure::new(
             table::WORKLOAD_UNFIT,
-            "--stdin goes with a pipe, and with one stream of this device that has no --command",
+            "--stdin requires a pipe and exactly one stream source of this node that has no --command",
         )
         .help("pipe a program's output into: zoneward backup stream://NAME --stdin")),
     }

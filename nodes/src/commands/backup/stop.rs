@@ -18,12 +18,12 @@ pub fn stop(g: &GlobalArgs, out: Out, zone: &mut Zone, paths: &[PathBuf]) -> Res
     let which = if sources.is_empty() { StopSelection::Own } else { StopSelection::Sources(sources) };
     let mut stopped = Vec::new();
     for (checkpoint, seq) in operate(g, zone, |cx| backups::stop(cx, which))? {
-        out.say(t!("backup {seq} was given up; earlier backups are untouched"));
+        out.say(t!("cancelled the backup for checkpoint {seq}; earlier checkpoints are not affected"));
         stopped.push(serde_json::json!({"id": checkpoint, "seq": seq}));
     }
     if stopped.is_empty() {
-        let of = if paths.is_empty() { "this device" } else { "these sources" };
-        out.say(t!("no backup of {of:t} is being made"));
+        let of = if paths.is_empty() { "this node" } else { "these sources" };
+        out.say(t!("no backup of {of:t} is running"));
     } else {
         driver::of(g, zone).tidy(zone)?;
     }

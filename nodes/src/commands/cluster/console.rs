@@ -30,8 +30,8 @@ fn host(name: &str) -> Result<String, Failure> {
     if !plain.is_empty() && plain.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b)) {
         return Ok(plain);
     }
-    Err(Failure::new(table::BAD_HOST_NAME, t!("{name:?} is not the name of a host"))
-        .help("give the name alone, without https://, port or path, as in backup.example.org"))
+    Err(Failure::new(table::BAD_HOST_NAME, t!("{name:?} is not a valid host name"))
+        .help("specify only the name, without https://, port or path, for example backup.example.org"))
 }
 
 impl TakenPorts {
@@ -77,7 +77,7 @@ pub(crate) fn link_before_up(home: &Path, out: Out) -> Option<String> {
     let address = api::bind(chosen.as_deref()).ok()?.0?.address;
     // With port 0, each start gets another one.
     let is_fixed = chosen.is_none_or(|chosen| chosen.parse() == Ok(address));
-    let failed = |e: &std::io::Error| out.warn(t!("no link to the console can be made: {e}"));
+    let failed = |e: &std::io::Error| out.warn(t!("cannot create a link to the console: {e}"));
     let code = is_fixed.then(|| leave_code(home, now_ms()))?.inspect_err(failed).ok()?;
     Some(link(&format!("http://{address}/"), &code))
 }
@@ -89,7 +89,7 @@ pub(crate) fn tell_of_service(g: &GlobalArgs, home: &Path, out: Out) {
         && let Ok(Invitation { code, places, .. }) = invitation(g)
         && let Some(url) = places.local_url()
     {
-        out.say(t!("the console: {} (this link works once, within 10 minutes)", link(&url, &code)));
+        out.say(t!("console: {} (this link works once, within 10 minutes)", link(&url, &code)));
     }
 }
 
@@ -98,15 +98,15 @@ pub fn tell(server: &api::ApiServer, console_auth: &ConsoleAuth, out: Out) {
     if let Some(url) = server.places.local_url() {
         if may_show_link(out) {
             let link = link(&url, &console_auth.invite(now_ms()).code);
-            out.say(t!("the console: {link} (this link works once; zoneward ui makes another)"));
+            out.say(t!("console: {link} (this link works once; zoneward ui creates a new one)"));
         } else {
-            out.say(t!("the console: {url} (zoneward ui signs a browser in)"));
+            out.say(t!("console: {url} (zoneward ui creates a sign-in link)"));
         }
     }
     if let Some(url) = server.places.tls_url() {
-        out.say(t!("the console for other devices: {url} (zoneward ui --phone signs a browser in)"));
+        out.say(t!("console for other devices: {url} (zoneward ui --phone creates a sign-in link)"));
     }
     if let Some(address) = server.places.local {
-        out.say(t!("programs on this device reach it at http://{address}/api/v1 (zoneward token create)"));
+        out.say(t!("API for programs on this node: http://{address}/api/v1 (zoneward token create)"));
     }
 }

@@ -67,7 +67,10 @@ fn adopt(g: &GlobalArgs) -> Result<Vec<String>, Failure> {
         if matches!(&e, ClientError::Refused(refused) if refused.lacks_majority()) {
             return Err(client_failed(e));
         }
-        g.out().warn(t!("a silent device may have made backups that the zone does not know: {}", chain(&e)));
+        g.out().warn(t!(
+            "an unreachable node may have created checkpoints that the zone does not know about: {}",
+            chain(&e)
+        ));
         Ok(Vec::new())
     })
 }
@@ -77,7 +80,8 @@ pub(crate) fn adopt_before_removal(g: &GlobalArgs) -> Result<(), Failure> {
     let away = adopt(g)?;
     if !away.is_empty() {
         g.out().warn(t!(
-            "a silent device may have backed up to a target that is not at hand here: {}. The zone takes over no backups of a removed device",
+            "an unreachable node may have backed up to a target that is not available here: {}. The zone does not \
+             import checkpoints from a removed node",
             Text::join(away.iter(), ", ")
         ));
     }

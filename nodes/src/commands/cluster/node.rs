@@ -42,33 +42,42 @@ pub fn node(g: &GlobalArgs, out: Out, command: NodeCommand) -> Result<i32, Failu
         NodeCommand::Confirm => confirm::confirm(g, out),
         NodeCommand::Excuse { node } => excuse(g, out, &node),
         NodeCommand::Rename { node, name } => {
-            set(g, out, &node, Some(name.clone()), None, &t!("it is called {name} now"))
+            set(g, out, &node, Some(name.clone()), None, &t!("renamed the node to {name}"))
         }
         NodeCommand::Set { node, domain } => {
             let request = |node| ChangeNode { node, name: None, standing: None, domain: Some(domain), seen: None };
-            change(g, out, &node, request, &t!("its house is noted: zoneward status shows what a fire would cost now"))
+            change(
+                g,
+                out,
+                &node,
+                request,
+                &t!("saved the node's location: zoneward status shows what would now be lost in a fire"),
+            )
         }
         NodeCommand::Drain { node, undo } => {
             let (standing, said) = if undo {
-                (MemberState::Member, "it takes work again")
+                (MemberState::Member, "the node accepts work again")
             } else {
-                (MemberState::Draining, "it finishes its work and takes nothing new")
+                (MemberState::Draining, "the node finishes its current work and accepts no new work")
             };
             set(g, out, &node, None, Some(standing), &said.into())
         }
         NodeCommand::MarkFaulty { node, undo } => {
             let (standing, said) = if undo {
-                (MemberState::Member, "it takes work again")
+                (MemberState::Member, "the node accepts work again")
             } else {
-                (MemberState::Faulty, "nobody waits for it any more; next: zoneward node replace or remove")
+                (
+                    MemberState::Faulty,
+                    "the other nodes no longer wait for this node; next: zoneward node replace or remove",
+                )
             };
             set(g, out, &node, None, Some(standing), &said.into())
         }
         NodeCommand::Standby { node, undo } => {
             let (standing, said) = if undo {
-                (MemberState::Member, "it takes work again")
+                (MemberState::Member, "the node accepts work again")
             } else {
-                (MemberState::Standby, "it finishes its work, takes nothing new, and keeps its data")
+                (MemberState::Standby, "the node finishes its current work, accepts no new work, and keeps its data")
             };
             set(g, out, &node, None, Some(standing), &said.into())
         }
@@ -116,7 +125,7 @@ fn excuse(g: &GlobalArgs, out: Out, node: &str) -> Result<i32, Failure> {
     operate(g, &mut zone, |cx| {
         zoneward_ops::retention::excuse(cx, node, &crate::commands::storage::forget::owner_keys(g))
     })?;
-    out.say("rules and graces go on without it, until it is back");
+    out.say("retention and grace periods continue without this node until it is back online");
     show(out, &zone, daemon::status_if_answered(g).as_ref());
     Ok(0)
 }
@@ -136,9 +145,11 @@ pub(crate) fn client_failed(e: ClientError) -> Failure {
     }
     let failure = Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e));
     match e {
-        ClientError::Gone => failure.help("start it, and work that has begun goes on: zoneward up"),
-        ClientError::Late => failure
-            .help("it may hang. Restart it: sudo systemctl restart zoneward, or end its process and run zoneward up"),
+        ClientError::Gone => failure.help("start the daemon, and unfinished work resumes: zoneward up"),
+        ClientError::Late => failure.help(
+            "the daemon may be stuck. Restart it: sudo systemctl restart zoneward, or stop its process and run \
+                 zoneward up",
+        ),
         _ => failure,
     }
 }
@@ -225,9 +236,9 @@ pub(crate) fn show(out: Out, zone: &Zone, status: Option<&NodeStatus>) {
     for (id, n) in &all {
         out.answer(line(*id, n, zone.node(), listed).english());
     }
-    out.row(t!("zone fingerprint: {fingerprint} (a device that joins shows the same)"));
+    out.row(t!("zone fingerprint: {fingerprint} (a joining node shows the same fingerprint)"));
     if status.is_none() && all.len() > 1 {
-        out.row("no daemon runs here: zoneward up");
+        out.row("the daemon is not running on this node: zoneward up");
     }
 }
 
@@ -235,21 +246,21 @@ pub(crate) fn show(out: Out, zone: &Zone, status: Option<&NodeStatus>) {
 pub(crate) fn line(id: NodeId, n: &Known, me: NodeId, shown: fn(Text) -> String) -> Text {
     let heard = match n.heard_s {
         _ if id == me => t!("this node"),
-        Some(s) if s * 1000 < SILENT_MS => t!("heard just now"),
-        Some(s) => t!("SILENT for {}", duration(s as f64)),
+        Some(s) if s * 1000 < SILENT_MS => t!("seen just now"),
+        Some(s) => t!("NOT RESPONDING for {}", duration(s as f64)),
         // A node does not remember whom it heard before its start.
         None => match n.started_s {
-            Some(s) => t!("NOT HEARD since this node started {} ago", duration(s as f64)),
-            None => t!("no daemon runs here to hear it"),
+            Some(s) => t!("NOT SEEN since this node started {} ago", duration(s as f64)),
+            None => t!("unknown, because the daemon is not running here"),
         },
     };
     let heard = match n.wipe {
-        None if n.is_excused => t!("excused until it is back; {heard}"),
+        None if n.is_excused => t!("excused until it is back online; {heard}"),
         None => heard,
         Some(WipeState::Asked) => t!("to be wiped; {heard}"),
-        Some(WipeState::Done) => t!("wiped: zoneward node wipe takes it out"),
+        Some(WipeState::Done) => t!("wiped: zoneward node wipe removes it from the zone"),
     };
-    let heard = n.domain.iter().fold(heard, |heard, house| t!("{heard}; in the house {house}"));
+    let heard = n.domain.iter().fold(heard, |heard, house| t!("{heard}; location: {house}"));
     let version = if n.version.is_empty() { t!("not started yet") } else { Text::plain(&n.version) };
     let cell = |word, width| left(&shown(word), width);
     let cells = [cell(n.standing.into(), 9), cell(Text::words(&n.role), 8), cell(version, 15)].join(" ");
@@ -257,5 +268,5 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId, shown: fn(Text) -> String)
 }
 
 pub(crate) fn need_daemon(g: &GlobalArgs) -> Result<DaemonClient, Failure> {
-    daemon::required(g, "devices talk to each other through their daemons")
+    daemon::required(g, "nodes communicate through their daemons")
 }

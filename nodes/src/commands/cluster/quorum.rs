@@ -38,19 +38,22 @@ pub fn zone(g: &GlobalArgs, out: Out, command: ZoneCommand) -> Result<i32, Failu
 }
 
 fn recover_quorum(g: &GlobalArgs, out: Out, confirm: Option<&str>, history: HistoryChoice) -> Result<i32, Failure> {
-    let what = "a daemon runs on this home, and it may still find the others";
+    let what = "a daemon is running for this state directory, and may still reach the other nodes";
     daemon::refuse(g, what, "stop it first, then run this command again")?;
     let zone = open(g)?;
     let me = zone.node();
     let others = others_of(&zone);
-    let record =
-        zone.state().zone.clone().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
+    let record = zone
+        .state()
+        .zone
+        .clone()
+        .ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "there is no zone in this state directory"))?;
     if others.is_empty() {
         return Err(Failure::new(
             table::NO_OTHER_NODE,
-            "this device is the zone's only one, and decides alone already",
+            "this is the only node in the zone, so it already has a quorum",
         )
-        .help("zoneward status says what it waits for"));
+        .help("zoneward status shows what it is waiting for"));
     }
     drop(zone);
     refuse_removed(g, out, history)?;
@@ -59,16 +62,15 @@ fn recover_quorum(g: &GlobalArgs, out: Out, confirm: Option<&str>, history: Hist
         return Err(Failure::new(
             table::LOSS_NOT_CONFIRMED,
             t!(
-                "this gives up {} as lost for good, and goes on with this device alone",
+                "this declares {} permanently lost, and continues the zone with only this node",
                 Text::join(others.iter(), ", ")
             ),
         )
-        .why(t!(
-            "if they still run somewhere, they go on as a zone of their own, and neither side knows what the other does"
-        ))
+        .why(t!("if they are still running somewhere, they continue as a separate zone, and neither side sees the \
+             other's changes"))
         .help(t!(
-            "switch them off first; then: zoneward zone recover-quorum --confirm {}; never start them again with their \
-             old homes",
+            "shut them down first; then: zoneward zone recover-quorum --confirm {}; never start them again with \
+             their old state directories",
             zoneward_ops::errors::typed(&record.name)
         )));
     }
@@ -104,8 +106,8 @@ fn recover_quorum(g: &GlobalArgs, out: Out, confirm: Option<&str>, history: Hist
     } else if !unlocked.file.has_passphrase() {
         out.warn(NO_PASSPHRASE);
     }
-    out.say(t!("the zone goes on with this device alone; {} count as broken", Text::join(others.iter(), ", ")));
-    out.say("next: zoneward up; zoneward node invite for each new device; zoneward node replace OLD NEW");
+    out.say(t!("the zone continues with only this node; marked as faulty: {}", Text::join(others.iter(), ", ")));
+    out.say("next: zoneward up; zoneward node invite for each new node; zoneward node replace OLD NEW");
     Ok(0)
 }
 
@@ -117,12 +119,12 @@ fn others_of(zone: &Zone) -> Vec<String> {
 fn refuse_removed(g: &GlobalArgs, out: Out, history: HistoryChoice) -> Result<(), Failure> {
     let peers = ask_peers(&home(g)?)?;
     if !peers.answering.is_empty() {
-        out.warn(t!("these devices still answer, so they are not lost: {}", Text::join(peers.answering.iter(), ", ")));
+        out.warn(t!("these nodes still respond, so they are not lost: {}", Text::join(peers.answering.iter(), ", ")));
     }
     if peers.refusing.is_empty() {
         return Ok(());
     }
-    let text = t!("this device was removed: its key is not accepted by {}", Text::join(peers.refusing.iter(), ", "));
+    let text = t!("this node was removed: its key is not accepted by {}", Text::join(peers.refusing.iter(), ", "));
     if history != HistoryChoice::Own {
         return Err(removed(text));
     }
@@ -132,8 +134,8 @@ fn refuse_removed(g: &GlobalArgs, out: Out, history: HistoryChoice) -> Result<()
 
 fn removed(text: Text) -> Failure {
     Failure::new(table::NOT_A_MEMBER, text).help(
-        "nothing was changed. Join again with an empty home. If all other devices are lost: zoneward --home DIR \
-         recover --target URL",
+        "nothing was changed. Join again with an empty state directory. If all other nodes are lost: zoneward --home \
+         DIR recover --target URL",
     )
 }
 
@@ -141,31 +143,45 @@ fn removed(text: Text) -> Failure {
 pub(crate) fn stopped(obstacle: ForceQuorumError, lacks_words: bool) -> Failure {
     match obstacle {
         ForceQuorumError::Zone(e) => e.into(),
-        ForceQuorumError::Removed => removed(t!("this device was removed: the zone's newest backup no longer lists it")),
-        ForceQuorumError::Forked(target) => {
-            Failure::new(table::HISTORIES_DIFFER, "the zone has two histories: you must choose which one counts")
-                .why(t!("target {target} has backups of the lost devices, and this one has gone on without them"))
-                .help(
-                    "nothing was changed. First restore the files that you need of the other history. Then keep this \
-                     device's with --allow-older-home, or the target's with --drop-own-backups",
-                )
+        ForceQuorumError::Removed => {
+            removed(t!("this node was removed: the zone's newest checkpoint no longer lists it"))
         }
+        ForceQuorumError::Forked(target) => Failure::new(
+            table::HISTORIES_DIFFER,
+            "the zone has two histories that have diverged: you must choose which one to use",
+        )
+        .why(t!("target {target} has checkpoints from the lost nodes, and this node has continued without \
+                     those checkpoints"))
+        .help(
+            "nothing was changed. First restore any files that you need from the history that you will \
+                     discard. Then keep this node's history with --allow-older-home, or the target's with \
+                     --drop-own-backups",
+        ),
         ForceQuorumError::Unreadable { .. } if lacks_words => needs_newest_words(),
         ForceQuorumError::Unreadable { target, why } => {
-            let text = t!("target {target} has a newer state than this device, and it cannot be read");
+            let text = t!("target {target} has newer zone metadata than this node, but it cannot be read");
             let failure = Failure::new(table::SYSTEM_DATA_UNREADABLE, text).help(
-                "nothing was changed. Make the other targets reachable. To give that state up: --allow-older-home",
+                "nothing was changed. Make the other targets reachable. To discard the newer metadata: \
+                 --allow-older-home",
             );
             why.into_iter().fold(failure, Failure::why)
         }
-        ForceQuorumError::OtherKeys => Failure::new(table::HISTORIES_DIFFER, "the zone has two histories: you must choose which one counts")
-            .why("the owner's keys were changed in the history that the targets do not show")
-            .help("nothing was changed. First restore the files that you need of the other history. Then: zoneward zone recover-quorum"),
-        ForceQuorumError::Unbacked(signer) => {
-            Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
-                .why(t!("{signer} sealed a newer state, and nothing shows that most of the zone's voters agreed"))
-                .help("nothing was changed. To take it: --drop-own-backups. To give it up: --allow-older-home")
-        }
+        ForceQuorumError::OtherKeys => Failure::new(
+            table::HISTORIES_DIFFER,
+            "the zone has two histories that have diverged: you must choose which one to use",
+        )
+        .why("the owner's keys were changed in the history that is not on the targets")
+        .help(
+            "nothing was changed. First restore any files that you need from the other history. Then: zoneward \
+                 zone recover-quorum",
+        ),
+        ForceQuorumError::Unbacked(signer) => Failure::new(
+            table::STATE_UNBACKED,
+            "the zone metadata that was found could have been forged on a stolen node",
+        )
+        .why(t!("{signer} signed newer zone metadata, but there is no evidence that a majority of the voting \
+                     nodes agreed"))
+        .help("nothing was changed. To accept it: --drop-own-backups. To discard it: --allow-older-home"),
     }
 }
 
@@ -173,15 +189,18 @@ fn tell(out: Out, zone: &Zone, went: &ForcedQuorum, unasked: &[Text]) {
     if went.took_over
         && let Some(newest) = zone.state().complete().last()
     {
-        out.say(t!("this device took over the newer state from the targets, up to backup {}", newest.seq));
+        out.say(t!("this node loaded the newer zone metadata from the targets, up to checkpoint {}", newest.seq));
     }
     if went.may_be_removed {
-        out.warn("the others chose voters without this device since their last backup: they may have removed it");
+        out.warn(
+            "since their last backup, the other nodes have chosen voting nodes that do not include this one: \
+             they may have removed it",
+        );
     }
     for note in unasked {
         out.warn(note);
     }
     if !unasked.is_empty() {
-        out.warn("run this command again when the target is back, if possible before the next backup");
+        out.warn("run this command again when the target is reachable, if possible before the next backup");
     }
 }

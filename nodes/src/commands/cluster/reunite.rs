@@ -24,7 +24,11 @@ use crate::output::Out;
 pub fn reunite(g: &GlobalArgs, out: Out, apply: bool) -> Result<i32, Failure> {
     zoneward_ops::zone::recover::refuse_while_pending(&crate::commands::home(g)?)?;
     if apply {
-        daemon::refuse(g, "a daemon serves this home", "stop it, run this command, then start it again: zoneward up")?;
+        daemon::refuse(
+            g,
+            "a daemon is using this state directory",
+            "stop it, run this command, then start it again: zoneward up",
+        )?;
     }
     let zone = open(g)?;
     let unlocked = unlock(g, &zone)?;
@@ -32,7 +36,7 @@ pub fn reunite(g: &GlobalArgs, out: Out, apply: bool) -> Result<i32, Failure> {
     let plan = ReunitedZone::plan(&zone, &unlocked.keys).map_err(|e| refused(e, lacks_words))?;
     tell(out, &plan, apply);
     if !apply {
-        out.say("nothing was changed. To do it, stop the daemon here, and add --apply");
+        out.say("nothing was changed. To merge the histories, stop the daemon on this node and add --apply");
         return Ok(0);
     }
     zoneward_actors::node::forks::reunite(&plan, zone, &unlocked.keys)?;
@@ -42,7 +46,7 @@ pub fn reunite(g: &GlobalArgs, out: Out, apply: bool) -> Result<i32, Failure> {
     }
     sealed_key::remember(&zone)?;
     crate::commands::cluster::node::confirm::publish(g, &mut zone);
-    out.say("the zone has one history again. Start the daemon: zoneward up. The other devices follow by themselves");
+    out.say("merged the two histories. Start the daemon: zoneward up. The other nodes catch up automatically");
     Ok(0)
 }
 
@@ -81,28 +85,29 @@ fn tell(out: Out, plan: &ReunitedZone, applied: bool) {
         "nodes": devices, "removed": removed, "differences": differences, "notes": notes, "covered": covered,
     }));
     match &plan.from {
-        Some(target) => out.say(t!("the settings on target {target} count")),
-        None => out.say("the settings of this device count"),
+        Some(target) => out.say(t!("the settings on target {target} take precedence")),
+        None => out.say("this node's settings take precedence"),
     }
     if plan.adopted > 0 {
-        out.say(t!("taken over from the other history: {}", plural(plan.adopted as u64, "backup", "backups")));
+        out.say(t!("imported from the other history: {}", plural(plan.adopted as u64, "checkpoint", "checkpoints")));
     }
     out.say(t!(
-        "these devices belong to the zone, and each brings the backups that only it knows: {}",
+        "these nodes belong to the zone, and each will add the checkpoints that only it knows about: {}",
         Text::join(devices.iter(), ", ")
     ));
     if !removed.is_empty() {
-        out.say(t!("these stay removed: {}", Text::join(removed.iter(), ", ")));
+        out.say(t!("these nodes remain removed: {}", Text::join(removed.iter(), ", ")));
     }
     for setting in &differences {
-        out.warn(t!("the other history has another setting, which is dropped: {setting}"));
+        out.warn(t!("this setting differs in the other history, and is discarded: {setting}"));
     }
     for note in &notes {
         out.warn(note);
     }
     for Covered { source, checkpoint } in &covered {
         out.warn(t!(
-            "{source} may lack the files of backup {checkpoint}, because the zone went on without them. That backup is pinned. To get its files: zoneward restore {} --to DIR",
+            "{source} may be missing the files of checkpoint {checkpoint}, because the zone continued without them. \
+             That checkpoint is pinned. To restore its files: zoneward restore {} --to DIR",
             typed(&format!("{checkpoint}:{source}"))
         ));
     }

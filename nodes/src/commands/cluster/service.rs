@@ -45,7 +45,7 @@ pub(crate) fn start(g: &GlobalArgs, out: Out, code: i32) -> Result<i32, Failure>
     let stop = if interrupt::is_set() { None } else { Some(interrupt::stop()) };
     let why = match child::output(&mut start, Stdio::null(), START_LIMIT, stop.as_deref()) {
         Ok(done) if done.status.success() => {
-            out.say(t!("{name} runs now, and after each boot: it makes the backups by the zone's schedules"));
+            out.say(t!("{name} is running and starts at each boot: it runs the zone's scheduled backups"));
             return Ok(code);
         }
         Ok(done) => Text::plain(String::from_utf8_lossy(&done.stderr).lines().next().unwrap_or_default()),
@@ -53,7 +53,7 @@ pub(crate) fn start(g: &GlobalArgs, out: Out, code: i32) -> Result<i32, Failure>
         Err(e) => t!("systemctl: {e}"),
     };
     let journal = if user { "journalctl --user" } else { "sudo journalctl" };
-    out.warn(t!("the zone is ready, but {name} did not start, so no backup starts by itself: {why}"));
-    out.warn(t!("this shows the cause: {journal} -e -u {}", typed(&name)));
+    out.warn(t!("the zone is ready, but {name} did not start, so backups will not run automatically: {why}"));
+    out.warn(t!("to see the cause: {journal} -e -u {}", typed(&name)));
     Ok(if code == exit::OK { exit::INCOMPLETE } else { code })
 }

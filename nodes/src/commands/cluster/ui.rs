@@ -19,14 +19,14 @@ pub(crate) fn invitation(g: &GlobalArgs) -> Result<Invitation, Failure> {
 
 pub(crate) fn not_served(phone: bool) -> Failure {
     if phone {
-        return Failure::new(table::NO_CONSOLE, "the console listens only on this device")
-            .why("it was started without --tls, or another program had its port")
+        return Failure::new(table::NO_CONSOLE, "the console accepts connections only from this node")
+            .why("the daemon was started without --tls, or another program was using its port")
             .help(
                 "restart the daemon as zoneward up --tls 0.0.0.0:7446, or set ZONEWARD_TLS in /etc/default/zoneward",
             );
     }
-    Failure::new(table::NO_CONSOLE, "the daemon serves no console")
-        .why("it was started with --api off, or another program had its port")
+    Failure::new(table::NO_CONSOLE, "the daemon is not serving the console")
+        .why("it was started with --api off, or another program was using its port")
         .help("restart it with a free address: zoneward up --api 127.0.0.1:7450")
 }
 
@@ -48,12 +48,15 @@ pub fn ui(g: &GlobalArgs, out: Out, phone: bool) -> Result<i32, Failure> {
     }
     out.say("Open this link in a browser. It works once, within 10 minutes:");
     out.answer(&link);
-    out.say(t!("If you reach the console at another address, type the code there: {code}"));
+    out.say(t!("If you open the console at a different address, enter this code there: {code}"));
     if !out.quiet
         && let Some(fingerprint) = fingerprint
     {
         out.say("");
-        out.say("The browser warns of the certificate. Go on only if it shows this SHA-256 fingerprint:");
+        out.say(
+            "The browser will show a certificate warning. Continue only if the certificate has this SHA-256 \
+             fingerprint:",
+        );
         out.answer(fingerprint.0.map(|byte| format!("{byte:02X}")).join(" "));
     }
     Ok(0)

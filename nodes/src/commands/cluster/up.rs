@@ -38,7 +38,8 @@ use crate::version::COMMIT;
 /// Time for a stop without commands of sources. Snapshots are removed in it.
 const STOP_TIME: Duration = Duration::from_secs(300);
 /// Help for an invalid invite.
-const NO_INVITE: &str = "copy the whole code that zoneward node invite shows on a member, or scan its QR code";
+const NO_INVITE: &str =
+    "copy the complete code that zoneward node invite shows on an existing node, or scan its QR code";
 /// Bytes in which a code is looked for. `node invite` prints less than a tenth of this.
 const CODE_TEXT_MAX: u64 = 1 << 20;
 /// How often a running daemon looks whether it should end, ms.
@@ -46,8 +47,8 @@ const LOOK_MS: u64 = 100;
 
 fn settings(a: &UpArgs) -> Result<DaemonSettings, Failure> {
     let listen: SocketAddr = a.listen.parse().map_err(|_| {
-        Failure::new(table::BAD_ADDRESS, t!("{:?} is not an address to listen on", a.listen))
-            .help("an IP address and a port, as in 0.0.0.0:7441 or [::]:7441")
+        Failure::new(table::BAD_ADDRESS, t!("{:?} is not a valid listen address", a.listen))
+            .help("use an IP address and a port, for example 0.0.0.0:7441 or [::]:7441")
     })?;
     Ok(DaemonSettings {
         listen,
@@ -68,12 +69,12 @@ fn announce(dir: &Path) -> Result<Option<Presence>, Failure> {
         // The start reports any other error.
         Err(_) => return Ok(None),
     };
-    let by = if pid.is_empty() { Text::default() } else { t!(", by process {pid}") };
-    let end = if pid.is_empty() { t!("Ctrl-C where it runs") } else { t!("kill {pid}") };
-    Err(Failure::new(table::HOME_BUSY, t!("the zone in {} is served already{by}", dir.display())).help(t!(
-        "you need not do anything: zoneward status --all shows its state. To restart it, stop it first: {end}, or systemctl \
-         stop zoneward"
-    )))
+    let by = if pid.is_empty() { Text::default() } else { t!(", as process {pid}") };
+    let end = if pid.is_empty() { t!("Ctrl-C in its terminal") } else { t!("kill {pid}") };
+    Err(Failure::new(table::HOME_BUSY, t!("a daemon is already running for the zone in {}{by}", dir.display())).help(
+        t!("no action is needed: zoneward status --all shows its state. To restart it, stop it first: {end}, or \
+         systemctl stop zoneward"),
+    ))
 }
 
 /// How a node ended.
@@ -104,7 +105,7 @@ pub fn up(g: &GlobalArgs, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     zoneward_ops::zone::recover::refuse_while_pending(&dir)?;
     resync::replace_missing(&dir)?;
     let stop = zoneward_ops::process::interrupt::stop_and_unpark()
-        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(Text::of(&e)))?;
+        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "cannot start the worker threads").why(Text::of(&e)))?;
     if let Some(file) = &a.config {
         crate::commands::config::start::follow(g, &dir, file)?;
     }
@@ -140,14 +141,14 @@ pub fn up(g: &GlobalArgs, out: Out, a: &UpArgs) -> Result<i32, Failure> {
             Ended::Wiped { told, left } => return wiped(out, told, &left),
             Ended::Full { api, why } => {
                 out.warn(t!(
-                    "the disk of {} is full, so this device does nothing ({why}); it goes on by itself when there is \
-                     room",
+                    "the disk that holds {} is full, so this node is paused ({why}); it resumes automatically when \
+                     space is available",
                     dir.display()
                 ));
                 if !disk_full::wait(&dir, api, &stop) {
                     return Ok(0);
                 }
-                out.warn("there is room again: the daemon starts again");
+                out.warn("disk space is available again: restarting the daemon");
                 api
             }
             Ended::Outdated { api } => api,
@@ -182,8 +183,8 @@ fn run(
     let daemon = match Daemon::start(dir, any_port.as_ref().unwrap_or(settings), stop) {
         Err(f) if f.is(table::NO_ZONE) && !zoneward_ops::process::state_dirs::may_mean_service(dir) => {
             return Err(f.help(
-                "make a zone: zoneward init --target URL; join one: zoneward join CODE (a member prints the code: zoneward \
-                 node invite); or bring a lost one back: zoneward recover --target URL",
+                "create a zone: zoneward init --target URL; join one: zoneward join CODE (get the code on an \
+                 existing node: zoneward node invite); or recover a lost one: zoneward recover --target URL",
             ));
         }
         started => started?,
@@ -225,11 +226,11 @@ fn run(
     }
     out.say(t!("node {name} of zone {zone} is up; other nodes reach it at {} (UDP)", node.cluster.address()));
     if node.cluster.addresses().is_empty() {
-        out.say("this device has no network yet; the daemon uses one as soon as it is there");
+        out.say("this node has no network connection yet; the daemon will connect as soon as one is available");
     }
     console::tell(&api, &daemon.console_auth, out);
     if view.nodes.len() == 1 {
-        out.say("it is the only device: zoneward node invite lets another one in");
+        out.say("this is the only node: zoneward node invite adds another");
     }
     drop(view);
     while !stop.load(Ordering::Relaxed) && !node.stopping() {
@@ -241,7 +242,9 @@ fn run(
             if disk_full::is_full(dir) {
                 return Ok(Ended::Full { api: api.places.local, why });
             }
-            return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this device can no longer take part").why(why));
+            return Err(
+                Failure::new(table::NODE_CANNOT_TAKE_PART, "this node can no longer take part in the zone").why(why)
+            );
         }
         if daemon.is_to_be_wiped() {
             drop((services, api));
@@ -258,7 +261,7 @@ fn run(
     }
     info!("stopping");
     notify::stopping(time_to_stop(&node.cluster.view()));
-    out.say("stopping; unfinished work goes on with the next start, or on another device");
+    out.say("stopping; unfinished work resumes at the next start, or on another node");
     drop((services, api));
     let is_alone = node.cluster.view().nodes.len() == 1;
     drop(daemon);
@@ -273,14 +276,13 @@ fn run(
 
 fn warning(MissedPort { option, address, why }: &MissedPort) -> Text {
     let (code, then) = match option.as_str() {
-        "listen" => (table::CLUSTER_NOT_STARTED, "this device takes any free port"),
-        "tls" => (table::API_CANNOT_LISTEN, "other devices get no console"),
-        _ => (table::API_CANNOT_LISTEN, "this device gets no console and no API"),
+        "listen" => (table::CLUSTER_NOT_STARTED, "this node uses another free port"),
+        "tls" => (table::API_CANNOT_LISTEN, "the console is not available to other devices"),
+        _ => (table::API_CANNOT_LISTEN, "the console and the API are not available on this node"),
     };
     let number = code.number;
-    t!(
-        "{address} cannot be used ({why}), so {then:t} (ZW-{number}). Backups go on. --{option} ADDR sets another address"
-    )
+    t!("{address} cannot be used ({why}), so {then:t} (ZW-{number}). Backups continue. Use --{option} ADDR to set \
+         another address")
 }
 
 /// The longest time that a stop may take: each command after a source runs to its end.
@@ -301,7 +303,7 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
         Some(answer) => answer.and_then(|state| state.ok_or(ClientError::Answer)).map_err(|e| {
             Failure::new(table::UPGRADE_CHECK_FAILED, t!("zoneward {version} cannot read the running daemon's state"))
                 .why(chain(&e))
-                .help("leave the daemon running, and install a release that is at least as new as it")
+                .help("leave the daemon running, and install the same release as the daemon's or a newer one")
         })?,
         None if matches!(file.try_exists(), Ok(false)) => return Err(HomeError::NoZone(dir).into()),
         None => Store::read_only(&file).map_err(|e| crate::daemon::resync::explain(&dir, e.into()))?,
@@ -311,7 +313,7 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     out.say(t!("zoneward {version} can read this zone (feature level {level})"));
     if state.awaits_upgrade() {
         out.warn(
-            "with this release, this device makes only offline backups until the zone is upgraded. Update all devices, \
+            "with this release, this node runs only offline backups until the zone is upgraded. Update all nodes, \
              then run on one of them: zoneward zone upgrade",
         );
     }
@@ -322,9 +324,9 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
 pub(crate) fn wiped(out: Out, told: bool, left: &[PathBuf]) -> Result<i32, Failure> {
     let names: Vec<_> = left.iter().map(|path| path.to_string_lossy()).collect();
     out.json(&serde_json::json!({"schema": "zoneward.wiped/1", "told": told, "left": names}));
-    out.say("this home was wiped: it belongs to no zone any more");
+    out.say("this state directory was wiped: it no longer belongs to a zone");
     for path in left {
-        out.say(t!("not made by zoneward, so not deleted: {}", path.display()));
+        out.say(t!("not deleted, because Zoneward did not create it: {}", path.display()));
     }
     Ok(0)
 }
@@ -334,23 +336,27 @@ fn join_failed(e: JoinFailed) -> Failure {
     match e {
         JoinFailed::Zone(e) => e.into(),
         JoinFailed::Join(JoinError::Refused { .. }) => {
-            Failure::new(table::JOIN_REFUSED, "the zone did not let this device in").why(why).help(
-                "get a new code: zoneward node invite on a member. Keep that command running until this device has \
-                 joined",
+            Failure::new(table::JOIN_REFUSED, "the zone did not allow this computer to join").why(why).help(
+                "get a new code: zoneward node invite on an existing node. Keep that command running until this \
+                 computer has joined",
             )
         }
         // The member answered, so the network is not to blame.
         JoinFailed::Join(JoinError::Broken { source: LinkFailure::NoJoins, .. }) => {
-            Failure::new(table::JOIN_REFUSED, "the zone did not let this device in").why(why).help(
-                "the code was used, has expired or was cancelled. Get a new one: zoneward node invite on a member",
+            Failure::new(table::JOIN_REFUSED, "the zone did not allow this computer to join").why(why).help(
+                "the code was already used, has expired or was cancelled. Get a new one: zoneward node invite on an \
+                 existing node",
             )
         }
-        JoinFailed::Join(_) => Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this device in")
+        JoinFailed::Join(_) => {
+            Failure::new(table::NO_MEMBER_REACHED, "no node of the zone accepted this computer").why(why).help(
+                "check that zoneward up is running on the inviting node, and that the firewall allows UDP port \
+                 7441. Then join again",
+            )
+        }
+        _ => Failure::new(table::JOIN_DATA_UNUSABLE, "this computer could not join the zone")
             .why(why)
-            .help("does zoneward up run on the member, and does a firewall let UDP port 7441 through? Then join again"),
-        _ => Failure::new(table::JOIN_DATA_UNUSABLE, "this device could not join")
-            .why(why)
-            .help("use the same release on both devices, then join with a new code: zoneward node invite"),
+            .help("use the same release on both computers, then join with a new code: zoneward node invite"),
     }
 }
 
@@ -383,9 +389,7 @@ pub fn join(g: &GlobalArgs, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Resu
         (Some(code), _) => code.clone(),
         (None, Some(path)) => {
             input_file::read(path, CODE_TEXT_MAX).and_then(|bytes| code_text(&bytes[..])).map_err(|e| {
-                Failure::new(table::BAD_INVITE, t!("{} cannot be read", path.display()))
-                    .why(Text::of(&e))
-                    .help(NO_INVITE)
+                Failure::new(table::BAD_INVITE, t!("cannot read {}", path.display())).why(Text::of(&e)).help(NO_INVITE)
             })?
         }
         (None, None) => typed_code().map_err(|e| {
@@ -393,17 +397,18 @@ pub fn join(g: &GlobalArgs, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Resu
         })?,
     };
     let invite = InviteCode::find(&code)
-        .map_err(|e| Failure::new(table::BAD_INVITE, "this is not an invite").why(Text::of(&e)).help(NO_INVITE))?;
+        .map_err(|e| Failure::new(table::BAD_INVITE, "invalid invite code").why(Text::of(&e)).help(NO_INVITE))?;
     let dir = home(g)?;
     let folder = |path: &PathBuf| {
-        path.canonicalize()
-            .map_err(|e| Failure::new(table::BAD_PATH, t!("{} cannot be allowed", path.display())).why(Text::of(&e)))
+        path.canonicalize().map_err(|e| {
+            Failure::new(table::BAD_PATH, t!("cannot allow backups of {}", path.display())).why(Text::of(&e))
+        })
     };
     let allowed = a.allow.iter().map(folder).collect::<Result<Vec<_>, _>>()?;
     let words = std::cell::Cell::new(String::new());
     let show = |shown: String| {
-        out.say(t!("this device shows: {shown}"));
-        out.say("if the inviting device asks, confirm there that it shows the same words");
+        out.say(t!("this computer shows: {shown}"));
+        out.say("if the inviting node asks, confirm there that it shows the same words");
         hear(&shown);
         words.set(shown);
     };
@@ -412,8 +417,8 @@ pub fn join(g: &GlobalArgs, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Resu
         "schema": "zoneward.join/1", "node": joined.node, "zone": joined.introduction.zone,
         "name": joined.introduction.name, "home": dir.to_string_lossy(), "words": words.take(),
     }));
-    out.say(t!("this device belongs to zone {} now", joined.introduction.name));
-    out.say("it needs no target of its own: it can use those of the other devices through them");
+    out.say(t!("this node has joined zone {}", joined.introduction.name));
+    out.say("it needs no target of its own: it can use the other nodes' targets through those nodes");
     if !a.restore {
         out.say(if crate::commands::cluster::service::is_set_up(&dir) {
             "next: zoneward backup PATH"

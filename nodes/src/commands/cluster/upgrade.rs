@@ -38,12 +38,12 @@ pub fn upgrade(g: &GlobalArgs, out: Out, without_absent: bool) -> Result<i32, Fa
 
 /// Has the daemons convert the zone's state. Returns the new feature level.
 fn convert(g: &GlobalArgs, out: Out, without_absent: bool) -> Result<u32, Failure> {
-    let daemon = daemon::required(g, "the daemons of all devices carry out the upgrade together")?;
+    let daemon = daemon::required(g, "the daemons of all nodes perform the upgrade together")?;
     daemon.upgrade(without_absent).map_err(client_failed)?.map_err(explain)?;
-    out.warn("save the rescue.py of this release: the script of a release before 0.5.0 cannot read new backups");
+    out.warn("save this release's rescue.py: the script from releases before 0.5.0 cannot read new checkpoints");
     let level = wait_for_nodes(&daemon, without_absent)?;
     if without_absent && level < LEVEL {
-        out.warn("devices that were left out make no backups until they run this release. zoneward status names them");
+        out.warn("nodes that were skipped cannot back up until they run this release. zoneward status lists them");
     }
     Ok(level)
 }
@@ -68,23 +68,23 @@ fn wait_for_nodes(daemon: &DaemonClient, without_absent: bool) -> Result<u32, Fa
     if let Some(level) = confirmed_level {
         return Ok(level);
     }
-    Err(Failure::new(table::NO_LEADER, "the upgrade has begun, but this device has not followed yet").help(
-        "keep the daemons of all devices running: they finish it by themselves. zoneward status shows the result",
+    Err(Failure::new(table::NO_LEADER, "the upgrade has started, but this node has not applied it yet").help(
+        "keep the daemons running on all nodes: they finish the upgrade automatically. zoneward status shows the \
+         result",
     ))
 }
 
 fn explain(obstacle: UpgradeObstacle) -> Failure {
     let failure = Failure::new(table::NO_LEADER, "the zone was not upgraded");
-    let absent = |nodes: &[String]| {
-        t!("these devices are offline or run an earlier release: {}", Text::join(nodes.iter(), ", "))
-    };
+    let absent =
+        |nodes: &[String]| t!("these nodes are offline or run an older release: {}", Text::join(nodes.iter(), ", "));
     match obstacle {
         UpgradeObstacle::Absent(nodes) => failure.why(absent(&nodes)).help(
-            "update and start them, then run this command again. To go on without them, which stops their backups until \
-             they are updated: zoneward zone upgrade --without-absent",
+            "update and start them, then run this command again. To continue without them, which stops their backups \
+             until they are updated: zoneward zone upgrade --without-absent",
         ),
         UpgradeObstacle::Needed(nodes) => failure.why(absent(&nodes)).help(
-            "update and start them, then run this command again. If they are lost for good: zoneward zone \
+            "update and start them, then run this command again. If they are permanently lost: zoneward zone \
              recover-quorum",
         ),
         UpgradeObstacle::Failed(why) => failure.why(why).help("run this command again"),

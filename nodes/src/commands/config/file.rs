@@ -182,7 +182,8 @@ impl SettingsFile {
         let folder = path.parent().unwrap_or(&path).to_owned();
         let file = Self::parse(name.clone(), folder, &text)?;
         if file.entries.iter().all(|entry| entry.own_line().is_none()) {
-            return Err(unusable(t!("it has no table")).help("zoneward config export prints a file to begin with"));
+            return Err(unusable(t!("it contains no tables"))
+                .help("zoneward config export prints a file that you can start from"));
         }
         Ok(file)
     }
@@ -193,14 +194,14 @@ impl SettingsFile {
         let root = DeTable::parse(text).map_err(|e| {
             // The parser's own picture of the line is left out: a person may have put a secret there.
             let line = lines.at(e.span().unwrap_or_default().start);
-            file.at_line(line, mistake("this is no TOML").why(Text::plain(e.message())))
+            file.at_line(line, mistake("this is not valid TOML").why(Text::plain(e.message())))
         })?;
         let root = root.get_ref();
         for name in root.keys() {
             if tables::ALL.iter().all(|table| *name.get_ref() != table.name) {
                 let known = tables::ALL.map(|table| table.name).join(", ");
-                let failure = mistake(t!("there is no table {:?}", name.get_ref()));
-                return Err(file.at_line(lines.of(name), failure.help(t!("the tables are {known}"))));
+                let failure = mistake(t!("unknown table {:?}", name.get_ref()));
+                return Err(file.at_line(lines.of(name), failure.help(t!("valid tables are {known}"))));
             }
         }
         for table in tables::ALL {
@@ -242,7 +243,7 @@ impl SettingsFile {
                     single => text_of(single).map(|text| vec![text]),
                 };
                 let Some(texts) = texts else {
-                    return Err(self.at_line(line, mistake(t!("{key} takes no table, and no list of lists"))));
+                    return Err(self.at_line(line, mistake(t!("{key} cannot be a table or a nested list"))));
                 };
                 values.insert(key, SettingValue { line, texts, is_list: value.get_ref().is_array() });
             }
@@ -297,12 +298,12 @@ impl SettingsFile {
         // The error of a missing file would repeat it.
         if text.contains("://") {
             let help = "write the URL into a file, or name a variable that holds it: env:NAME";
-            return Err(mistake("this key names a file, and takes no URL").help(help));
+            return Err(mistake("this key takes a file name, not a URL").help(help));
         }
         let Some(name) = after("credential:", text) else { return Ok(self.folder.join(text)) };
         match std::env::var_os("CREDENTIALS_DIRECTORY") {
             Some(folder) if !folder.is_empty() => Ok(Path::new(&folder).join(name)),
-            _ => Err(mistake("systemd has given this command no credentials")
+            _ => Err(mistake("systemd passed no credentials to this command")
                 .help(t!("add this to its unit: LoadCredential={name}:FILE"))),
         }
     }

@@ -67,7 +67,7 @@ fn words(command: &Command, entry: &ConfigEntry, file: Option<&SettingsFile>) ->
         let kind = entry.required(KIND)?.to_lowercase();
         chosen = command.find_subcommand(&kind).ok_or_else(|| {
             let known = Vec::from_iter(command.get_subcommands().map(Command::get_name)).join(", ");
-            at_key(KIND, mistake(t!("there is no kind {kind:?}")).help(t!("the kinds are {known}")))
+            at_key(KIND, mistake(t!("unknown kind {kind:?}")).help(t!("valid kinds are {known}")))
         })?;
         words.push(kind.into());
     }
@@ -77,11 +77,11 @@ fn words(command: &Command, entry: &ConfigEntry, file: Option<&SettingsFile>) ->
         }
         let Some(arg) = keys(chosen).find(|arg| key_of(arg) == key) else {
             let known = Vec::from_iter(keys(chosen).map(key_of)).join(", ");
-            let failure = mistake(t!("this table has no key {key:?}")).help(t!("its keys are {known}"));
+            let failure = mistake(t!("unknown key {key:?} in this table")).help(t!("valid keys are {known}"));
             return Err(at_key(key, failure));
         };
         if given.is_list && !is_list(arg) {
-            return Err(at_key(key, mistake(t!("{key} takes one value, and no list"))));
+            return Err(at_key(key, mistake(t!("{key} takes a single value, not a list"))));
         }
         for text in &given.texts {
             words.extend(word(arg, text, file).map_err(|failure| at_key(key, failure))?);

@@ -138,7 +138,7 @@ impl Applier<'_> {
         for (done, step) in plan.steps.iter().enumerate() {
             if let Err(failure) = session.take(step) {
                 let all = plan.steps.len();
-                self.g.out().warn(t!("only {done} of {all} changes were made. Applying again makes the rest"));
+                self.g.out().warn(t!("only {done} of {all} changes were made. Apply the file again to make the rest"));
                 return Err(failure);
             }
             show(step);

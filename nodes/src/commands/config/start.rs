@@ -36,7 +36,7 @@ use crate::cli::GlobalArgs;
 use crate::commands::access::keys::VARIABLE;
 use crate::commands::cluster::node::client_failed;
 use crate::commands::health::notify;
-use crate::commands::init::{new_zone, tell_of_kit};
+use crate::commands::init::{PRINT_KIT, new_zone};
 use crate::commands::{open, operate};
 use crate::daemon::client::DaemonClient;
 use crate::output::{Out, tell};
@@ -95,8 +95,9 @@ pub(super) fn make_zone(
         prepare: &prepare,
     };
     let mut made = init(home, &request, &out)?;
-    out.say(t!("zone {} made in {}", request.zone.name, home.display()));
-    tell_of_kit(out, &made.kit);
+    out.say(t!("created zone \"{}\". State directory: {}", request.zone.name, home.display()));
+    out.say(t!("The recovery kit is in {}", made.kit.display()));
+    out.say(PRINT_KIT);
     let zone = &mut made.zone;
     let plan = applier
         .plan(zone, PlanScope::Named)
@@ -114,24 +115,28 @@ fn unused_place(file: &SettingsFile, entry: &ConfigEntry) -> Result<TargetAccess
     }
     let url = place.url.to_string();
     let help = if never_used(&*target).map_err(ZoneError::from)? {
-        t!("that zone has made no backup, so nothing can be recovered. Empty the target, and destroy that zone's kit")
+        t!("that zone has no checkpoints, so nothing can be recovered. Empty the target, and destroy that zone's \
+             recovery kit")
     } else {
         t!(
-            "if no device of that zone is left: zoneward recover --target {}. Otherwise: zoneward join. For a container, docs/compose.md has the steps",
+            "if no node of that zone is left: zoneward recover --target {}. Otherwise: zoneward join. For a \
+             container, see docs/compose.md",
             typed(&url)
         )
     };
-    let failure = Failure::new(table::ZONE_ON_TARGET, t!("{url} holds a zone already, so no new one is made"));
-    Err(at_key("url", failure.why("this home is empty, so it may have been lost").help(help)))
+    let failure = Failure::new(table::ZONE_ON_TARGET, t!("{url} already contains a zone, so no new zone was created"));
+    Err(at_key("url", failure.why("this state directory is empty, so its contents may have been lost").help(help)))
 }
 
 /// A disk that is not mounted looks empty, so a kit may be the only sign of a zone.
 fn refuse_old_kit(kit: Option<&Path>) -> Result<(), Failure> {
     let Some(path) = kit.filter(|path| path.is_file()) else { return Ok(()) };
-    let what = t!("the recovery kit is not written over {}", path.display());
-    let failure =
-        Failure::new(table::KIT_WOULD_OVERWRITE, what).why("this home is empty, so it may have been lost").help(
-            "mount the disk of its target, and start again to see how to recover. For a new zone, move that file away",
+    let what = t!("refusing to overwrite {} with the recovery kit", path.display());
+    let failure = Failure::new(table::KIT_WOULD_OVERWRITE, what)
+        .why("this state directory is empty, so its contents may have been lost")
+        .help(
+            "mount the disk of its target, and start again to see how to recover. To create a new zone, move that \
+             file away",
         );
     Err(at_key("kit", failure))
 }
@@ -176,7 +181,7 @@ fn drop_initial_schedules(g: &GlobalArgs, zone: &mut Zone, file: &SettingsFile) 
 fn owner_keys(zone: &Zone, passphrase: &str) -> Result<OwnerKeys, Failure> {
     let unusable = |why: Text| {
         let path = zone.home.owner_key();
-        Failure::new(table::KEY_FILE_UNUSABLE, t!("{} cannot be read", path.display())).why(why)
+        Failure::new(table::KEY_FILE_UNUSABLE, t!("cannot read {}", path.display())).why(why)
     };
     let bytes = files::OWNER_KEY.read(zone.home.dir()).map_err(|e| unusable(Text::of(&e)))?;
     let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| unusable(Text::of(&e)))?;
@@ -208,7 +213,7 @@ pub(crate) fn follow(g: &GlobalArgs, home: &Path, place: &Path) -> Result<(), Fa
         .name("settings".into())
         .spawn(work)
         .map(drop)
-        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(Text::of(&e)))
+        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "cannot start the worker threads").why(Text::of(&e)))
 }
 
 /// The same file may be on all devices, and only one of them is to make the zone.
@@ -217,8 +222,10 @@ fn refuse_other_device(file: &SettingsFile) -> Result<(), Failure> {
     let here = host_name();
     match entry.text("node") {
         Some(first) if !first.eq_ignore_ascii_case(&here) => {
-            let failure = Failure::new(table::NO_ZONE, t!("only {first} makes the zone, and this is {here}"));
-            let help = "let this device in: zoneward join. To make the zone here, correct the key or the host name";
+            let failure =
+                Failure::new(table::NO_ZONE, t!("only {first} creates the zone, and this computer is {here}"));
+            let help = "add this computer to the zone: zoneward join. To create the zone here, correct the key or \
+                 the host name";
             Err(file.locate(entry, at_key("node", failure.help(help))))
         }
         _ => Ok(()),
@@ -231,7 +238,10 @@ fn first_passphrase(g: &GlobalArgs) -> Result<Zeroizing<String>, Failure> {
     if passphrase::is_given(file, VARIABLE) {
         return passphrase::get_new(file, VARIABLE, &t!("passphrase for the owner's keys"));
     }
-    g.out().warn("no passphrase is given, so only the 24 words of the kit will open this zone. To add one later: zoneward key passphrase");
+    g.out().warn(
+        "no passphrase was given, so only the 24 words of the recovery kit will unlock this zone. To add \
+         one later: zoneward key passphrase",
+    );
     Ok(Zeroizing::new(hex(&Secret32::random().0)))
 }
 
@@ -241,7 +251,7 @@ fn apply_edits(g: &GlobalArgs, out: Out, home: &Path, place: &Path) -> Result<()
     let applied: BTreeSet<Digest> = applied_tables(home)
         .load()
         .map_err(|e| {
-            mistake("the note of the tables that were applied cannot be read")
+            mistake("cannot read the record of applied tables")
                 .why(chain(&e))
                 .help("zoneward config apply writes it again")
         })?
@@ -263,7 +273,7 @@ fn apply_edits(g: &GlobalArgs, out: Out, home: &Path, place: &Path) -> Result<()
     }
     notify::after_change(g);
     forget_other_tables(home, &file)?;
-    out.say("the file is applied");
+    out.say("applied the file");
     Ok(())
 }
 
@@ -297,5 +307,5 @@ fn await_majority(home: &Path) -> Result<(), Failure> {
 
 fn tell_unapplied(out: Out, failure: &Failure) {
     tell(Text::of(failure));
-    out.warn("the settings file is not applied. The daemon goes on with the settings that the zone has");
+    out.warn("the settings file was not applied. The daemon continues with the zone's current settings");
 }

@@ -79,7 +79,7 @@ impl ConfigTable {
 
 /// Another device has removed a record between two steps.
 fn gone() -> Failure {
-    Failure::new(table::CONFLICT, "the zone was changed meanwhile")
+    Failure::new(table::CONFLICT, "the zone was changed in the meantime")
 }
 
 fn never_waits(_: &ConfigSession, _: &ConfigEntry) -> Result<Option<Text>, Failure> {
@@ -95,7 +95,7 @@ fn device(state: &State, name: &str) -> Option<NodeId> {
 /// Why an entry waits, if one of the devices in its key `node` has not joined.
 fn waits_for_join(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let absent = entry.texts("node").iter().find(|name| device(session.state(), name).is_none());
-    Ok(absent.map(|name| t!("no device is called {name:?} yet")))
+    Ok(absent.map(|name| t!("there is no node named {name:?} yet")))
 }
 
 /// Whether a table of this kind names a device that the zone lacks.
@@ -177,7 +177,7 @@ fn waits_for_sources(session: &ConfigSession, names: &[String]) -> Result<Option
     let mut why = None;
     for name in names {
         if source(session, name)?.is_none() {
-            why = Some(t!("{name} is no source yet"));
+            why = Some(t!("{name} is not a source yet"));
         }
     }
     Ok(why)
@@ -207,7 +207,8 @@ pub fn warn_of_export(session: &ConfigSession, out: Out) -> Result<(), Failure> 
         let has_own = has_mirror || settings.as_ref().is_some_and(|settings| settings.has_people);
         if has_own && (settings.is_none() || !session.zone.has_owner_keys()) {
             out.warn(t!(
-                "{} keeps its people and the settings of its mirrors to itself. To get them too, add --with-owner-key, or export there",
+                "the people and mirror settings of {} are stored only on that node. To include them, add \
+                 --with-owner-key, or export there",
                 state.label(id)
             ));
         }
@@ -215,9 +216,9 @@ pub fn warn_of_export(session: &ConfigSession, out: Out) -> Result<(), Failure> 
     for source in state.sources.values() {
         let path = show_path(&source.path);
         if str::from_utf8(&source.path).is_err() {
-            out.warn(t!("{path} is left out, because TOML takes only UTF-8"));
+            out.warn(t!("skipped {path}, because TOML supports only UTF-8"));
         } else if !sources::is_allowed(session, source)? {
-            out.warn(t!("{path} is not allowed on this device. Read its table before you apply the file here"));
+            out.warn(t!("{path} is not allowed on this node. Review its table before you apply the file here"));
         }
     }
     Ok(())

@@ -30,7 +30,7 @@ pub(super) fn prune(g: &GlobalArgs, zone: &mut Zone) -> Result<(), Failure> {
     let is_manual = cut.and_then(|c| c.rewrite.as_ref()).is_some_and(|r| r.max_waste != max_waste);
     let only_lacks_copies = cut.is_some_and(Checkpoint::has_finished_tasks);
     if is_manual && !only_lacks_copies && !zone.state().policy.auto_prune {
-        out.say("a prune was cut, and no room is freed until it ends: zoneward prune --apply");
+        out.say("a prune was interrupted, and no space is freed until it completes: zoneward prune --apply");
         return Ok(());
     }
     let cut = cut.map(|c| c.id);
@@ -60,12 +60,15 @@ pub(super) fn prune(g: &GlobalArgs, zone: &mut Zone) -> Result<(), Failure> {
             return Ok(());
         }
         if let Some(why) = &made.rewritten.unmoved_why {
-            out.warn(t!("{} could not be moved, so their sectors stay: {why}", bytes(made.rewritten.unmoved_bytes)));
+            out.warn(t!(
+                "{} could not be moved, so the sectors that hold this data are kept: {why}",
+                bytes(made.rewritten.unmoved_bytes)
+            ));
         }
         let freed = bytes(before.saturating_sub(stored(zone)));
         out.say(match frees {
-            true => t!("backup {} was made by a prune, which freed {freed}", made.seq),
-            false => t!("backup {} was made by a prune, which merged small sectors", made.seq),
+            true => t!("checkpoint {} was created by a prune, which freed {freed}", made.seq),
+            false => t!("checkpoint {} was created by a prune, which merged small sectors", made.seq),
         });
         dead = DeadData::of_home(zone, false)?.unwrap_or(dead);
     }

@@ -32,7 +32,7 @@ pub(super) fn due(zone: &Zone, asked: &[SourceId]) -> Vec<SourceId> {
 pub(super) fn make(g: &GlobalArgs, out: Out, due: &[SourceId]) {
     for id in due.iter().take_while(|_| !interrupt::is_set()) {
         if let Err(e) = make_one(g, out, *id) {
-            out.warn(t!("the drill is not recorded: {}", e.what));
+            out.warn(t!("the drill result was not recorded: {}", e.what));
         }
     }
 }
@@ -49,17 +49,17 @@ fn make_one(g: &GlobalArgs, out: Out, id: SourceId) -> Result<(), Failure> {
         }
     };
     let stop = interrupt::stop();
-    say(t!("the backup is done. Now {name} is drilled, for at most a minute. Ctrl-C skips that"));
+    say(t!("the backup is complete. Running a drill (test start) of {name}, for at most a minute. Ctrl-C skips it"));
     let since = Instant::now();
     let halt = || match stop.load(Ordering::Relaxed) {
         true => Some(WorkloadError::Stopped),
         false => (since.elapsed() > LIMIT)
-            .then(|| WorkloadError::Unfit(t!("it takes over a minute, and only a daemon waits longer"))),
+            .then(|| WorkloadError::Unfit(t!("it takes over a minute, and only the daemon runs longer drills"))),
     };
     let attempt = automatic_drill::attempt(&zone, checkpoint, source, halt);
     match &attempt {
-        DrillAttempt::Made(Ok(_)) => say(t!("{name} is proven by a drill")),
-        DrillAttempt::Made(Err(why)) => out.warn(t!("{name} is stored, but its drill failed: {why}")),
+        DrillAttempt::Made(Ok(_)) => say(t!("{name} was verified by a drill")),
+        DrillAttempt::Made(Err(why)) => out.warn(t!("{name} was backed up, but its drill failed: {why}")),
         DrillAttempt::PutOff(why) => out.warn(t!("the drill of {name} was not run: {why}")),
         DrillAttempt::Stopped => {}
     }

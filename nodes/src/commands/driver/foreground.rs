@@ -74,7 +74,7 @@ impl Driver for Foreground<'_> {
 
     fn resume_prune(&self, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Option<BackupSummary>, Failure> {
         if is_given_up(zone.state(), checkpoint) {
-            return Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup was given up meanwhile"));
+            return Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup was cancelled in the meantime"));
         }
         let made = with_progress(self.0, |p| resume_prune(zone, checkpoint, threads(), p))?;
         Ok(made.map(BackupSummary::of_synthetic))
@@ -142,5 +142,5 @@ fn index(g: &GlobalArgs, zone: Zone) {
     // In JSON, the result stays the last line.
     let _shown = (!g.json).then(|| ProgressDisplay::start(g, meter, refresh));
     let done = Zone::read_only_without_targets(&home).map(|zone| History::watched(&zone, watch).index_ahead(threads()));
-    dropped("index the catalogs of a backup", done);
+    dropped("index the catalogs of a checkpoint", done);
 }

@@ -44,7 +44,7 @@ impl Driver for ViaDaemon<'_> {
         request: &BackupRequest,
     ) -> Result<(BackupSummary, Vec<CheckpointId>), Failure> {
         if request.allow_older_home {
-            return Err(Failure::new(table::OLDER_HOME, "a daemon serves this home")
+            return Err(Failure::new(table::OLDER_HOME, "a daemon is using this state directory")
                 .help("stop it, run this command, then start it again: zoneward up"));
         }
         let are_named = !a.paths.is_empty();

@@ -26,7 +26,7 @@ pub fn check(g: &GlobalArgs, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
     let no_majority = majority::need(g).err();
     if let Some(e) = &no_majority {
         let help = e.help.clone().unwrap_or_else(|| t!("see zoneward status"));
-        out.warn(t!("{}. The check goes on, but its findings cannot be recorded: {help}", e.what));
+        out.warn(t!("{}. The check continues, but its findings cannot be recorded: {help}", e.what));
     }
     let mut zone = open(g)?;
     if let Some(owner) = zone.owner_keys()
@@ -125,8 +125,8 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
         let path = show_path(&f.path);
         let seqs = seq(&f.checkpoints);
         finding(match f.other_copy {
-            true => t!("  holds {path} (backups {seqs}; another copy holds it whole)"),
-            false => t!("  holds {path} (backups {seqs}; NO other copy)"),
+            true => t!("  contains {path} (checkpoints {seqs}; another copy is intact)"),
+            false => t!("  contains {path} (checkpoints {seqs}; NO other copy)"),
         });
     }
     if r.files_count > r.files.len() as u64 {
@@ -134,17 +134,18 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     }
     for (path, seqs) in &r.secrets {
         let seqs = seqs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-        finding(t!("KEYS  {} lies in backups {seqs}: it holds the keys of a zone", show_path(path)));
+        finding(t!("KEYS  {} is in checkpoints {seqs}: it contains the keys of a zone", show_path(path)));
     }
     if !r.secrets.is_empty() {
         out.say(
-            "      newer backups and exports leave such files out; to delete these older backups: zoneward forget CP",
+            "      newer checkpoints and exports exclude such files; to delete these older checkpoints: zoneward \
+             forget CP",
         );
     }
     if r.unknown > 0 {
         let on: Vec<String> = r.unknown_on.iter().map(name).collect();
         out.say(t!(
-            "{} that the zone does not know, on target {} (left alone)",
+            "{} unknown to the zone, on target {} (left unchanged)",
             plural(r.unknown, "sector", "sectors"),
             Text::join(on.iter(), ", ")
         ));
@@ -153,25 +154,29 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     let may_count_again = r.unknown > 0 && !zone.state().gone().is_empty() && !zone.has_owner_keys();
     if may_count_again {
         out.say(
-            "if that target was removed and added again, this has its copies count: zoneward check --with-owner-key",
+            "if that target was removed and added again, run this so that its copies are counted again: zoneward \
+             check --with-owner-key",
         );
     }
     // Only a journal's writer knows how long it has become since the zone's last record.
     for source in zone.state().sources.values().filter(|it| it.continuous && !it.is_on(zone.node())) {
         let name = show_path(&zone.state().name_on(zone.node(), source));
-        out.say(t!("left out: whether the targets have the newest moments of {name}. Run the check on its device too"));
+        out.say(t!(
+            "not checked: whether the targets have the newest recovery points of {name}. Run the check on its node too"
+        ));
     }
     if r.replaced > 0 {
-        let old = plural(r.replaced, "older system sector", "older system sectors");
-        out.say(t!("left out: {old}, replaced by newer ones and no longer needed"));
+        let old = plural(r.replaced, "older metadata sector", "older metadata sectors");
+        out.say(t!("skipped: {old}, replaced by newer ones and no longer needed"));
     }
     if r.keyless > 0 {
-        let by = "only the owner can read: checked by hashes of their stored bytes (--with-owner-key opens them)";
+        let by = "that only the owner can read: checked by the hashes of their stored bytes (--with-owner-key \
+             decrypts them)";
         out.say(t!("{} {by:t}", plural(r.keyless, "copy", "copies")));
     }
     if r.closed_catalogs > 0 {
         let n = plural(r.closed_catalogs, "catalog", "catalogs");
-        out.say(t!("left out: {n} that only the owner can read, and that this device does not keep"));
+        out.say(t!("skipped: {n} that only the owner can read, and that this node does not store"));
     }
     let read = if r.bytes_read > 0 { t!(", {} read", bytes(r.bytes_read)) } else { Text::default() };
     out.say(t!(
@@ -184,12 +189,13 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
         if r.is_clean() { "no damage" } else { "see above" }
     ));
     if r.mended > 0 {
-        out.say(
-            "next: a disk that changes its bytes may fail soon. Keep a copy on another one: zoneward target add URL",
-        );
+        out.say("next: a disk that corrupts data may fail soon. Keep a copy on another disk: zoneward target add URL");
     }
     if r.lacks_catalog {
-        out.say("a list of files is damaged, so its files are not named here. This gives back those that are whole: zoneward sector salvage --to DIR");
+        out.say(
+            "a file list is damaged, so its files cannot be named here. To restore those that are intact: \
+             zoneward sector salvage --to DIR",
+        );
     }
     let concerned: Vec<_> = r.findings.iter().filter(|f| f.damage).filter_map(|f| f.sector).collect();
     let state = zone.state();
@@ -198,14 +204,13 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     let data = |s: &SectorId| state.sectors.get(s).is_some_and(|s| !s.system);
     if !concerned.is_empty() && !may_count_again && known && concerned.iter().all(|s| data(s) && !needed.contains(s)) {
         out.say(
-            "next: the newest backup is not affected. zoneward backup rebuilds copies that are whole on another \
-             target.\n      \
-             Data that older backups lost stays lost; to delete them: zoneward forget CP",
+            "next: the newest checkpoint is not affected. zoneward backup rebuilds copies that are intact on another \
+             target.\n      Data lost from older checkpoints cannot be repaired; to delete them: zoneward forget CP",
         );
     } else if !concerned.is_empty() {
         out.say(
-            "next: zoneward backup rebuilds copies that are whole on another target.\n      \
-             If no target has a whole one, it stores the files again that their source still has",
+            "next: zoneward backup rebuilds copies that are intact on another target.\n      If no target has an \
+             intact copy, it backs up again the files that are still in their source",
         );
     }
     code

@@ -47,9 +47,9 @@ enum Verdict {
 impl Verdict {
     fn word(self) -> Text {
         match self {
-            Self::Well => t!("well"),
+            Self::Well => t!("ok"),
             Self::Note => t!("note"),
-            Self::Look => t!("look"),
+            Self::Look => t!("review"),
             Self::Broken => t!("broken"),
         }
     }
@@ -88,7 +88,7 @@ pub fn doctor(g: &GlobalArgs, out: Out, bundle: Option<&Path>) -> Result<i32, Fa
     let silent =
         DaemonClient::connect(&dir).ok().filter(DaemonClient::hangs).map(|daemon| service::silent(&dir, &daemon));
     let opened = if silent.is_some() {
-        out.warn("the daemon does not answer; checking what can be checked without it");
+        out.warn("the daemon does not respond; checking what can be checked without it");
         Zone::read_only(&dir).map(|zone| (zone, None)).map_err(Failure::from)
     } else {
         open(g).and_then(|zone| Ok((zone, daemon::status(g)?)))
@@ -129,7 +129,7 @@ pub fn doctor(g: &GlobalArgs, out: Out, bundle: Option<&Path>) -> Result<i32, Fa
             _ => None,
         };
         bundle::write(file, &dir, zone, served, daemon.as_ref(), &lines)?;
-        out.say(t!("the bundle is in {}. You can read it before you share it", file.display()));
+        out.say(t!("wrote the diagnostic bundle to {}. You can review it before you share it", file.display()));
     }
     out.json(&json!({
         "schema": "zoneward.doctor/1", "well": open == 0, "bundle": bundle.map(zoneward_ops::text::units::shown),

@@ -81,7 +81,7 @@ pub fn after_backup(g: &GlobalArgs, out: Out, a: &BackupArgs, failure: Option<&F
         troubles
             .extend(failure.map(|f| HealthIssue::new(HealthIssueKind::BackupFailed { code: f.code }, Subject::Zone)));
         for (name, why) in alerts::without_daemon(&zone, &troubles, &zoneward_ops::process::interrupt::stop())? {
-            out.warn(t!("a notice did not arrive through {name}: {why}"));
+            out.warn(t!("could not deliver a notification through {name}: {why}"));
         }
         Ok(())
     };
@@ -90,7 +90,7 @@ pub fn after_backup(g: &GlobalArgs, out: Out, a: &BackupArgs, failure: Option<&F
         && !zoneward_ops::process::interrupt::is_set()
         && let Err(f) = tell()
     {
-        out.warn(t!("no notice was sent: {}", f.why.unwrap_or(f.what)));
+        out.warn(t!("no notification was sent: {}", f.why.unwrap_or(f.what)));
     }
 }
 
@@ -107,12 +107,12 @@ pub fn after_change(g: &GlobalArgs) {
         }
         let zone = Zone::read_only_without_targets(&dir)?;
         for (name, why) in alerts::changes_without_daemon(&zone, &zoneward_ops::process::interrupt::stop())? {
-            g.out().warn(t!("a notice did not arrive through {name}: {why}"));
+            g.out().warn(t!("could not deliver a notification through {name}: {why}"));
         }
         Ok(())
     };
     if let Err(f) = tell() {
-        g.out().warn(t!("no notice was sent: {}", f.why.unwrap_or(f.what)));
+        g.out().warn(t!("no notification was sent: {}", f.why.unwrap_or(f.what)));
     }
 }
 
@@ -134,7 +134,7 @@ struct NotifyContext<'a> {
 }
 
 fn was_sent(answer: &str) -> Text {
-    if answer.is_empty() { t!("a test was sent") } else { t!("a test was sent, and the answer is: {answer}") }
+    if answer.is_empty() { t!("sent a test message") } else { t!("sent a test message; the response was: {answer}") }
 }
 
 impl NotifyContext<'_> {
@@ -156,21 +156,27 @@ impl NotifyContext<'_> {
     /// Hands a change to the other devices, and says who will not tell.
     fn spread(&self) -> Result<(), Failure> {
         let Some(zone) = self.zone else {
-            self.out.say("while the server runs, it tells of accounts that store nothing for 3 days (target serve --silent-days)");
+            self.out.say(
+                "while the server is running, it sends an alert when an account stores nothing for 3 days \
+                 (target serve --silent-days)",
+            );
             return Ok(());
         };
         let state = zone.state();
         let out = self.out;
         match self.exchange()? {
             Reach::NoDaemon if state.nodes.len() == 1 => out.say(
-                "no daemon runs, so notices go out only at the end of each backup. If backups stop, only a ping tells",
+                "no daemon is running, so notifications are sent only at the end of each backup. If backups stop, \
+                 only a ping monitor can alert you",
             ),
-            Reach::NoDaemon => out.warn("no daemon runs here, so no other device learns of this until: zoneward up"),
-            Reach::OlderDaemon => out.warn("the daemon here runs a release that sends no notices: restart it"),
+            Reach::NoDaemon => {
+                out.warn("no daemon is running here, so other nodes do not get this change until you run: zoneward up")
+            }
+            Reach::OlderDaemon => out.warn("the daemon here runs a release that cannot send notifications: restart it"),
             Reach::Also(others) => {
                 let behind = keepers(state).into_iter().filter(|id| *id != zone.node() && !others.contains(id));
                 for name in behind.map(|id| device_name(state, id)) {
-                    out.say(t!("{name} learns of this when it is heard and runs this release"));
+                    out.say(t!("{name} gets this change once it is reachable and runs this release"));
                 }
             }
         }
@@ -194,20 +200,20 @@ impl NotifyContext<'_> {
         let name = &channel.name;
         let to = one_line(&channel.way.destination());
         out.say(match replaces {
-            true => t!("channel {name} is replaced, and leads to {to}"),
-            false => t!("channel {name} is added, and leads to {to}"),
+            true => t!("replaced channel {name}, which now sends to {to}"),
+            false => t!("added channel {name}, which sends to {to}"),
         });
         if let Some(answer) = answer {
             out.say(was_sent(&answer));
         }
         if let Some(key) = new_key {
-            let line = t!("the key of its signatures, shown only once: {key}");
+            let line = t!("its signing key, shown only once: {key}");
             out.answer(local(&line));
         }
         self.spread()?;
         if self.zone.is_some() && !self.shelf.read()?.live().any(|(_, c)| matches!(c.way, ChannelKind::Ping(_))) {
             out.say(
-                "if all devices fail at once, none can tell you. A monitor elsewhere can: zoneward notify add ping URL",
+                "if all nodes fail at once, none can alert you. An external monitor can: zoneward notify add ping URL",
             );
         }
         Ok(exit::OK)
@@ -234,14 +240,14 @@ impl NotifyContext<'_> {
         let mut all: Vec<_> = book.live().collect();
         all.sort_by_key(|(_, channel)| &channel.name);
         if all.is_empty() {
-            self.out.say("nobody is told of troubles: zoneward notify add --help");
+            self.out.say("no notification channels are configured: zoneward notify add --help");
         }
         for (id, channel) in all {
             let post = book.post(id);
             let name = &channel.name;
             let kind = channel.way.kind();
             let how = match (post.failing_ms, post.arrived_ms) {
-                (Some(ms), _) => t!("FAILS since {}", local_time(ms)),
+                (Some(ms), _) => t!("FAILING since {}", local_time(ms)),
                 (None, Some(ms)) => t!("last message {}", local_time(ms)),
                 (None, None) => t!("no message yet"),
             };
@@ -259,7 +265,7 @@ impl NotifyContext<'_> {
     fn remove(&self, name: &str) -> Result<i32, Failure> {
         self.edit(|editor| editor.remove(name))?;
         self.list_json(&self.shelf.read()?);
-        self.out.say(t!("channel {name} is removed"));
+        self.out.say(t!("removed channel {name}"));
         if self.zone.is_some_and(|zone| zone.state().nodes.len() > 1) {
             self.spread()?;
         }
@@ -277,7 +283,8 @@ impl NotifyContext<'_> {
             let name = &channel.name;
             if !channel.can_be_used_by(self.sender.id()) {
                 let device = self.sender.name_of(channel.device);
-                self.out.warn(t!("only {device} runs that command. Type there: zoneward notify test {}", typed(name)));
+                self.out
+                    .warn(t!("only {device} runs that command. Run this there: zoneward notify test {}", typed(name)));
                 continue;
             }
             let sent = self.edit(|editor| editor.test(id, channel))?;
@@ -289,7 +296,7 @@ impl NotifyContext<'_> {
             );
         }
         if results.is_empty() {
-            return Err(Failure::new(table::NO_SUCH_CHANNEL, "this device has no channel to test")
+            return Err(Failure::new(table::NO_SUCH_CHANNEL, "this node has no notification channel to test")
                 .help("add one: zoneward notify add --help"));
         }
         self.exchange()?;

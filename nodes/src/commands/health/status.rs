@@ -52,6 +52,14 @@ pub(crate) struct StatusLook {
     pub troubles: Vec<HealthIssue>,
 }
 
+impl StatusLook {
+    /// The safety ratings would advise a removed node to go on without the others.
+    fn has_advice(&self, issue: &HealthIssue) -> bool {
+        !matches!(issue.kind, HealthIssueKind::Level(_))
+            || !self.troubles.iter().any(|t| matches!(t.kind, HealthIssueKind::DeviceRemoved { .. }))
+    }
+}
+
 pub(crate) fn look(zone: &Zone, served: Option<&NodeStatus>, places: &Locations) -> StatusLook {
     let state = zone.state();
     let now_ms = now_ms();
@@ -75,55 +83,59 @@ pub(crate) fn look(zone: &Zone, served: Option<&NodeStatus>, places: &Locations)
 }
 
 /// The sentences of `concerns` in JSON. Scripts take an empty list for good news, so newer kinds are not added to it.
-fn concerns(troubles: &[HealthIssue]) -> Vec<Text> {
-    use HealthIssueKind::{BackupLate, CommandFailed, KitOutdated, KitUnproved, Level, ReleaseOlder};
-    let is_left_out = |kind: &HealthIssueKind| {
+fn concerns(issues: &[HealthIssue]) -> Vec<Text> {
+    use HealthIssueKind as Kind;
+    let is_left_out = |kind: &Kind| {
         matches!(
             kind,
-            Level(_) | BackupLate { .. } | CommandFailed { .. } | ReleaseOlder { .. } | KitUnproved {} | KitOutdated {}
-        ) || matches!(
-            kind,
-            HealthIssueKind::SourceLate { .. }
-                | HealthIssueKind::BacklogGrows { .. }
-                | HealthIssueKind::RecoveryUnfinished {}
-        ) || matches!(
-            kind,
-            HealthIssueKind::RulesWait { .. }
-                | HealthIssueKind::PruneDue { .. }
-                | HealthIssueKind::DatabaseInFolder { .. }
-        ) || matches!(
-            kind,
-            HealthIssueKind::SourceUnfollowed { .. }
-                | HealthIssueKind::MomentsStopped { .. }
-                | HealthIssueKind::MomentsUnsent { .. }
-        ) || matches!(kind, HealthIssueKind::SourceUnfed { .. } | HealthIssueKind::BackupsPushedOut { .. })
-            || matches!(
-                kind,
-                HealthIssueKind::SourcePolled { .. }
-                    | HealthIssueKind::ChangesMissed { .. }
-                    | HealthIssueKind::FilesLate { .. }
-            )
-            || matches!(
-                kind,
-                HealthIssueKind::DrillNotRun { .. }
-                    | HealthIssueKind::NotBack { .. }
-                    | HealthIssueKind::TargetMended { .. }
-            )
-            || matches!(kind, HealthIssueKind::DeletingWaits { .. } | HealthIssueKind::StateLarge { .. })
-            || matches!(kind, HealthIssueKind::FileStuck { .. } | HealthIssueKind::PatternsWide { .. })
-            || matches!(kind, HealthIssueKind::SourceEmpty { .. } | HealthIssueKind::SourceUnscheduled { .. })
-            || matches!(kind, HealthIssueKind::MountUnsaved { .. } | HealthIssueKind::UnrestrictedCopies { .. })
-            || matches!(kind, HealthIssueKind::HandoversMany {} | HealthIssueKind::TokenExpires { .. })
-            || matches!(kind.area(), HealthIssueArea::Notices | HealthIssueArea::Store)
+            Kind::Level(_)
+                | Kind::BackupLate { .. }
+                | Kind::CommandFailed { .. }
+                | Kind::ReleaseOlder { .. }
+                | Kind::KitUnproved { .. }
+                | Kind::KitOutdated { .. }
+                | Kind::SourceLate { .. }
+                | Kind::BacklogGrows { .. }
+                | Kind::RecoveryUnfinished { .. }
+                | Kind::RulesWait { .. }
+                | Kind::PruneDue { .. }
+                | Kind::DatabaseInFolder { .. }
+                | Kind::SourceUnfollowed { .. }
+                | Kind::MomentsStopped { .. }
+                | Kind::MomentsUnsent { .. }
+                | Kind::SourceUnfed { .. }
+                | Kind::BackupsPushedOut { .. }
+                | Kind::SourcePolled { .. }
+                | Kind::ChangesMissed { .. }
+                | Kind::FilesLate { .. }
+                | Kind::DrillNotRun { .. }
+                | Kind::NotBack { .. }
+                | Kind::TargetMended { .. }
+                | Kind::DeletingWaits { .. }
+                | Kind::StateLarge { .. }
+                | Kind::FileStuck { .. }
+                | Kind::PatternsWide { .. }
+                | Kind::SourceEmpty { .. }
+                | Kind::SourceUnscheduled { .. }
+                | Kind::MountUnsaved { .. }
+                | Kind::UnrestrictedCopies { .. }
+                | Kind::HandoversMany { .. }
+                | Kind::TokenExpires { .. }
+        ) || matches!(kind.area(), HealthIssueArea::Notices | HealthIssueArea::Store)
     };
-    troubles.iter().filter(|t| !is_left_out(&t.kind) && !t.is_hold()).map(sentences::text).collect()
+    issues.iter().filter(|t| !is_left_out(&t.kind) && !t.is_hold()).map(sentences::text).collect()
 }
 
 /// The first lines, as on the console's Home: the worst fact, why, and at most three things to do.
 fn brief_lines(out: &mut Vec<Text>, look: &StatusLook, me: &str, all: bool) {
     let StatusLook { brief, troubles, .. } = look;
     out.push(sentences::headline(brief.headline));
-    out.extend(reason(look).map(|why| t!("  {}", on_one_line(&why))));
+    if let Some((why, issue)) = reason(look) {
+        out.push(t!("  {}", on_one_line(&why)));
+        if let Some(issue) = issue.filter(|issue| all && !brief.to_do.contains(issue) && look.has_advice(issue)) {
+            command_lines(out, sentences::commands(issue, me));
+        }
+    }
     for hold in troubles.iter().filter(|t| t.is_hold() && !brief.to_do.contains(t)) {
         issue_line(out, hold, me);
     }
@@ -144,28 +156,26 @@ fn brief_lines(out: &mut Vec<Text>, look: &StatusLook, me: &str, all: bool) {
     out.push(Text::default());
 }
 
-/// The reason of the headline, unless the things to do tell it.
-fn reason(StatusLook { levels, brief, .. }: &StatusLook) -> Option<Text> {
+/// The reason for the headline and its problem, unless the things to do name it.
+fn reason(StatusLook { levels, brief, troubles, .. }: &StatusLook) -> Option<(Text, Option<&HealthIssue>)> {
     if brief.begins_with_cause {
         return None;
     }
     match brief.headline.reason(&levels.reliability.reason, &levels.availability.reason) {
         Some(cause) if brief.to_do.iter().any(|t| t.is_finding(cause)) => None,
-        Some(cause) => Some(level_text::cause(cause)),
-        None => brief.alarm.as_ref().filter(|t| !t.is_pending_item()).map(sentences::without_commands),
+        Some(cause) => Some((level_text::cause(cause), troubles.iter().find(|t| t.is_finding(cause)))),
+        None => {
+            brief.alarm.as_ref().filter(|t| !t.is_pending_item()).map(|t| (sentences::without_commands(t), Some(t)))
+        }
     }
 }
 
-/// The problems that neither the first lines nor those of the levels have shown.
-fn issue_lines(out: &mut Vec<Text>, StatusLook { troubles, brief, .. }: &StatusLook, me: &str) {
-    let rest: Vec<_> = troubles
-        .iter()
-        .filter(|t| {
-            !matches!(t.kind, HealthIssueKind::Level(_) | HealthIssueKind::NotBack { .. })
-                && !t.is_hold()
-                && !brief.to_do.contains(t)
-        })
-        .collect();
+/// The problems that the first lines have not shown.
+fn issue_lines(out: &mut Vec<Text>, look: &StatusLook, me: &str) {
+    let StatusLook { troubles, brief, .. } = look;
+    let headline = reason(look).and_then(|(_, issue)| issue);
+    let shown = Vec::from_iter(brief.to_do.iter().chain(&brief.effect).chain(&brief.not_back).chain(headline));
+    let rest = Vec::from_iter(troubles.iter().filter(|t| !shown.contains(t) && !t.is_hold() && look.has_advice(t)));
     if troubles.is_empty() {
         out.push(sentences::summary(0));
     } else if !rest.is_empty() {
@@ -185,9 +195,16 @@ fn issue_line(out: &mut Vec<Text>, issue: &HealthIssue, me: &str) {
     let text = sentences::text(issue);
     out.push(t!("  - {}", on_one_line(&text)));
     let commands = sentences::commands(issue, me);
-    out.extend(
-        commands.iter().filter(|c| !text.english().contains(c.english())).map(|c| t!("      {}", on_one_line(c))),
-    );
+    command_lines(out, commands.into_iter().filter(|command| !text.english().contains(command.english())));
+}
+
+/// A command that fixes several problems is shown once.
+fn command_lines(out: &mut Vec<Text>, commands: impl IntoIterator<Item = Text>) {
+    for line in commands.into_iter().map(|command| t!("      {}", on_one_line(&command))) {
+        if !out.contains(&line) {
+            out.push(line);
+        }
+    }
 }
 
 /// One running step as a line.
@@ -201,7 +218,7 @@ pub(crate) fn step_line(s: &StepReport, node: &str) -> Text {
         part = format!("{part}  {}", local(t!("then {} more", bytes(s.waiting_bytes))));
     }
     let pace = match s.seconds_left {
-        _ if s.still_seconds > STALLED_S => t!("no byte moved for {}", duration(s.still_seconds as f64)),
+        _ if s.still_seconds > STALLED_S => t!("no progress for {}", duration(s.still_seconds as f64)),
         Some(left) => t!("{}/s  {} left", bytes(s.bytes_per_second), duration(left as f64)),
         None => t!("{}/s", bytes(s.bytes_per_second)),
     };
@@ -212,7 +229,7 @@ fn cluster_lines(out: &mut Vec<Text>, zone: &Zone, status: &NodeStatus) {
     let name = |id: &zoneward_sectors::ids::NodeId| zone.state().label(*id);
     out.push(match &status.leader {
         Some(l) => t!("leader {}", name(l)),
-        None => t!("leader: none is heard"),
+        None => t!("leader: none is reachable"),
     });
     for (id, n) in node::known(zone, Some(status)) {
         out.push(t!("  {}", node::line(id, &n, zone.node(), local)));
@@ -249,14 +266,9 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, all: bool)
     out.push(sentences::details());
     let name = state.zone.as_ref().map_or_else(Text::default, |z| t!("zone {}  {}", z.name, z.id));
     out.push(name);
-    out.push(t!("home {}", zone.home.dir().display()));
-    // The levels would advise a removed device to go on without the others.
-    let explains = all && !look.troubles.iter().any(|t| matches!(t.kind, HealthIssueKind::DeviceRemoved { .. }));
-    for (ladder, level) in
-        [(RatingKind::Reliability, &levels.reliability), (RatingKind::Availability, &levels.availability)]
-    {
-        out.extend(level_text::lines(ladder, level).into_iter().take(if explains { usize::MAX } else { 1 }));
-    }
+    out.push(t!("state directory {}", zone.home.dir().display()));
+    out.push(level_text::title(RatingKind::Reliability, &levels.reliability));
+    out.push(level_text::title(RatingKind::Availability, &levels.availability));
     out.extend(look.store.iter().flat_map(|store| store.lines(&me)));
     if let Some(s) = served {
         cluster_lines(&mut out, zone, s);
@@ -272,10 +284,12 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, all: bool)
         None => out.push(t!("last checkpoint: none")),
     }
     if let Some(code) = head_code(state) {
-        out.push(t!("head {code}  (write it down: with it, recover --head refuses an older state)"));
+        out.push(t!("head record {code}  (write it down: with it, recover --head refuses an older state)"));
     }
     if zoneward_backup::heads::settings::are_on_no_target(zone) {
-        out.push(t!("the newest settings are on no target yet: a daemon or the next backup brings them there"));
+        out.push(t!(
+            "the newest settings are not stored on any target yet: the daemon or the next backup uploads them"
+        ));
     }
     if let Some(status) = served {
         for (name, stands) in zoneward_ops::schedules::stands(state, Some(&status.reports)) {
@@ -286,7 +300,7 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, all: bool)
     out.push(t!(
         "{}, {}; {} in {} on {}",
         plural(state.sources.len() as u64, "source", "sources"),
-        plural(state.history().len() as u64, "backup", "backups"),
+        plural(state.history().len() as u64, "checkpoint", "checkpoints"),
         bytes(stored),
         plural(copies, "backup sector", "backup sectors"),
         plural(state.targets.len() as u64, "target", "targets")
@@ -304,21 +318,21 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, all: bool)
     if write_only + keyless > 0 {
         let waiting = with_keys(state).collect::<BTreeSet<_>>().len() as u64;
         out.push(t!(
-            "{}; only the owner's key opens {}{}",
+            "{}; only the owner's key can decrypt {}{}",
             plural(write_only, "write-only source", "write-only sources"),
             plural(keyless, "sector", "sectors"),
             if state.copies.values().any(|c| state.awaits_id(c)) {
                 t!(", and {} more when a daemon or zoneward source forget-keys has read their copies", count(waiting))
             } else if waiting > 0 {
-                t!(", and {} more when their copies are made", count(waiting))
+                t!(", and {} more once their copies are created", count(waiting))
             } else {
                 Text::default()
             }
         ));
     }
     match all_read(state) {
-        Some(t) => out.push(t!("every stored byte was last read and found whole on {}", local_time(t))),
-        None => out.push(t!("not every stored byte has been read back yet: zoneward check --read-data")),
+        Some(t) => out.push(t!("all stored data was last read and verified as intact on {}", local_time(t))),
+        None => out.push(t!("not all stored data has been verified yet: zoneward check --read-data")),
     }
     out.extend(look.continuous.iter().flat_map(CoverageView::lines));
     out.extend(zoneward_ops::workloads::proof_lines(state));
@@ -333,13 +347,14 @@ fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, all: bool)
 
 fn cache_lines(usage: CacheUsage) -> Vec<Text> {
     let mut lines = vec![t!(
-        "the home's caches take {} of a budget of {}, which leaves {} of the disk to other programs",
+        "the caches in the state directory use {} of a budget of {}, which leaves {} of the disk for other programs",
         bytes(usage.used_bytes),
         bytes(usage.budget_bytes),
         bytes(usage.reserve_bytes)
     )];
     if usage.used_bytes > usage.budget_bytes {
-        lines.push(t!("beyond the budget, the home keeps only what backups need and what no target can give back now"));
+        lines.push(t!("beyond the budget, the state directory keeps only data that backups need or that cannot be \
+             fetched from a target now"));
     }
     lines
 }
@@ -348,12 +363,27 @@ fn cache_lines(usage: CacheUsage) -> Vec<Text> {
 fn theft_line(is_encrypted: Option<bool>, home: &Home) -> Text {
     let is_sealed = at_rest::is_sealed(home);
     match is_encrypted {
-        _ if is_sealed && home.recovery_kit().exists() => "the zone's keys are sealed to this machine, but the recovery kit in the home opens all backups",
-        _ if is_sealed && zoneward_zone::home::files::STORE.path(home.dir()).exists() => "the zone's keys are sealed to this machine, but its disk alone gives away names of files and the keys of the store",
-        _ if is_sealed => "the zone's keys are sealed to this machine: its disk alone shows names of files, and opens no backup without the passphrase. The whole machine opens all",
-        Some(true) => "the zone's keys lie on an encrypted disk: a thief needs its key too",
-        Some(false) => "the zone's keys lie on a disk without encryption: whoever takes it can read all backups that are not write-only",
-        None => "the zone's keys lie on a disk whose encryption is unknown: without any, whoever takes it can read the backups",
+        _ if is_sealed && home.recovery_kit().exists() => {
+            "the zone's keys are sealed to this machine, but the recovery kit in the state directory unlocks all \
+             backups"
+        }
+        _ if is_sealed && zoneward_zone::home::files::STORE.path(home.dir()).exists() => {
+            "the zone's keys are sealed to this machine, but its disk alone reveals file names and the keys of the \
+             store"
+        }
+        _ if is_sealed => {
+            "the zone's keys are sealed to this machine: its disk alone reveals file names, but \
+             unlocks no backup without the passphrase. Anyone with the whole machine can read all backups"
+        }
+        Some(true) => "the zone's keys are stored on an encrypted disk: a thief would also need the disk's key",
+        Some(false) => {
+            "the zone's keys are stored on an unencrypted disk: anyone who takes it can read all backups \
+             that are not write-only"
+        }
+        None => {
+            "the zone's keys are stored on a disk that may not be encrypted: if it is not, anyone who takes it \
+             can read the backups"
+        }
     }
     .into()
 }
@@ -440,7 +470,7 @@ pub fn top(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
             text.push_str(&local(line));
             text.push_str("\x1b[K\r\n");
         }
-        text.push_str(&format!("\x1b[K\r\n{}   {}\x1b[K\x1b[J", local_time(now_ms()), local("Ctrl-C ends this")));
+        text.push_str(&format!("\x1b[K\r\n{}   {}\x1b[K\x1b[J", local_time(now_ms()), local("Ctrl-C to quit")));
         if screen.write_all(text.as_bytes()).and_then(|()| screen.flush()).is_err() {
             break;
         }

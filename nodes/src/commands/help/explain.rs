@@ -26,7 +26,7 @@ pub fn explain(out: Out, lang: Lang, typed: Option<&str>) -> Result<i32, Failure
     let mut shown = table::ALL;
     if let Some(typed) = typed {
         let Some(row) = number(typed).and_then(table::row) else {
-            return Err(Failure::new(table::NO_SUCH_ERROR, t!("{typed:?} is no error number of this release"))
+            return Err(Failure::new(table::NO_SUCH_ERROR, t!("{typed:?} is not an error number in this release"))
                 .help("write it as ZW-1403 or 1403; zoneward explain lists all numbers"));
         };
         show(out, row, lang);
@@ -41,7 +41,7 @@ pub fn explain(out: Out, lang: Lang, typed: Option<&str>) -> Result<i32, Failure
 /// Tells a person at a terminal where to find advice, if a failure brings none.
 pub fn point_to(failure: &Failure) {
     if failure.help.is_none() && failure.exit != exit::INTERRUPTED && stderr().is_terminal() {
-        let help = t!("zoneward explain ZW-{} says what to do", failure.code);
+        let help = t!("zoneward explain ZW-{} shows what to do", failure.code);
         tell(t!("  help: {help}"));
     }
 }

@@ -19,32 +19,24 @@ const HINTS: [(&str, &str); 6] = [
     ("create", "zoneward backup"),
     ("extract", "zoneward restore"),
     ("verify", "zoneward check"),
-    ("unlock", "there are no locks to remove: if another command is in the way, the error names it"),
+    ("unlock", "there are no locks to remove: if another command blocks yours, the error message names it"),
 ];
 
 /// Prints the commands that a household needs, for `zoneward` without arguments.
 pub fn first_steps() -> i32 {
     tell(
-        "Zoneward: encrypted backups of your own devices, on storage you need not trust
-
-First steps
-  zoneward try --zone                        try it out, in a folder of its own
-  zoneward init --target /mnt/backup         create a zone and its first target
-  zoneward backup ~/Documents                back up this folder; the zone remembers it
-  zoneward status                            see how safe your files are
-  zoneward ui                                open the console in a browser
-Protect more
-  zoneward target add URL                    keep a copy on another disk or in a cloud
-  zoneward node invite                       let another device in
-  zoneward join                              on that device: join the zone
-  zoneward notify add mail --help            hear of troubles by mail
-Get files back
-  zoneward find '*thesis*'                   find a file in the backups
-  zoneward restore latest --to ~/restored    get the files back
-  zoneward recover --target URL              begin again after all devices are lost
-
-zoneward help lists all commands, and zoneward help COMMAND describes one.
-zoneward explain ZW-1403 explains an error.",
+        "Zoneward: encrypted backups of your own computers, on storage you need not trust\n\nFirst steps\n  zoneward \
+         try --zone                        try it out in a separate folder\n  zoneward init --target \
+         /mnt/backup         create a zone and its first target\n  zoneward backup ~/Documents                add \
+         this folder as a source and back it up\n  zoneward status                            see how safe your \
+         files are\n  zoneward ui                                open the console in a browser\nProtect more\n  \
+         zoneward target add URL                    keep a copy on another disk or in a cloud\n  zoneward node \
+         invite                       add another computer to the zone\n  zoneward join                              \
+         on that computer: join the zone\n  zoneward notify add mail --help            set up alerts by \
+         email\nRestore files\n  zoneward find '*thesis*'                   find a file in the backups\n  zoneward \
+         restore latest --to ~/restored    restore the files\n  zoneward recover --target URL              recover \
+         the zone after losing all nodes\n\nzoneward help lists all commands, and zoneward help COMMAND describes \
+         one.\nzoneward explain ZW-1403 explains an error.",
     );
     exit::USAGE
 }

@@ -106,7 +106,7 @@ fn task_line(zone: &Zone, c: &Checkpoint, t: &Task) -> String {
     };
     let name = show_path(&zone.state().name_on(zone.node(), s));
     let part = match &t.stats.rest {
-        Some(rest) => format!("  {}", listed(t!("part {}, without {}", rest.number, bytes(rest.bytes)))),
+        Some(rest) => format!("  {}", listed(t!("part {}, {} remaining", rest.number, bytes(rest.bytes)))),
         None => String::new(),
     };
     format!("         {:>10}  {name}{as_of}{part}\n", bytes(t.stats.bytes))
@@ -144,7 +144,7 @@ pub fn checkpoints(g: &GlobalArgs, out: Out, a: &CheckpointsArgs) -> Result<i32,
         let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
         let tags = if tags.is_empty() { String::new() } else { format!("  [{}]", tags.join(", ")) };
         let gone = c.forgotten.map(|f| match grace_is_over(zone.state(), c) {
-            true => format!("  {}", listed("leaves with the next backup")),
+            true => format!("  {}", listed("will be deleted by the next backup")),
             false => listed(t!("  forgotten {}", local_time(f.at_ms))),
         });
         let gone = gone.unwrap_or_default();
@@ -158,9 +158,9 @@ pub fn checkpoints(g: &GlobalArgs, out: Out, a: &CheckpointsArgs) -> Result<i32,
         }
     }
     if shown.is_empty() && a.forgotten {
-        out.say("no backup is forgotten");
+        out.say("there are no forgotten checkpoints");
     } else if shown.is_empty() {
-        out.say("no backup yet: zoneward backup PATH makes one");
+        out.say("no checkpoints yet: zoneward backup PATH creates one");
     }
     Ok(0)
 }
@@ -300,8 +300,9 @@ pub fn find(g: &GlobalArgs, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     if !wanted.is_empty() {
         zone = with_journals(g, zone)?;
     }
-    let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false)
-        .map_err(|e| Failure::new(table::BAD_PATTERN, "the pattern is wrong").why(Text::of(&e)).help(patterns::HELP))?;
+    let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false).map_err(|e| {
+        Failure::new(table::BAD_PATTERN, "the pattern is invalid").why(Text::of(&e)).help(patterns::HELP)
+    })?;
     let chosen: Vec<(CheckpointId, u64)> = match &a.checkpoint {
         Some(text) => zone.state().find_checkpoint(text).map(|c| vec![(c.id, c.seq)])?,
         None => zone.state().complete().iter().map(|c| (c.id, c.seq)).collect(),
@@ -419,7 +420,8 @@ fn print_file(
     if e.unsteady {
         let path = zoneward_ops::i18n::next_commands::path(&wanted);
         g.out().warn(t!(
-            "{shown} changed during its backup, and may be corrupt. To list its versions: zoneward versions {path}"
+            "{shown} changed while it was being backed up, and may be corrupt. To list its versions: zoneward \
+             versions {path}"
         ));
         code = zoneward_ops::errors::exit::INCOMPLETE;
     }

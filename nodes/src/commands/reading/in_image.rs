@@ -41,11 +41,8 @@ pub(crate) fn is_below(path: &std::path::Path) -> bool {
 fn find(zone: &Zone, spot: &CheckpointPath) -> Result<(ImageBrowser, ImageEntry), Failure> {
     let name = name_of(spot);
     let lacks = |around: &[u8]| {
-        Failure::new(table::NO_SUCH_PATH, t!("backup {} holds no {}", spot.text, show_path(&name))).help(t!(
-            "to see what is there: zoneward ls -l {}:{}",
-            spot.text,
-            next_commands::path(around)
-        ))
+        Failure::new(table::NO_SUCH_PATH, t!("checkpoint {} does not contain {}", spot.text, show_path(&name)))
+            .help(t!("to see what is there: zoneward ls -l {}:{}", spot.text, next_commands::path(around)))
     };
     let path = InnerPath::parse(&name).ok_or_else(|| lacks(b"/"))?;
     let mut inside = ImageBrowser::open(zone, spot.checkpoint, path, &zoneward_ops::process::interrupt::stop())?
@@ -133,7 +130,7 @@ pub(crate) fn restore(
     let to = to.ok_or_else(|| {
         Failure::new(
             table::WORKLOAD_UNFIT,
-            "a restore out of an image takes one CP:PATH, --to and --overwrite, and nothing else",
+            "restoring from a disk image accepts only one CP:PATH, --to and --overwrite",
         )
         .help("for example: zoneward restore latest:vm://web/vda.raw/2/etc/hosts --to DIR")
     })?;

@@ -50,22 +50,22 @@ fn check_place(zone: &Zone, dir: &Path) -> Result<(), Failure> {
     let wrong = |what: Text| Failure::new(table::NO_MOUNT_POINT, what);
     match std::fs::metadata(dir) {
         Ok(m) if m.is_dir() => {}
-        Ok(_) => return Err(wrong(t!("{shown} is not a directory")).help("name an empty directory")),
+        Ok(_) => return Err(wrong(t!("{shown} is not a directory")).help("specify an empty directory")),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return Err(wrong(t!("{shown} is not there")).help(t!("make it: mkdir {word}")));
+            return Err(wrong(t!("{shown} does not exist")).help(t!("create it: mkdir {word}")));
         }
         // The kernel returns this for a mount whose program was killed.
         Err(e) if e.kind() == io::ErrorKind::NotConnected => {
-            return Err(wrong(t!("the mount at {shown} is dead"))
+            return Err(wrong(t!("the mount at {shown} is stale"))
                 .why("the program that served it was killed")
                 .help(t!("unmount it: fusermount3 -u {word}, or as root umount {word}")));
         }
         Err(e) => return Err(wrong(t!("{shown} cannot be used")).why(Text::of(&e))),
     }
     let refused = |why: Text| {
-        Failure::new(table::MOUNT_POINT_REFUSED, t!("nothing is mounted on {shown}"))
+        Failure::new(table::MOUNT_POINT_REFUSED, t!("cannot mount on {shown}"))
             .why(why)
-            .help("name an empty directory elsewhere")
+            .help("specify a different, empty directory")
     };
     let mut inside = std::fs::read_dir(dir)
         .map_err(|e| Failure::new(table::NO_MOUNT_POINT, t!("{shown} cannot be read")).why(Text::of(&e)))?;
@@ -74,10 +74,10 @@ fn check_place(zone: &Zone, dir: &Path) -> Result<(), Failure> {
     }
     let urls: Vec<Url> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
     if let Some(target) = target_around(dir, &urls) {
-        return Err(refused(t!("it lies in the target {}", target.display())));
+        return Err(refused(t!("it is inside the target {}", target.display())));
     }
     if real(dir).starts_with(real(zone.home.dir())) {
-        return Err(refused(t!("the zone's own files lie there")));
+        return Err(refused(t!("the zone's own files are stored there")));
     }
     Ok(())
 }
@@ -93,8 +93,8 @@ fn folder(c: &Checkpoint, newest: u64) -> MountedCheckpoint {
 fn cannot(e: &io::Error) -> Failure {
     let failed = Failure::new(table::MOUNT_DENIED, "the kernel refused the mount").why(chain(e));
     match (Path::new("/dev/fuse").exists(), rustix::process::geteuid().is_root()) {
-        (false, _) => failed.help("there is no /dev/fuse: load the kernel's module with modprobe fuse"),
-        (true, true) => failed.help("zoneward restore brings files back without a mount"),
+        (false, _) => failed.help("there is no /dev/fuse: load the kernel module with modprobe fuse"),
+        (true, true) => failed.help("zoneward restore restores files without a mount"),
         (true, false) => failed.help(
             "install fusermount3 (package fuse3), or run it as root; --allow-other also needs the line user_allow_other \
              in /etc/fuse.conf",
@@ -122,7 +122,7 @@ pub fn mount(g: &GlobalArgs, out: Out, a: &MountArgs) -> Result<i32, Failure> {
         warn_of_alarms(out, &zone, newest.checkpoint, &[], DeviceScope::All)?;
     }
     for t in zone.unreachable() {
-        out.warn(t!("target {} cannot be reached: data that only this target has cannot be read", t.name));
+        out.warn(t!("target {} is unreachable: data that is stored only there cannot be read", t.name));
     }
     let layers: Vec<_> =
         shown_all.iter().flat_map(|s| sources_of(&zone, s.checkpoint)).flat_map(|h| h.layers).collect();
@@ -141,7 +141,7 @@ pub fn mount(g: &GlobalArgs, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     };
     let view = Arc::new(MountView::new(still, &shown_all, is_alone, owner, tell));
     let fs = Fs::new(view, teller, bytes, a.allow_other)
-        .map_err(|e| Failure::new(table::MOUNT_FAILED, "no threads can be started").why(Text::of(&e)))?;
+        .map_err(|e| Failure::new(table::MOUNT_FAILED, "cannot start threads").why(Text::of(&e)))?;
     let mut config = Config::default();
     config.mount_options = vec![MountOption::RO, MountOption::FSName(CALLED.into()), MountOption::NoAtime];
     if a.allow_other {
@@ -229,10 +229,10 @@ fn serve(
         "schema": "zoneward.mount/1", "mounted": shown(dir), "checkpoints": all.len(),
         "names": all.iter().map(|s| String::from_utf8_lossy(&s.name)).collect::<Vec<_>>(),
     }));
-    let what = plural(all.len() as u64, "backup is", "backups are");
+    let what = plural(all.len() as u64, "checkpoint is", "checkpoints are");
     let at = dir.as_os_str().as_encoded_bytes();
     out.say(t!("{what} mounted at {}, read-only", zoneward_ops::text::units::show_path(at)));
-    out.say(t!("Ctrl-C here ends it, or: umount {}", zoneward_ops::i18n::next_commands::path(at)));
+    out.say(t!("to unmount, press Ctrl-C here, or run: umount {}", zoneward_ops::i18n::next_commands::path(at)));
     loop {
         match ends.recv_timeout(LOOK) {
             Ok(Ok(())) => break,
@@ -244,7 +244,7 @@ fn serve(
                     // A program still uses the mount. Detaching frees the folder at once; the program gets errors when
                     // this process ends.
                     unmount(dir, UnmountFlags::DETACH).map_err(|_| ended(&e))?;
-                    out.warn("programs were still in the mount: their reads fail from now on");
+                    out.warn("programs were still using the mount: their reads will now fail");
                 }
                 break;
             }

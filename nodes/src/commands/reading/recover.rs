@@ -87,6 +87,7 @@ fn recover_zone(g: &GlobalArgs, out: Out, a: &RecoverArgs) -> Result<i32, Failur
     if a.finish {
         recover::end(dir, person)?;
         out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
+        out.say(recover::STOP_OLD_NODES);
         recover::tell_steps(person, &person.open()?);
         return person.begin(0);
     }
@@ -99,7 +100,8 @@ fn recover_zone(g: &GlobalArgs, out: Out, a: &RecoverArgs) -> Result<i32, Failur
     let recovered = recover::state(dir, &request, person)?;
     if a.state_only {
         out.say(
-            "next: zoneward recover --to DIR or --in-place restores the files; zoneward checkpoints lists the backups",
+            "next: zoneward recover --to DIR or --in-place restores the files; zoneward checkpoints lists the \
+             checkpoints",
         );
         return person.begin(recover::exit_of(recovered.doubt));
     }
@@ -157,7 +159,7 @@ impl RecoveryUi for TerminalRecovery<'_> {
         open: &dyn Fn(&str) -> Result<ChosenZone, Failure>,
     ) -> Result<ChosenZone, Failure> {
         let file = self.g.passphrase_file.as_deref();
-        let questions = ["24 words, or passphrase", "24 words of the recovery kit"];
+        let questions = ["24 recovery words, or passphrase", "24 words of the recovery kit"];
         let secret = passphrase::get_secret(takes_passphrase, file, VARIABLE, questions)?;
         let chosen = match open(&secret) {
             // It was no passphrase, but the first row of the words.
@@ -179,7 +181,8 @@ impl RecoveryUi for TerminalRecovery<'_> {
         for TakenView { source, local, .. } in
             TakenView::all(view.zone.state(), zone.node(), &view.taken).into_iter().filter(|t| t.moment)
         {
-            self.say(&t!("{source} is taken at its newest moment, {local}. For an earlier one, use zoneward restore with --at TIME"));
+            self.say(&t!("{source} is restored from its newest recovery point, {local}. For an earlier one, use \
+                 zoneward restore with --at TIME"));
         }
     }
 
@@ -200,7 +203,7 @@ impl RecoveryUi for TerminalRecovery<'_> {
         if self.a.is_some_and(|a| a.in_place) {
             return true;
         }
-        is_watched(self.out) && agrees(&t!("Put the files back in their old places? [y/N]"))
+        is_watched(self.out) && agrees(&t!("Restore the files to their original locations? [y/N]"))
     }
 
     fn begin(&self, code: i32) -> Result<i32, Failure> {
@@ -229,7 +232,9 @@ impl RecoveryUi for TerminalRecovery<'_> {
 }
 
 fn offer_passphrase(out: Out, file: &mut OwnerKeyFile, owner: &OwnerKeys) -> Result<(), Failure> {
-    while agrees(&t!("Choose a passphrase now, so that the 24 words are not needed for each further device? [y/N]")) {
+    while agrees(&t!(
+        "Set a passphrase now, so that you do not need the 24 recovery words for each additional node? [y/N]"
+    )) {
         let chosen = match passphrase::get_new(None, "ZONEWARD_NEW_PASSPHRASE", &t!("new passphrase")) {
             Err(f) if f.is(table::PROMPT_INTERRUPTED) => return Err(f),
             chosen => chosen.map_err(|f| f.what),
@@ -253,14 +258,14 @@ fn tell_found(out: Out, found: &FoundState, owner: &Digest) {
         "notes": notes, "owner_fingerprint": owner,
         "behind": Vec::from_iter(found.fallbacks.iter().map(|fallback| RestorableView::of_fallback(state, fallback))),
     }));
-    out.say(t!("zone {name}: its state as of {}", local_time(found.time_ms)));
-    out.say(t!("owner key fingerprint, as on the recovery kit: {}", grouped(owner)));
+    out.say(t!("zone {name}: metadata as of {}", local_time(found.time_ms)));
+    out.say(t!("owner key fingerprint (should match the recovery kit): {}", grouped(owner)));
     if let Some(user) = &found.exported_user {
-        out.say(t!("it is an export of the user {user}"));
+        out.say(t!("this is an export for user {user}"));
     }
     if let Some(c) = newest {
         out.say(t!(
-            "newest checkpoint {} of {}; {}, {}",
+            "newest checkpoint {} from {}; {}, {}",
             c.seq,
             local_time(c.started_ms),
             plural(c.tasks.len() as u64, "source", "sources"),

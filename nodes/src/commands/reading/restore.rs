@@ -47,8 +47,8 @@ pub(crate) fn rule(when: OverwriteWhen) -> Overwrite {
 
 /// Only one file goes back to its place unasked.
 fn no_destination() -> Failure {
-    Failure::new(table::BAD_COMMAND_LINE, "say where the files go")
-        .help("--in-place puts them back in their place, and --to DIR into a folder; nothing was changed")
+    Failure::new(table::BAD_COMMAND_LINE, "specify where to restore the files")
+        .help("--in-place restores them to their original location, and --to DIR into a folder; nothing was changed")
 }
 
 pub fn restore(g: &GlobalArgs, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
@@ -132,15 +132,18 @@ fn restore_from(
     let started = Instant::now();
     let total = run(g, zone, &plan)?;
     if !a.include.is_empty() && total.files + total.dirs + total.others + total.failed_count == 0 {
-        let text = t!("nothing in backup {} matches these patterns", spot.text);
+        let text = t!("nothing in checkpoint {} matches these patterns", spot.text);
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(patterns::HELP));
     }
     let code = tell(out, &total, plan.to(), started.elapsed().as_secs_f64());
     if total.damage_count > 0 {
-        out.say("more of them may be whole: zoneward sector salvage --to DIR");
+        out.say("some of these files may still be salvageable: zoneward sector salvage --to DIR");
     }
     if total.no_room && a.overwrite != Some(OverwriteWhen::Always) {
-        out.say("next: make room, and run it again; --overwrite always removes a file before the new one is written");
+        out.say(
+            "next: free up space and run the command again; --overwrite always deletes each file before writing \
+             the new one",
+        );
     }
     Ok(code)
 }
@@ -254,7 +257,9 @@ pub(crate) fn shown(path: &[u8], in_place: bool) -> String {
 }
 
 fn tell_aside(out: Out, r: &RestoreReport) {
-    let aside = |m: &MovedAside| t!("{} may be in no backup: it is kept as {}", show_path(&m.from), show_path(&m.to));
+    let aside = |m: &MovedAside| {
+        t!("{} may not be in any checkpoint: it was saved as {}", show_path(&m.from), show_path(&m.to))
+    };
     out.warn_some(r.put_aside.iter().map(aside), r.put_aside_count);
     for folder in &r.left_by_cut {
         tell_left(out, folder);
@@ -265,15 +270,15 @@ fn tell_aside(out: Out, r: &RestoreReport) {
 /// Names a kept folder that an interrupted restore left.
 fn tell_left(out: Out, folder: &[u8]) {
     out.warn(t!(
-        "an earlier restore was cut before it could name the files that it had put aside: they are kept in {}",
+        "an earlier restore was interrupted before it could report the files that it had moved aside: they are in {}",
         show_path(folder)
     ));
 }
 
 fn predicted_line(path: &str, word: &'static str, kept: Option<String>, why: Option<&Text>) -> Text {
     match (kept, why) {
-        (Some(to), _) if word == "replaces" => t!("{path}: replaces, newer here: will be kept in {to}"),
-        (Some(to), _) => t!("{path}: {word:t}, not in the backup: will be kept in {to}"),
+        (Some(to), _) if word == "replaces" => t!("{path}: replaces a newer local file, which will be saved as {to}"),
+        (Some(to), _) => t!("{path}: {word:t}; the local version is not in the checkpoint, and will be saved as {to}"),
         (None, Some(why)) => t!("{path}: {word:t}: {why}"),
         (None, None) => t!("{path}: {word:t}"),
     }
@@ -302,7 +307,7 @@ fn dry_run(zone: &Zone, out: Out, plan: &CheckedRestore) -> Result<i32, Failure>
         "put_aside_count": kept_count, "impossible": impossible, "owner_warnings": owners,
         "left_by_cut": left.iter().map(|p| show_path(p)).collect::<Vec<_>>(),
     }));
-    out.say(t!("{} of {}; nothing was changed (dry run)", plural(entries, "entry", "entries"), bytes(size)));
+    out.say(t!("{}, {} in total; nothing was changed (dry run)", plural(entries, "entry", "entries"), bytes(size)));
     Ok(0)
 }
 
@@ -317,12 +322,15 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
     if let Some(folder) = &r.roots_only {
         let shown = show_path(folder);
         let typed = next_commands::path(folder);
-        out.warn(t!("only root can open {shown}, because not all files in it are yours. To look: sudo ls -lR {typed}"));
+        out.warn(t!(
+            "only root can open {shown}, because not all files in it are yours. To list them: sudo ls -lR {typed}"
+        ));
     }
     for home in &r.homes {
-        out.say(t!("left as it is: the home of a zone, {}", show_path(home)));
+        out.say(t!("skipped the state directory of a zone: {}", show_path(home)));
     }
-    let place = to.map_or_else(|| t!("its place"), |p| Text::plain(show_path(p.as_os_str().as_encoded_bytes())));
+    let place =
+        to.map_or_else(|| t!("the original location"), |p| Text::plain(show_path(p.as_os_str().as_encoded_bytes())));
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.restore/1", "dry_run": false, "to": to.map(zoneward_ops::text::units::shown), "files": r.files, "dirs": r.dirs,
         "others": r.others, "bytes": r.bytes, "kept": r.kept, "failed": r.failed_count, "damaged": r.damage_count,
@@ -334,7 +342,7 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
         "restricted": r.restricted,
         "limits": limits::as_json(r, in_place), "left_by_cut": r.left_by_cut.iter().map(|p| show_path(p)).collect::<Vec<_>>(),
     }));
-    let kept = if r.kept > 0 { t!(" ({} already right)", plural(r.kept, "was", "were")) } else { Text::default() };
+    let kept = if r.kept > 0 { t!(" ({} already up to date)", plural(r.kept, "was", "were")) } else { Text::default() };
     out.say(t!(
         "restored {}{kept}, {}, {} to {place} in {} ({}/s)",
         plural(r.files, "file", "files"),
@@ -345,10 +353,10 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
     ));
     if r.restricted > 0 {
         let entries = plural(r.restricted, "entry", "entries");
-        out.say(t!("closed to other users, as in the original parent folder: {entries}"));
+        out.say(t!("made inaccessible to other users, like the original parent folder: {entries}"));
     }
     if r.stayed > 0 {
-        out.say(t!("left as they are: {}", plural(r.stayed, "entry", "entries")));
+        out.say(t!("left unchanged: {}", plural(r.stayed, "entry", "entries")));
     }
     if r.failed_count > 0 {
         out.say(t!("NOT restored: {}", plural(r.failed_count, "entry", "entries")));

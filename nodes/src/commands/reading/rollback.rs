@@ -47,7 +47,7 @@ pub fn rollback(g: &GlobalArgs, out: Out, a: &RollbackArgs) -> Result<i32, Failu
     match (intent_log, a) {
         (Some(mut log), a) if a.undo => undo(out, &mut zone, &mut log),
         (Some(mut log), a) if a.release => release(out, &mut zone, &mut log, a.apply),
-        (None, a) if a.undo || a.release => Err(nothing("there is no rollback of this device")),
+        (None, a) if a.undo || a.release => Err(nothing("there is no rollback on this node")),
         (intent_log, RollbackArgs { checkpoint: Some(checkpoint), apply, .. }) => {
             to_checkpoint(g, out, &mut zone, intent_log, checkpoint, *apply)
         }
@@ -55,10 +55,10 @@ pub fn rollback(g: &GlobalArgs, out: Out, a: &RollbackArgs) -> Result<i32, Failu
             RollbackPhase::Staging | RollbackPhase::Swapping => go_on(g, out, &mut zone, &mut log, false),
             RollbackPhase::Undoing => undo(out, &mut zone, &mut log),
             RollbackPhase::Releasing => release(out, &mut zone, &mut log, true),
-            RollbackPhase::Swapped => Err(nothing("the rollback is done").help(RELEASE)),
+            RollbackPhase::Swapped => Err(nothing("the rollback is already complete").help(RELEASE)),
             RollbackPhase::Undone => Err(nothing("the rollback was undone").help(RELEASE_UNDONE)),
         },
-        (None, _) => Err(nothing("there is no rollback to go on with").help("begin one: zoneward rollback CP")),
+        (None, _) => Err(nothing("there is no rollback to resume").help("to start one: zoneward rollback CP")),
     }
 }
 
@@ -69,8 +69,8 @@ fn nothing(what: &'static str) -> Failure {
 /// Refuses a second rollback, so that the replaced files of two are never mixed.
 fn refuse_second(log: &RollbackLog) -> Failure {
     let what = match log.phase.is_under_way() {
-        true => t!("a rollback to backup {} is under way", log.seq),
-        false => t!("files from a rollback to backup {} are still kept", log.seq),
+        true => t!("a rollback to checkpoint {} is in progress", log.seq),
+        false => t!("files from a rollback to checkpoint {} are still kept", log.seq),
     };
     Failure::new(table::ROLLBACK_EXISTS, what).help(how_on(log.phase))
 }
@@ -103,9 +103,12 @@ fn to_checkpoint(
     }
     if seen.planned.is_empty() {
         report::left(out, zone, seen.seq, &seen.left);
-        return Err(Failure::new(table::NOTHING_TO_ROLL_BACK, t!("no source goes back to backup {} here", seen.seq))
-            .why("the lines above say why for each; nothing was changed")
-            .help("zoneward rollback CP shows it again; zoneward restore CP --to DIR restores into another folder"));
+        return Err(Failure::new(
+            table::NOTHING_TO_ROLL_BACK,
+            t!("no source on this node can be rolled back to checkpoint {}", seen.seq),
+        )
+        .why("the reason for each source is shown above; nothing was changed")
+        .help("zoneward rollback CP shows it again; zoneward restore CP --to DIR restores into another folder"));
     }
     refuse_short(&seen)?;
     let partly = seen.left.iter().any(|l| matches!(l.why, SkipCause::Here(_)));
@@ -119,13 +122,16 @@ fn refuse_short(seen: &RollbackPreview) -> Result<(), Failure> {
     let Some(s) = seen.short.first() else { return Ok(()) };
     let why = match s.needs.bytes > s.free.bytes || s.needs.entries <= s.free.entries {
         true => t!("about {} are needed and {} are free", bytes(s.needs.bytes), bytes(s.free.bytes)),
-        false => t!("{} files are needed and {} are free", count(s.needs.entries), count(s.free.entries)),
+        false => {
+            t!("space for {} files is needed, and there is space for {}", count(s.needs.entries), count(s.free.entries))
+        }
     };
-    let what = t!("there is not enough room where {} lies", s.place.display());
+    let what = t!("there is not enough space on the disk that holds {}", s.place.display());
     Err(Failure::new(table::ROLLBACK_NO_ROOM, what)
-        .why(t!("{why}: the present files stay until you release them"))
+        .why(t!("{why}: the current files are kept until you release them"))
         .help(
-            "make room, or restore only the files you need: zoneward restore CP PATH --in-place. Nothing was changed",
+            "free up space, or restore only the files you need: zoneward restore CP PATH --in-place. Nothing was \
+             changed",
         ))
 }
 
@@ -159,7 +165,7 @@ fn with_progress(
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
     meter.total.store(intent_log.bytes(), Ordering::Relaxed);
-    meter.label(t!("beside the present files"));
+    meter.label(t!("next to the current files"));
     let _shown = {
         let progress = progress.clone();
         ProgressDisplay::start(g, meter, move |m| {
@@ -172,7 +178,7 @@ fn with_progress(
 
 fn undo(out: Out, zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<i32, Failure> {
     if matches!(intent_log.phase, RollbackPhase::Undone | RollbackPhase::Releasing) {
-        return Err(nothing("there is nothing to bring back any more").help(RELEASE_UNDONE));
+        return Err(nothing("there is nothing left to restore").help(RELEASE_UNDONE));
     }
     let done = rollback::undo(zone, intent_log).map_err(|e| explained(out, zone, e))?;
     report::undone(out, intent_log, done.as_ref());
@@ -217,7 +223,7 @@ fn explained(out: Out, zone: &Zone, e: RollbackError) -> Failure {
         out.warn_some(r.failed.iter().map(|(p, why)| t!("{}: {why}", show_path(p))), r.failed_count);
     }
     if let RollbackError::NotBackedUp(paths) = &e {
-        out.warn_some(paths.iter().map(|path| t!("in no backup: {}", shown(path))), paths.len() as u64);
+        out.warn_some(paths.iter().map(|path| t!("not in any checkpoint: {}", shown(path))), paths.len() as u64);
     }
     let help = match RollbackLog::read(&zone.home) {
         Ok(None) => t!("nothing was changed"),
@@ -241,8 +247,8 @@ fn failure(e: RollbackError) -> Failure {
         RollbackError::Zone(e) => e.into(),
         RollbackError::IntentLog { .. } | RollbackError::WrongStep => {
             Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text).help(
-                "nothing was touched now. The folders .zoneward-rollback-… beside or in the sources hold all replaced \
-                 files: docs/restore.md says how to put them back by hand",
+                "this run changed nothing. All replaced files are in the .zoneward-rollback-… folders next to or \
+                 inside the sources: docs/restore.md explains how to move them back manually",
             )
         }
         RollbackError::Incomplete(r) => {
@@ -259,7 +265,7 @@ fn failure(e: RollbackError) -> Failure {
         RollbackError::NoCheckpoint(_) => Failure::new(table::ROLLBACK_INCOMPLETE.with_exit(exit::FAILED), text),
         RollbackError::Running(_) => Failure::new(table::CHECKPOINT_RUNNING, text)
             .why("its sources are being read")
-            .help("wait until zoneward status says that it is done. Nothing was changed"),
+            .help("wait until zoneward status shows that it has finished. Nothing was changed"),
         RollbackError::Move { .. } | RollbackError::Gone { .. } => Failure::new(table::ROLLBACK_MOVE_FAILED, text),
     }
 }

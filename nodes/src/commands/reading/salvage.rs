@@ -127,11 +127,18 @@ pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, 
     if !unknown.unlisted.is_empty() {
         code = exit::TARGET;
     }
-    let owner = (!unknown.copies.is_empty()).then(|| crate::commands::access::keys::unlock(g, zone)).transpose().unwrap_or_else(|e| {
-        out.warn(t!("a target has sectors that the zone does not know, and they may hold newer files. They open only for the owner: {}", e.what));
-        code = exit::DAMAGE;
-        None
-    });
+    let owner = (!unknown.copies.is_empty())
+        .then(|| crate::commands::access::keys::unlock(g, zone))
+        .transpose()
+        .unwrap_or_else(|e| {
+            out.warn(t!(
+                "a target has sectors that are unknown to the zone and may contain newer files. Only the owner \
+             can decrypt them: {}",
+                e.what
+            ));
+            code = exit::DAMAGE;
+            None
+        });
     for source in sources_of(zone, latest) {
         let name = show_path(&source.name);
         let found = readable(zone, &source)?;
@@ -140,10 +147,11 @@ pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, 
         match found {
             Some((_, true)) => {}
             Some((older, _)) => out.warn(t!(
-                "the newest list of {name} is damaged. Its files come from backup {}, and newer ones from the sectors",
+                "the newest file list of {name} is damaged. Its files are taken from checkpoint {}, and newer ones \
+                 directly from the sectors",
                 older.seq
             )),
-            None => out.warn(t!("each list of {name} is damaged. Its files come from the sectors")),
+            None => out.warn(t!("all file lists of {name} are damaged. Its files are taken directly from the sectors")),
         }
         if let Some((checkpoint, is_newest)) = found {
             let ended = if is_newest {
@@ -186,14 +194,20 @@ pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, 
     if found.newer_sectors == 0 {
         for source in &unlisted {
             if let Some(changes) = with_last_changes(zone, latest, source.source) {
-                out.say(t!("the last changes of {} are listed, and come on top", show_path(&source.name)));
+                out.say(t!(
+                    "the latest changes to {} have a file list, and are applied on top",
+                    show_path(&source.name)
+                ));
                 restore_listed(g, out, &zone.with_private(changes, Default::default())?, latest, source, to)?;
             }
         }
     }
     tell_files(out, &found, &wanted);
     if found.newer_sectors > 0 {
-        out.warn("the record of a newer backup is destroyed, or that backup was not finished. Its files come from its sectors");
+        out.warn(
+            "the record of a newer checkpoint is destroyed, or its backup did not finish. Its files are taken \
+             directly from its sectors",
+        );
     } else if wanted.is_empty() && found.undated_count + found.gaps == 0 && found.unopened.is_empty() {
         return Ok(code);
     }
@@ -203,22 +217,26 @@ pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, 
 fn tell_files(out: Out, found: &SalvageReport, wanted: &[SourceToSalvage]) {
     let older = |path: &Vec<u8>| t!("/{}: this may be an older version, or a file that was deleted", show_path(path));
     out.warn_some(found.older.iter().map(older), found.older_count);
-    let uncertain =
-        |path: &Vec<u8>| t!("/{}: this lay between two gaps, and may come from inside a tar file", show_path(path));
+    let uncertain = |path: &Vec<u8>| {
+        t!("/{}: this was found between two damaged areas, and may come from inside a tar file", show_path(path))
+    };
     out.warn_some(found.uncertain.iter().map(uncertain), found.uncertain_count);
     out.warn_some(found.failed.iter().map(|(path, why)| t!("/{}: {why}", show_path(path))), found.failed_count);
     let undated = |path: &Vec<u8>| {
-        t!("/{}: the time of its sector is destroyed, so other versions may be newer or older", show_path(path))
+        t!("/{}: the timestamp of its sector is destroyed, so other versions may be newer or older", show_path(path))
     };
     out.warn_some(found.undated.iter().map(undated), found.undated_count);
-    let unopened = |copy| t!("the file {copy} on a target cannot be opened, so nothing tells what it held");
+    let unopened = |copy| t!("the file {copy} on a target cannot be opened, so its contents are unknown");
     out.warn_some(found.unopened.iter().map(unopened), found.unopened.len() as u64);
     if found.gaps > 0 {
-        out.warn("parts of sectors are destroyed. Files that began there are missing, and their names with them");
+        out.warn(
+            "parts of some sectors are destroyed. Files that started in those parts are missing, and their \
+             names are unknown",
+        );
     }
     if !found.device_folders.is_empty() {
         let folders = Vec::from_iter(found.device_folders.iter().map(String::as_str)).join(", ");
-        out.warn(t!("several devices may have had the same paths, so each has a folder of its own: {folders}"));
+        out.warn(t!("several nodes may have had the same paths, so each node has its own folder: {folders}"));
     }
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.salvage/1", "files": found.files, "bytes": found.bytes, "failed": found.failed_count,
@@ -229,10 +247,11 @@ fn tell_files(out: Out, found: &SalvageReport, wanted: &[SourceToSalvage]) {
 }
 
 fn tell_sum(out: Out, found: &SalvageReport) -> i32 {
-    out.say(t!("taken from the sectors: {}, {}", plural(found.files, "file", "files"), bytes(found.bytes)));
+    out.say(t!("salvaged from the sectors: {}, {}", plural(found.files, "file", "files"), bytes(found.bytes)));
     out.warn(
-        "moments, hard links, second copies of a file, and changes in large files need a list. Without it these are missing or \
-         older, like a file whose newest version is destroyed. Deleted files may be back",
+        "recovery points, hard links, duplicate files and changes within large files can only be restored with a \
+         file list. Without it they are missing or outdated, as is any file whose newest version is destroyed. \
+         Deleted files may reappear",
     );
     exit::DAMAGE
 }

@@ -45,7 +45,7 @@ pub fn undo(g: &GlobalArgs, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
         return that_was_me(g, out, &mut zone, &source);
     }
     let name = zone.state().name_on(zone.node(), &source);
-    out.say(t!("looking for ruined files in {} …", show_path(&name)));
+    out.say(t!("searching {} for encrypted or damaged files …", show_path(&name)));
     let found = alarms::examine(&zone, &source, &stop())?;
     list(out, &found, if a.all { usize::MAX } else { SHOWN_MAX });
     let alarm = zone.state().alarm_of(source.id);
@@ -54,7 +54,9 @@ pub fn undo(g: &GlobalArgs, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
     {
         match alarms::rollback_advice(zone.state(), zone.node(), &source, alarm) {
             Some(advice) => out.say(advice),
-            None => out.warn("the last good backup was deleted, so some ruined files may not be found"),
+            None => {
+                out.warn("the last good checkpoint was deleted, so some encrypted or damaged files may not be found")
+            }
         }
     }
     if a.apply || a.to.is_some() {
@@ -70,12 +72,12 @@ pub fn undo(g: &GlobalArgs, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
         if source.write_only {
             option += " --with-owner-key";
         }
-        out.say(t!("nothing was changed. To get these files back: zoneward undo {name} {option}"));
+        out.say(t!("nothing was changed. To restore these files: zoneward undo {name} {option}"));
     } else if let Some(alarm) = alarm
         && found.other_change.is_none()
     {
         let option = if alarm.is_of_corruption() { "--apply" } else { "--that-was-me" };
-        out.say(t!("if all is well, end the alarm: zoneward undo {name} {option}"));
+        out.say(t!("if nothing is wrong, clear the alarm: zoneward undo {name} {option}"));
     }
     Ok(exit::OK)
 }
@@ -90,11 +92,11 @@ fn chosen(zone: &Zone, a: &UndoArgs) -> Result<Source, Failure> {
     match sources[..] {
         [source] => Ok(source.clone()),
         [] => Err(Failure::new(table::BAD_COMMAND_LINE, "no source has an alarm")
-            .help("to search one for ruined files all the same: zoneward undo PATH")),
+            .help("to search a source for encrypted or damaged files anyway: zoneward undo PATH")),
         _ => {
             let command =
                 |source: &&Source| t!("zoneward undo {}", next_commands::path(&state.name_on(zone.node(), source)));
-            Err(Failure::new(table::BAD_COMMAND_LINE, "several sources have an alarm: name one")
+            Err(Failure::new(table::BAD_COMMAND_LINE, "several sources have an alarm: specify one")
                 .help(Text::join(sources.iter().map(command), "; ")))
         }
     }
@@ -109,7 +111,7 @@ fn that_was_me(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Source) -> Re
         let unlock: OwnerKeyPrompt<'_> = &|zone| Ok(keys::unlock(g, zone)?.keys);
         let owner = if can_sign { Some(unlock) } else { None };
         operate(g, zone, |cx| retention::that_was_me(cx, source.id, until_seq, owner))?;
-        out.say("the alarm has ended");
+        out.say("cleared the alarm");
     } else {
         out.say(t!("{name} has no alarm"));
     }
@@ -117,7 +119,7 @@ fn that_was_me(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Source) -> Re
     zoneward_ops::health::alarms::note_undone(zone.home.dir(), source.id);
     let still_warns = zone.state().alarm_of(source.id).is_some();
     if still_warns {
-        out.say("no passphrase was given, so restores warn for 30 more days");
+        out.say("no passphrase was given, so restores will show a warning for 30 more days");
     }
     out.json(
         &json!({"schema": "zoneward.alarm/1", "source": name, "alarm_ended": had_alarm, "still_warns": still_warns}),
@@ -129,7 +131,11 @@ fn that_was_me(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Source) -> Re
 fn list(out: Out, found: &Undo, shown_max: usize) {
     let ruin = &found.ruin;
     let whole = |path: &[u8]| show_path(&absolute(&found.name, path));
-    out.say(t!("ruined files that have a good version: {} ({})", count(ruin.files.len() as u64), bytes(found.bytes())));
+    out.say(t!(
+        "encrypted or damaged files that have a good version: {} ({})",
+        count(ruin.files.len() as u64),
+        bytes(found.bytes())
+    ));
     for (n, file) in ruin.files.iter().enumerate() {
         let origin = found.origin(file);
         let path = whole(&file.good.path);
@@ -142,9 +148,11 @@ fn list(out: Out, found: &Undo, shown_max: usize) {
         }
     }
     let left_alone = Vec::from_iter(ruin.left_alone().cloned());
-    let unjudged = t!("files that cannot be judged, and stay as they are: {}", count(left_alone.len() as u64));
-    let gone =
-        t!("files that were deleted since the last good backup, and stay so: {}", count(found.gone.len() as u64));
+    let unjudged = t!("files that cannot be assessed and are left unchanged: {}", count(left_alone.len() as u64));
+    let gone = t!(
+        "files that were deleted since the last good checkpoint and are not restored: {}",
+        count(found.gone.len() as u64)
+    );
     for (kind, heading, paths) in [("unjudged", unjudged, &left_alone), ("gone", gone, &found.gone)] {
         if !paths.is_empty() {
             out.say(heading);
@@ -162,7 +170,8 @@ fn list(out: Out, found: &Undo, shown_max: usize) {
     out.warn_some(ruin.doubts.iter().map(doubt_text), ruin.doubts.len() as u64);
     if ruin.is_cut {
         out.warn(
-            "these are only the first files. Once they are back in their places, the same command finds the next ones",
+            "this is only the first batch of files. Once they are restored in place, run the same command to find \
+             the next batch",
         );
     }
 }
@@ -203,18 +212,19 @@ pub(crate) fn give_back(
     line["alarm_ended"] = json!(has_ended);
     line["to"] = json!(to.map(shown));
     out.json(&line);
-    out.say(t!("files that are back: {}", count(report.files + report.others)));
+    out.say(t!("files restored: {}", count(report.files + report.others)));
     if has_ended {
-        out.say("the alarm has ended");
+        out.say("cleared the alarm");
     }
     if report.failed_count > 0 {
-        out.say("next: remove the cause, and type the command again");
+        out.say("next: fix the cause, and run the command again");
     } else if report.files > 0 && to.is_none() {
         out.say("next: zoneward backup");
     } else if report.files > 0 {
         let name = next_commands::path(&found.name);
         out.say(t!(
-            "next: put them in the place of the ruined files, make a backup, and end the alarm: zoneward undo {name} --apply"
+            "next: replace the encrypted or damaged files with them, run a backup, and clear the alarm: zoneward \
+             undo {name} --apply"
         ));
     }
     let stays_open =

@@ -95,18 +95,19 @@ pub fn restore_into(g: &GlobalArgs, out: Out, mut zone: Zone, a: &RestoreArgs, i
         RestoredWorkload::Disk => (vec![into.clone()], Vec::new()),
         RestoredWorkload::Machine(machine) => {
             if machine.runs {
-                out.say(t!("{into} runs. Leave this command running until its disks are filled"));
+                out.say(t!("{into} is running. Leave this command running until its disks are fully restored"));
             }
             let files = watched(g, stored, |watch| machine.fill(&watch.read)).map_err(|e| {
                 out.warn(t!(
-                    "{into} waits, and keeps what it has written. To go on: zoneward restore {seq}:{stored} --into {}",
+                    "{into} is waiting for the restore, and keeps what it has written. To resume: zoneward restore \
+                     {seq}:{stored} --into {}",
                     zoneward_ops::errors::typed(into)
                 ));
                 e.of(stored.as_bytes())
             })?;
             machine.finish().map_err(|e| {
                 Failure::from(e.of(into.as_bytes()))
-                    .help("its disks are whole: mend its definition with virsh edit, and start it")
+                    .help("its disks are complete: fix its definition with virsh edit, and start it")
             })?;
             (files.iter().map(|file| file.display().to_string()).collect(), Vec::new())
         }
@@ -123,7 +124,7 @@ pub fn restore_into(g: &GlobalArgs, out: Out, mut zone: Zone, a: &RestoreArgs, i
     note_restored(&home(g)?, restored);
     let seconds = started.elapsed().as_secs_f64();
     if !users.is_empty() {
-        out.say(t!("these users were missing, and are back: {}", one_line(&users.join(", "))));
+        out.say(t!("restored these missing users: {}", one_line(&users.join(", "))));
     }
     out.say(t!("loaded in {}: {}", duration(seconds), one_line(into)));
     (answer["made"], answer["users"], answer["seconds"]) = (json!(made), json!(users), json!(seconds));
@@ -149,7 +150,7 @@ pub fn start(g: &GlobalArgs, out: Out, a: &StartArgs) -> Result<i32, Failure> {
     let mut tell = |socket: &str, data: &str| {
         (answer["socket"], answer["data"]) = (json!(socket), json!(data));
         out.json(&answer);
-        out.row(t!("the private copy runs until Ctrl-C, on the socket {socket}"));
+        out.row(t!("the test instance is listening on socket {socket}; press Ctrl-C to stop it"));
     };
     let served = match copy? {
         RunningCopy::Server(copy) => {
@@ -162,9 +163,13 @@ pub fn start(g: &GlobalArgs, out: Out, a: &StartArgs) -> Result<i32, Failure> {
             tell(&copy.socket.to_string_lossy(), &copy.folder.to_string_lossy());
             out.say(match copy.screen.as_ref().zip(copy.console.as_ref()) {
                 Some((screen, console)) => {
-                    t!("its screen is VNC on {}, and its serial output goes to {}", screen.display(), console.display())
+                    t!(
+                        "its screen is available over VNC on {}, and its serial output goes to {}",
+                        screen.display(),
+                        console.display()
+                    )
                 }
-                None => t!("QEMU and other NBD clients reach it as nbd+unix:///?socket={}", copy.socket.display()),
+                None => t!("QEMU and other NBD clients can connect to nbd+unix:///?socket={}", copy.socket.display()),
             });
             copy.serve(&zoneward_ops::process::interrupt::stop(), |why| {
                 out.warn(t!("a block of the disk cannot be read: {why}"))
@@ -196,14 +201,14 @@ pub fn drill(g: &GlobalArgs, out: Out, named: &[OsString]) -> Result<i32, Failur
                 } else {
                     plural(count as u64, "table", "tables")
                 };
-                out.say(t!("{name} is proven: backup {seq} started with {found} in {}", duration(seconds)));
+                out.say(t!("{name} is verified: checkpoint {seq} started with {found} in {}", duration(seconds)));
                 None
             }
-            Ok((seq, Err(why))) => {
-                Some(Failure::new(table::DRILL_FAILED, t!("the drill of {name} in backup {seq} failed")).why(why).help(
-                    t!("to look into it: zoneward start {seq}:{} /var/tmp/copy", zoneward_ops::errors::typed(&name)),
-                ))
-            }
+            Ok((seq, Err(why))) => Some(
+                Failure::new(table::DRILL_FAILED, t!("the drill of {name} in checkpoint {seq} failed")).why(why).help(
+                    t!("to investigate: zoneward start {seq}:{} /var/tmp/copy", zoneward_ops::errors::typed(&name)),
+                ),
+            ),
             Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
             Err(e) => Some(e),
         };

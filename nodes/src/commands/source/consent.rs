@@ -29,7 +29,7 @@ pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> 
     let mut said = Vec::new();
     if let Some(path) = allowed.path {
         // A person must see where a link leads.
-        said.push(t!("the zone may back up {} on this device, with all below it", shown(&real(&path))));
+        said.push(t!("the zone may back up {} and everything under it on this node", shown(&real(&path))));
     }
     if allowed.commands
         && let Some(id) = source
@@ -39,7 +39,7 @@ pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> 
             out.say(t!("{what:t}: {}", one_line(text)));
         }
         let name = show_path(&zone.state().name_on(zone.node(), s));
-        said.push(t!("this device runs the commands of {name} as they are now"));
+        said.push(t!("this node may run the commands of {name} as they are currently configured"));
     }
     let last = said.pop().unwrap_or_default();
     for line in &said {
@@ -52,5 +52,5 @@ pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> 
 pub(super) fn disallow(g: &GlobalArgs, zone: &mut Zone, text: &OsStr) -> Result<Text, Failure> {
     let source = find_source(zone, text).ok();
     let path = operate(g, zone, |cx| consent::disallow(cx, text.as_ref(), source))?;
-    Ok(t!("{} is off this device's list; its backups stay", shown(&path)))
+    Ok(t!("{} was removed from this node's allow list; its checkpoints are kept", shown(&path)))
 }

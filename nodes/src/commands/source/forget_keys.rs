@@ -33,28 +33,32 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
     let copies = zone.state().sources.get(&id).map(|source| earlier_copies(zone, source)).unwrap_or_default();
     let Left { unread, waiting, shared } = left(zone.state(), id);
     let mut said = match (unread, waiting) {
-        (0, 0) if !copies.is_empty() => t!("the keys of its own backups are forgotten"),
-        (0, 0) => t!("its keys are forgotten: only the owner's key opens its backups"),
+        (0, 0) if !copies.is_empty() => t!("deleted the keys of this source's own checkpoints"),
+        (0, 0) => t!("deleted the source's keys: only the owner's key can decrypt its checkpoints"),
         (0, _) => {
-            t!("{waiting} sectors keep their keys until their copies are made; then only the owner's key opens them")
+            t!("the keys of {waiting} sectors are kept until their copies are stored; after that only the owner's \
+                 key can decrypt them")
         }
-        _ if zone.has_workers() => t!(
-            "{unread} sectors keep their keys until each of their copies was read once. The daemons do that now; zoneward status --all shows what is left"
-        ),
-        _ => t!(
-            "{unread} sectors keep their keys until each of their copies was read once. Run this command again when all targets are there"
-        ),
+        _ if zone.has_workers() => {
+            t!("the keys of {unread} sectors are kept until each of their copies has been read once. The daemons are \
+             doing that now; zoneward status --all shows what is left")
+        }
+        _ => {
+            t!("the keys of {unread} sectors are kept until each of their copies has been read once. Run this command \
+             again when all targets are reachable")
+        }
     };
     for copy in copies {
         said += "; ";
         said += &copy;
     }
     if shared > 0 {
-        said += &t!("; {shared} sectors stay readable, because a zone-readable source needs them");
+        said += &t!("; {shared} sectors stay readable, because a source that is not write-only needs them");
     }
     if Timeline::read(zone).has_records_of(id) {
         said += "; ";
-        said += "the zone can still read its last moments in a journal. A running daemon deletes that after the next backup. Run this command again to check";
+        said += "the zone can still read the source's latest recovery points in a journal. A running daemon deletes \
+             the journal after the next backup. Run this command again to check";
     }
     Ok(said)
 }
@@ -75,7 +79,7 @@ fn identify(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
         out.warn(t!("the copies on target {} could not be read: {why}", name(target)));
     }
     for (target, why) in left.bad {
-        out.warn(t!("a copy on target {} is bad, and the next backup makes it anew: {why}", name(target)));
+        out.warn(t!("a copy on target {} is damaged or missing, and the next backup replaces it: {why}", name(target)));
     }
     Ok(())
 }

@@ -36,8 +36,9 @@ pub(super) fn import(g: &GlobalArgs, out: Out, mut zone: Zone, a: &ImportArgs) -
         let number = |zone: &Zone| import::stored(zone.state(), &name, old).map(|c| c.seq);
         let before = number(&zone);
         let whole = import::stored(zone.state(), &name, old).filter(|c| import::is_whole(c)).map(|c| c.seq);
-        let mark = whole
-            .map_or_else(Text::default, |seq| t!("  {}", crate::columns::listed(t!("(backup {seq} has this date)"))));
+        let mark = whole.map_or_else(Text::default, |seq| {
+            t!("  {}", crate::columns::listed(t!("(checkpoint {seq} already has this date)")))
+        });
         if !out.json {
             out.answer(format!("{}  {}{mark}", local_time(old.taken_ms), shown(&old.folder)));
         }
@@ -52,7 +53,7 @@ pub(super) fn import(g: &GlobalArgs, out: Out, mut zone: Zone, a: &ImportArgs) -
             zone.refresh();
             code = code.max(ended);
             if number(&zone) == before {
-                out.warn("the import has stopped. The same command goes on with it");
+                out.warn("the import has stopped. Run the same command to resume it");
                 return Ok(code.max(exit::INCOMPLETE));
             }
             moved += 1;
@@ -71,12 +72,13 @@ pub(super) fn import(g: &GlobalArgs, out: Out, mut zone: Zone, a: &ImportArgs) -
         "schema": "zoneward.import/1", "name": show_path(&name), "applied": a.apply, "backups": Vec::from_iter(all.iter().map(row)),
     }));
     if series > 1 {
-        out.say(t!("these are {series} series, of other folders or computers. The rules count each by itself"));
+        out.say(t!("these backups form {series} series, from different folders or computers. The retention policy \
+             applies to each series separately"));
     }
     if !a.apply {
-        out.say("nothing was stored. --apply stores them");
+        out.say("nothing was stored. Add --apply to import them");
         return Ok(code);
     }
-    out.say(t!("{} moved in. To see them: zoneward checkpoints", plural(moved, "backup", "backups"),));
+    out.say(t!("imported {}. To list them: zoneward checkpoints", plural(moved, "checkpoint", "checkpoints"),));
     Ok(code)
 }

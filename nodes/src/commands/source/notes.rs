@@ -17,17 +17,19 @@ pub(crate) fn tell_path(change: &ChangedSource) {
     for note in &change.notes {
         tell(&match note {
             SourceNote::HoldsTarget(target) => {
-                t!("note: {path} holds files of the target {target}: the zone's backups are left out")
+                t!("note: {path} contains files of target {target}: the zone's own backups are skipped")
             }
             SourceNote::SameShare(whose) => {
-                t!("note: {whose}, on the same share. To let any device read it: --shared")
+                t!("note: {whose}, on the same network share. To let any node read it: --shared")
             }
-            SourceNote::SamePath(whose) => t!("note: {whose} too. Each device's folder is backed up separately"),
+            SourceNote::SamePath(whose) => t!("note: {whose} too. Each node's folder is backed up separately"),
             SourceNote::NeedsDaemon { is_missing: true } => {
-                t!("note: changes are recorded only while a daemon runs, and none runs here. Start it: zoneward up")
+                t!("note: changes are recorded only while the daemon is running, and it is not running on this \
+                     node. Start it: zoneward up")
             }
             SourceNote::NeedsDaemon { .. } => {
-                t!("note: changes are recorded while the daemon of its device runs. That daemon makes a backup first")
+                t!("note: changes are recorded while the daemon on the source's node is running. That daemon runs a \
+                     backup first")
             }
             SourceNote::Workload(text) | SourceNote::Choice(text) => t!("note: {text}"),
         });
@@ -38,11 +40,14 @@ pub(crate) fn tell_path(change: &ChangedSource) {
 pub(super) fn tell_drills(state: &State, out: Out, change: &ChangedSource) {
     let was_on = change.before.as_ref().is_some_and(Source::has_auto_drill);
     match state.sources.get(&change.source.id).filter(|source| source.has_auto_drill() && !was_on) {
-        Some(source) if source.write_only => out.say("it is write-only, so only a typed drill can prove it"),
+        Some(source) if source.write_only => out.say("the source is write-only, so only a manual drill can verify it"),
         Some(source) if state.drills_unasked(source) => {
-            out.say("its backup is drilled each week, in a temporary copy of the server. --auto-drill=no ends that");
+            out.say(
+                "a weekly drill verifies its backup in a temporary test instance of the server. --auto-drill=no \
+                 turns this off",
+            );
         }
-        Some(_) => out.say("a schedule makes its drills"),
+        Some(_) => out.say("its drills are run by a schedule"),
         None => {}
     }
 }
@@ -70,7 +75,7 @@ pub(super) fn tell_dropped(state: &State, change: &ChangedSource) {
     }
     let gone: Vec<&str> = old.excludes.iter().filter(|p| !new.excludes.contains(p)).map(String::as_str).collect();
     if !gone.is_empty() {
-        tell(t!("note: {path}: no longer left out: {}", one_line(&gone.join(", "))));
+        tell(t!("note: {path}: no longer excluded: {}", one_line(&gone.join(", "))));
     }
 }
 
@@ -79,17 +84,17 @@ pub(super) fn tell_write_only(state: &State, me: zoneward_sectors::ids::NodeId, 
     let s = &change.source;
     let is_switched = change.before.as_ref().is_some_and(|old| old.write_only != s.write_only);
     if is_switched && !s.write_only && state.nodes.keys().any(|n| *n != me && state.can_read(*n, s)) {
-        out.warn("other devices that read it make no more backups of it until the same command is typed there");
+        out.warn("other nodes that read this source stop backing it up until you run the same command on them");
     }
     if !is_switched || !state.layers.values().any(|l| l.source == s.id) {
         return;
     }
     match s.write_only {
         true => out.say(t!(
-            "the zone can still read its earlier backups. To end that: zoneward source forget-keys {}",
+            "the zone can still read the source's earlier checkpoints. To prevent that: zoneward source forget-keys {}",
             zoneward_ops::i18n::next_commands::path(&state.full_name(s))
         )),
-        false => out.say("its earlier data stays as it is: only the owner's key opens it"),
+        false => out.say("its earlier data is unchanged: only the owner's key can decrypt it"),
     }
 }
 
@@ -99,7 +104,8 @@ pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
     if state.nodes.keys().any(|n| *n != zone.node() && state.can_read(*n, source)) {
         out.say(
             t!(
-                "other devices that read it run these commands once they are allowed there: zoneward source allow {}",
+                "other nodes that read this source run these commands only after you allow it there: zoneward source \
+                 allow {}",
                 zoneward_ops::i18n::next_commands::path(&state.full_name(source))
             )
             .elsewhere(),
@@ -116,10 +122,14 @@ pub(crate) fn tell_readers(zone: &Zone, out: Out, source: &Source, before: Optio
     if !others.is_empty() && source.workload().is_some() {
         tell_commands(zone, out, source);
     } else if !others.is_empty() && state.is_folder(source) {
-        out.say(t!(
-            "next, on {}, unless it is this machine and user or has the same network share: zoneward source allow {}",
-            Text::join(others.iter(), ", "),
-            next_commands::path(&source.path)
-        ).elsewhere());
+        out.say(
+            t!(
+                "next, on {} (not needed for the same machine and user, or the same network share): zoneward source \
+             allow {}",
+                Text::join(others.iter(), ", "),
+                next_commands::path(&source.path)
+            )
+            .elsewhere(),
+        );
     }
 }

@@ -34,13 +34,13 @@ pub(super) fn add(
     let (there, missing): (Vec<_>, Vec<_>) = BUCKYOS.into_iter().partition(|(path, _)| is_there(zone, path));
     let missing = missing.iter().map(|(path, _)| *path).collect::<Vec<_>>().join(", ");
     if there.is_empty() {
-        return Err(Failure::new(table::BAD_DFS_NAME, t!("not mapped, or not there: {missing}"))
+        return Err(Failure::new(table::BAD_DFS_NAME, t!("not mapped, or does not exist: {missing}"))
             .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them"));
     }
     for (path, priority) in there {
         let is_shared = SourceName::parse(path.as_bytes()).has_scheme();
         if zone.state().sources_at(path.as_bytes()).iter().any(|s| is_shared || s.is_on(zone.node())) {
-            out.say(t!("{path} is a source already, and keeps its settings"));
+            out.say(t!("{path} is already a source; its settings are unchanged"));
             continue;
         }
         a.priority = Some(priority);
@@ -49,7 +49,7 @@ pub(super) fn add(
         tell_readers(zone, out, &change.source, None);
     }
     if !missing.is_empty() {
-        out.say(t!("not mapped, or not there: {missing}"));
+        out.say(t!("not mapped, or does not exist: {missing}"));
     }
     Ok(())
 }

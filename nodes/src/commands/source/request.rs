@@ -25,8 +25,8 @@ const PATTERN_FILE_LEN_MAX: u64 = 64 << 20;
 pub(super) fn add(zone: &Zone, path: &Path, a: &SourceArgs, dry_run: bool) -> Result<AddSource, Failure> {
     let (device, plain) = zoneward_ops::paths::stored_names::typed(zone, path)?;
     if device.is_some() && (a.shared || !a.node.is_empty()) {
-        return Err(Failure::new(table::BAD_COMMAND_LINE, "DEVICE:PATH does not go with --node or --shared")
-            .help("zoneward source set DEVICE:PATH --node NAME gives a source to another device"));
+        return Err(Failure::new(table::BAD_COMMAND_LINE, "NODE:PATH cannot be combined with --node or --shared")
+            .help("zoneward source set NODE:PATH --node NAME assigns a source to another node"));
     }
     let nodes = readers(zone, a)?;
     // In a path of this device, `..` may follow a link. So only the disk can tell what it means.
@@ -75,9 +75,9 @@ fn targets(zone: &Zone, names: &[String]) -> Result<Option<Vec<TargetId>>, Failu
 
 pub(crate) fn settings(zone: &Zone, a: &SourceArgs) -> Result<SourceSettings, Failure> {
     if a.reading.password_file.as_ref().is_some_and(|path| input_file::pipe_of(Path::new(path)).is_some()) {
-        let what = "a database needs its password for each backup, so that cannot come from a pipe";
+        let what = "the database password is needed for every backup, so it cannot be read from a pipe";
         return Err(Failure::new(table::WORKLOAD_UNFIT, what)
-            .help("name a file that stays, such as a secret of Docker or a credential of systemd"));
+            .help("specify a permanent file, such as a Docker secret or a systemd credential"));
     }
     Ok(SourceSettings {
         priority: a.priority,

@@ -73,7 +73,9 @@ pub fn forget(g: &GlobalArgs, out: Out, a: &ForgetArgs) -> Result<i32, Failure> 
         document(a.apply, state, None);
         out.say("there is nothing to forget");
         if a.older_half && judged.len() > 1 {
-            out.say("to give up one that is kept, name its number: zoneward forget NUMBER --apply --now");
+            out.say(
+                "to forget a checkpoint that is being kept, specify its number: zoneward forget NUMBER --apply --now",
+            );
         }
         return Ok(0);
     }
@@ -85,8 +87,10 @@ pub fn forget(g: &GlobalArgs, out: Out, a: &ForgetArgs) -> Result<i32, Failure> 
             out.say(t!("the owner must confirm this (--owner): {why}"));
         }
         document(false, state, space::tell(out, &zone, &ids));
-        let n = plural(ids.len() as u64, "backup", "backups");
-        out.say(t!("{n} would be forgotten; --apply does it. You can then undo it for {grace} (zoneward undelete)"));
+        let n = plural(ids.len() as u64, "checkpoint", "checkpoints");
+        out.say(t!(
+            "{n} would be forgotten; add --apply to do so. You can then undo it for {grace} (zoneward undelete)"
+        ));
         return Ok(0);
     }
     let keys = owner_keys(g);
@@ -101,14 +105,18 @@ pub fn forget(g: &GlobalArgs, out: Out, a: &ForgetArgs) -> Result<i32, Failure> 
         out.say(t!("forgotten {}", line(c)));
     }
     if a.now {
-        out.say("the next backup deletes them; zoneward prune --apply --owner frees the room that only they needed");
+        out.say(
+            "the next backup deletes them permanently; zoneward prune --apply --owner frees the space that only \
+             they used",
+        );
     } else {
         let seqs = numbers(state, &ids);
         out.say(t!(
-            "you can undo this for {grace}: zoneward undelete {seqs}. After that zoneward prune frees their room"
+            "you can undo this for {grace}: zoneward undelete {seqs}. After that zoneward prune frees their space"
         ));
         out.say(t!(
-            "to free it today, for good: zoneward forget {seqs} --apply --now, then zoneward prune --apply --owner"
+            "to free the space now, irreversibly: zoneward forget {seqs} --apply --now, then zoneward prune --apply \
+             --owner"
         ));
     }
     Ok(0)
@@ -129,11 +137,11 @@ pub fn undelete(g: &GlobalArgs, out: Out, a: &UndeleteArgs) -> Result<i32, Failu
     out.json(&serde_json::json!({"schema": "zoneward.undelete/1", "checkpoints": ids}));
     let state = zone.state();
     for c in records(state, &ids) {
-        out.say(t!("kept again {}", line(c)));
+        out.say(t!("undeleted {}", line(c)));
     }
     if !tagged.is_empty() {
         let remove = t!("zoneward tag {} --remove {UNDELETED}", numbers(state, &tagged));
-        out.say(t!("a tag keeps the zone's rules from forgetting it again. To end that: {remove}"));
+        out.say(t!("a tag prevents the retention policy from forgetting it again. To remove the tag: {remove}"));
     }
     Ok(0)
 }

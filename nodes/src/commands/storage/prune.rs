@@ -41,9 +41,10 @@ pub(crate) use revert::revert_if_due;
 
 /// The most rounds of a prune on targets that are short of space. Each has more space than the one before.
 const ROUNDS_MAX: usize = 32;
-const PART: &str = "room was short, so only a part is freed. For the rest: zoneward prune --apply --owner";
-const MOMENTS: &str = "the moments since the last backup may not fit on any target. If they still do not after \
-    zoneward prune --apply --owner, the next backup gives them up";
+const PART: &str = "there was not enough free space, so only part of the data was pruned. To prune the rest: \
+     zoneward prune --apply --owner";
+const MOMENTS: &str = "the recovery points since the last backup may not fit on any target. If they still do not fit \
+     after zoneward prune --apply --owner, the next backup discards them";
 
 pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     zoneward_ops::zone::recover::refuse_while_pending(&crate::commands::home(g)?)?;
@@ -61,19 +62,21 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let _pruning = if a.apply { driver.announce_prune(&zone) } else { None };
     let is_begun = unfinished(zone.state()).is_some();
     if is_begun {
-        out.say("an earlier prune is unfinished, and goes on first");
+        out.say("an earlier prune is unfinished, and is resumed first");
     }
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
     if !seen.blocked_by.is_empty() {
         let names = zone.state().target_names(&seen.blocked_by).join(", ");
         let len = bytes(seen.blocked_bytes);
-        out.say(t!("about {len} more can be freed once target {names} can take new data again"));
+        out.say(t!("about {len} more can be freed once target {names} accepts new data again"));
     }
     for (device, len) in &seen.held {
         let device = zone.state().label(*device);
         let len = bytes(*len);
-        out.say(t!("{len} stay as they are until {device} is back or removed: it may be building on them"));
+        out.say(t!(
+            "{len} cannot be freed until {device} is back online or removed: its backups may depend on this data"
+        ));
     }
     // Another device may have more moments than the targets show.
     let has_waiting = zone.state().has_moments() && !backups::waiting_for_space(&context(g, &mut zone)).is_empty();
@@ -98,8 +101,8 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     if !a.apply {
         out.json(&document(&seen, None));
         out.say(match seen.is_much() {
-            true => "--apply --owner does it: only the owner may delete so much",
-            false => "--apply does it",
+            true => "add --apply --owner to prune: only the owner may delete this much data",
+            false => "add --apply to prune",
         });
         return Ok(0);
     }
@@ -160,7 +163,7 @@ fn finish_earlier(g: &GlobalArgs, mut zone: Zone) -> Result<(Zone, Option<Backup
             if (was_interrupted || was_last_prune_refused(zone.state()))
                 && prune::is_given_up(zone.state(), checkpoint) =>
         {
-            g.out().warn(t!("the earlier prune is given up: {}", f.what));
+            g.out().warn(t!("the earlier prune was abandoned: {}", f.what));
             Ok((zone, None))
         }
         Err(f) => Err(f),
@@ -229,13 +232,12 @@ fn in_rounds(
 pub fn synthetic(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failure> {
     let checkpoint = CheckpointId::random();
     if zone.state().complete().is_empty() {
-        return Err(
-            Failure::new(table::NO_SUCH_CHECKPOINT, "there is no finished backup yet").help("zoneward backup PATH")
-        );
+        return Err(Failure::new(table::NO_SUCH_CHECKPOINT, "there is no completed checkpoint yet")
+            .help("zoneward backup PATH"));
     }
     let driver = driver::of(g, zone);
     if unfinished(zone.state()).is_some_and(|prune| driver.interrupted(zone).contains(&prune.id)) {
-        return Err(Failure::new(table::CONFLICT, "an earlier prune is unfinished, and goes on first")
+        return Err(Failure::new(table::CONFLICT, "an earlier prune is unfinished, and is resumed first")
             .help("zoneward prune --apply"));
     }
     let started = Instant::now();
@@ -256,45 +258,46 @@ pub(crate) fn after_backup(g: &GlobalArgs, out: Out, zone: &mut Zone, failure: O
     }
     revert_if_due(g, zone);
     if let Some((count, hold)) = unkept(zone.state()).waits {
-        let count = plural(count as u64, "backup", "backups");
+        let count = plural(count as u64, "checkpoint", "checkpoints");
         let why = hold_text(zone.state(), &hold);
-        out.warn(t!("the zone's rules cannot forget {count}: {why}. To go on: {}", way_on(&hold)));
+        out.warn(t!("the retention policy cannot forget {count}: {why}. To continue: {}", way_on(&hold)));
     }
     if let Err(f) = driver::of(g, zone).prune_if_due(zone) {
-        out.warn(t!("no room was freed: {}", f.what));
+        out.warn(t!("no space was freed: {}", f.what));
     }
 }
 
 fn tell(out: Out, seen: &PrunePreview, max_waste: u8) {
     let all = plural((seen.sectors.len() + seen.unneeded.len()) as u64, "sector", "sectors");
-    out.say(t!("{all} of data, {}; about {} of that is dead", bytes(seen.bytes()), bytes(seen.dead())));
+    out.say(t!("{all} of data, {}; about {} of that is unused", bytes(seen.bytes()), bytes(seen.dead())));
     if seen.over > 0 {
         out.say(t!(
-            "the grace is over for {}: this prune deletes the data for good",
-            plural(seen.over as u64, "forgotten backup", "forgotten backups")
+            "the grace period has ended for {}: this prune deletes the data permanently",
+            plural(seen.over as u64, "forgotten checkpoint", "forgotten checkpoints")
         ));
     }
     if !seen.closed.is_empty() {
         out.say(t!(
-            "{} only the owner can read: dead data in {:t} stays until a full backup, or a prune with --with-owner-key without a daemon",
+            "{} can be read only by the owner: unused data in {:t} remains until a full backup, or a prune with \
+             --with-owner-key while no daemon is running",
             plural(seen.closed.len() as u64, "source", "sources"),
             if seen.closed.len() == 1 { "it" } else { "them" }
         ));
     }
     if !seen.unneeded.is_empty() {
         let n = plural(seen.unneeded.len() as u64, "sector", "sectors");
-        out.say(t!("{n} that nothing needs can be deleted: {}", bytes(seen.unneeded_bytes)));
+        out.say(t!("{n} can be deleted (no longer needed): {}", bytes(seen.unneeded_bytes)));
     }
     if !seen.leave.is_empty() {
         let n = plural(seen.leave.len() as u64, "sector", "sectors");
         out.say(t!(
-            "{n} to repack, to leave at most {max_waste} % dead: about {} are freed, {} written again",
+            "{n} to repack, to leave at most {max_waste} % unused: frees about {}, rewrites {}",
             bytes(seen.freed() - seen.unneeded_bytes),
             bytes(seen.moved())
         ));
     }
     if seen.merged > 0 {
-        out.say(t!("{} of them are only merged, because many small sectors slow a restore down", seen.merged));
+        out.say(t!("{} of them are only merged, because many small sectors slow down restores", seen.merged));
     }
 }
 

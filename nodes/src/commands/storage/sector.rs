@@ -25,9 +25,11 @@ fn find<'a>(zone: &'a Zone, text: &str) -> Result<&'a RawSector, Failure> {
         zone.state().sectors.values().filter(|s| s.is_sealed() && s.id.to_string().starts_with(text)).collect();
     match fits[..] {
         [one] => Ok(one),
-        [] => Err(Failure::new(table::NO_SUCH_SECTOR, t!("no sector is called {text:?}"))
-            .help("zoneward sector ls lists them")),
-        _ => Err(Failure::new(table::NO_SUCH_SECTOR, t!("{text:?} fits several sectors: give more of its id"))),
+        [] => {
+            Err(Failure::new(table::NO_SUCH_SECTOR, t!("no sector matches {text:?}"))
+                .help("zoneward sector ls lists them"))
+        }
+        _ => Err(Failure::new(table::NO_SUCH_SECTOR, t!("{text:?} matches several sectors: use a longer id prefix"))),
     }
 }
 

@@ -25,7 +25,7 @@ use crate::commands::daemon;
 use crate::commands::{ZoneUse, open, open_for, operate};
 use crate::output::Out;
 
-const ADD_DISKS: &str = "on each device that is to hold a copy: zoneward store disk add DIR --size SIZE";
+const ADD_DISKS: &str = "on each node that should hold a copy: zoneward store disk add DIR --size SIZE";
 
 pub fn store(g: &GlobalArgs, out: Out, command: StoreCommand) -> Result<i32, Failure> {
     let zone = &mut if matches!(command, StoreCommand::Ls) { open_for(g, ZoneUse::Report)? } else { open(g)? };
@@ -35,11 +35,11 @@ pub fn store(g: &GlobalArgs, out: Out, command: StoreCommand) -> Result<i32, Fai
         StoreCommand::Bucket(command) => bucket(g, out, zone, command)?,
         StoreCommand::Init { copies } => {
             operate(g, zone, |cx| bucket_store::init(cx, copies))?;
-            out.say("the zone has a store now. Its objects are not encrypted on the disks, only in the backups");
+            out.say("created the zone's store. Its objects are encrypted only in backups, not on the store's disks");
             out.say(ADD_DISKS);
         }
         StoreCommand::Check { read_data } => {
-            daemon::required(g, "the store works only while the daemon runs")?;
+            daemon::required(g, "the store is available only while the daemon is running")?;
             watched(g, zone, |cx, watch| bucket_store::check(cx, read_data, watch))?;
             return list(g, out, zone);
         }
@@ -62,13 +62,16 @@ pub(crate) fn watched<T>(
 
 fn tell_new_store(out: Out, zone: &Zone, is_applied: bool) {
     out.say(match is_applied {
-        true => "the old store is given up. Its folders stay: delete them once all is restored. The next steps:",
-        false => "the number of copies changes by way of a new store, which keeps buckets and keys. Stop all programs that use it. After --apply:",
+        true => "the old store was abandoned. Its folders remain: delete them once everything is restored. Next steps:",
+        false => {
+            "changing the number of copies creates a new store with the same buckets and keys. Stop all \
+             programs that use the store. After --apply:"
+        }
     });
     out.say(t!("  {ADD_DISKS:t}"));
-    out.say("  to wait until it runs: zoneward store check");
+    out.say("  to wait until it is running: zoneward store check");
     for name in zone.state().bucket_store().into_iter().flat_map(|store| store.buckets.keys()) {
-        out.say(t!("  to fill a bucket: zoneward restore latest {} --in-place", dfs_path(name)));
+        out.say(t!("  to restore a bucket: zoneward restore latest {} --in-place", dfs_path(name)));
     }
 }
 
@@ -77,11 +80,11 @@ fn bucket(g: &GlobalArgs, out: Out, zone: &mut Zone, command: BucketCommand) -> 
     match command {
         BucketCommand::Add { name, credentials_file } => {
             watched(g, zone, |cx, watch| bucket_store::add_bucket(cx, &name, Some(&credentials_file), watch))?;
-            out.say(t!("the store has the bucket {name} now. It is backed up as {}", dfs_path(&name)));
+            out.say(t!("created bucket {name} in the store. It is backed up as {}", dfs_path(&name)));
             tell_key(&credentials_file);
             let own = zone.state().engine_on(zone.node()).and_then(|engine| engine.contact.as_ref());
             if let Some(contact) = own {
-                out.say(t!("this device serves it at http://{}", contact.api));
+                out.say(t!("this node serves it at http://{}", contact.api));
             }
         }
         BucketCommand::Key { name, credentials_file, renew } => {
@@ -91,8 +94,8 @@ fn bucket(g: &GlobalArgs, out: Out, zone: &mut Zone, command: BucketCommand) -> 
         BucketCommand::Remove { name, apply } => {
             let objects = count(watched(g, zone, |cx, watch| bucket_store::remove_bucket(cx, &name, apply, watch))?);
             out.say(match apply {
-                true => t!("the bucket {name} is deleted. Objects that its backups keep: {objects}"),
-                false => t!("--apply deletes the bucket {name}. Objects that its backups keep: {objects}"),
+                true => t!("deleted bucket {name}. Objects that remain in its backups: {objects}"),
+                false => t!("--apply deletes bucket {name}. Objects that remain in its backups: {objects}"),
             });
         }
     }
@@ -125,12 +128,12 @@ fn disk(g: &GlobalArgs, out: Out, zone: &mut Zone, command: DiskCommand) -> Resu
     if !apply {
         out.say("nothing was changed; add --apply");
     } else if served.is_none() {
-        out.say("the store works only while the daemon runs: zoneward up");
+        out.say("the store works only while the daemon is running: zoneward up");
     } else if no_wait || plan.forecast.lacks_devices > 0 {
-        out.say("the daemons go on; zoneward store ls shows how far they are");
+        out.say("the daemons continue in the background; zoneward store ls shows their progress");
     } else {
         watched(g, zone, |cx, watch| bucket_store::settle(cx, watch).map(OpOutcome::new))?;
-        out.say("all copies are checked, and the store no longer needs the old disk");
+        out.say("all copies are verified, and the store no longer needs the old disk");
     }
     out.json(&with_schema("zoneward.store-change/1", json!(plan.forecast), json!({"applied": apply})));
     Ok(exit::OK)
@@ -138,16 +141,16 @@ fn disk(g: &GlobalArgs, out: Out, zone: &mut Zone, command: DiskCommand) -> Resu
 
 fn tell_forecast(out: Out, Forecast { before, after, move_bytes, lacks_devices }: &Forecast) {
     let [now, then] = [before, after].map(|o| format!("R{} A{}", o.reliability, o.availability));
-    out.say(t!("the store's levels: {now} now, {then} afterwards"));
-    out.say(t!("usable room: {} now, {} afterwards", bytes(before.usable_bytes), bytes(after.usable_bytes)));
+    out.say(t!("the store's safety and availability ratings: {now} now, {then} afterwards"));
+    out.say(t!("usable space: {} now, {} afterwards", bytes(before.usable_bytes), bytes(after.usable_bytes)));
     if let Some(device) = &after.limited_by {
-        out.say(t!("the device with the least room: {device}"));
+        out.say(t!("node with the least space: {device}"));
     }
     if *move_bytes > 0 {
-        out.say(t!("to be moved: about {}", bytes(*move_bytes)));
+        out.say(t!("data to move: about {}", bytes(*move_bytes)));
     }
     if *lacks_devices > 0 {
-        out.say(t!("further devices that need a disk: {lacks_devices}"));
+        out.say(t!("additional nodes that need a disk: {lacks_devices}"));
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) fn add(
             Err(e) => g.out().warn(t!("{}; {:t}", e.what, targets::OLD_COPIES_WAIT)),
         }
     }
-    Ok(t!("target {name} added: {url}; the next backup makes the missing copies there"))
+    Ok(t!("target {name} added: {url}; the next backup stores the missing copies there"))
 }
 
 pub(crate) fn take_old_copies(out: Out, zone: &mut Zone, id: TargetId, owner: &OwnerKeys) -> Result<(), Failure> {
@@ -57,7 +57,10 @@ pub(crate) fn take_old_copies(out: Out, zone: &mut Zone, id: TargetId, owner: &O
         out.warn(warning);
     }
     if taken.value > 0 {
-        out.say(t!("the zone counts on the target's old backups again: {}", plural(taken.value, "sector", "sectors")));
+        out.say(t!(
+            "the zone uses the target's existing backup data again: {}",
+            plural(taken.value, "sector", "sectors")
+        ));
     }
     Ok(())
 }
@@ -115,7 +118,7 @@ pub(crate) fn set(g: &GlobalArgs, zone: &mut Zone, a: SetTargetArgs) -> Result<T
     if moves && zone.rehearsal().is_none() {
         place::tell(g.out(), zone, id);
     }
-    Ok(t!("target {target} is changed"))
+    Ok(t!("updated target {target}"))
 }
 
 fn evacuate(g: &GlobalArgs, zone: &mut Zone, target: &str, leaving: bool) -> Result<Text, Failure> {
@@ -126,13 +129,14 @@ fn evacuate(g: &GlobalArgs, zone: &mut Zone, target: &str, leaving: bool) -> Res
         TargetChange { evacuating: Some(leaving), may_await_target: true, ..TargetChange::default() },
     )?;
     if !leaving {
-        return Ok(t!("target {target} stays, and takes sectors again"));
+        return Ok(t!("target {target} stays in the zone, and accepts new data again"));
     }
     if zone.state().usable_targets().next().is_none() {
-        return Ok(t!("target {target} is to be evacuated, but there is no other: zoneward target add URL"));
+        return Ok(t!("target {target} is marked for evacuation, but there is no other target to move its data to: \
+             zoneward target add URL"));
     }
-    Ok(t!("target {target} gets nothing new. A running daemon copies its data to other targets; without a daemon, a \
-         backup does. zoneward target ls shows the progress. Afterwards: zoneward target remove {target}"))
+    Ok(t!("target {target} receives no new data. A running daemon copies its data to other targets; without a \
+         daemon, a backup does. zoneward target ls shows the progress. Afterwards: zoneward target remove {target}"))
 }
 
 fn remove(g: &GlobalArgs, zone: &mut Zone, target: &str, lose: bool) -> Result<Text, Failure> {
@@ -140,7 +144,7 @@ fn remove(g: &GlobalArgs, zone: &mut Zone, target: &str, lose: bool) -> Result<T
     let copies = if lose { CopiesPolicy::Lose } else { CopiesPolicy::KeepOne };
     operate(g, zone, |cx| targets::remove(cx, id, copies, None))?;
     crate::commands::storage::prune::revert_if_due(g, zone);
-    Ok(t!("target {target} is forgotten; its files are still there, and still encrypted"))
+    Ok(t!("removed target {target}; its files were not deleted, and are still encrypted"))
 }
 
 pub fn target(g: &GlobalArgs, out: Out, command: TargetCommand) -> Result<i32, Failure> {
@@ -155,11 +159,11 @@ pub fn target(g: &GlobalArgs, out: Out, command: TargetCommand) -> Result<i32, F
         }
         TargetCommand::Pause { target } => {
             change(g, &mut zone, &target, TargetChange { paused: Some(true), ..TargetChange::default() })?;
-            Some(t!("target {target} gets nothing new; its data stays"))
+            Some(t!("target {target} receives no new data; its existing data is kept"))
         }
         TargetCommand::Resume { target } => {
             change(g, &mut zone, &target, TargetChange { paused: Some(false), ..TargetChange::default() })?;
-            Some(t!("target {target} takes sectors again"))
+            Some(t!("target {target} accepts new data again"))
         }
         TargetCommand::Set(a) => Some(set(g, &mut zone, *a)?),
         TargetCommand::Balance => return friends::balance(g, out, &zone),
@@ -178,7 +182,7 @@ pub fn target(g: &GlobalArgs, out: Out, command: TargetCommand) -> Result<i32, F
                 &target,
                 TargetChange { login: Some(login(&credentials_file)?), ..TargetChange::default() },
             )?;
-            Some(t!("target {target} is opened with these credentials from now on"))
+            Some(t!("updated the credentials of target {target}"))
         }
     };
     if let Some(said) = said {

@@ -20,7 +20,7 @@ pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<TargetAccess
         Some(path) => Some(read_credentials(path)?),
         None => {
             return Err(Failure::new(table::CREDENTIALS_NEEDED, t!("{url} needs credentials")).help(t!(
-                "put {:t} in a file that only you can read, and name it: --credentials-file FILE (docs/targets.md)",
+                "put {:t} in a file that only you can read, and pass it with --credentials-file FILE (docs/targets.md)",
                 credentials_form(&url)
             )));
         }

@@ -46,7 +46,7 @@ impl Drop for Process {
 
 impl Process {
     fn what_failed(&self) -> Text {
-        t!("a command of the trial failed ({})", self.name)
+        t!("a command in the trial failed ({})", self.name)
     }
 
     fn failure(&self, why: impl std::fmt::Display) -> Failure {
@@ -99,7 +99,7 @@ impl<'a> TrialDevice<'a> {
     fn spawn(&self, args: &[impl AsRef<OsStr>], connect: impl FnOnce(&mut Command)) -> Result<Process, Failure> {
         let first = args.first().map(|word| word.as_ref().to_string_lossy()).unwrap_or_default();
         let name = format!("{}: {first}", self.name);
-        let not_started = |e| failed(&t!("a process of the trial cannot be started"), e);
+        let not_started = |e| failed(&t!("cannot start a process for the trial"), e);
         let mut command = Command::new(std::env::current_exe().map_err(not_started)?);
         command.args(args).arg("--home").arg(self.home()).arg("--passphrase-file").arg(self.work.passphrase_file());
         command.args(["--lang", "en"]).env_remove("NOTIFY_SOCKET").env("XDG_STATE_HOME", self.work.join("state"));

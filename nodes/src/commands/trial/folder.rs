@@ -25,15 +25,19 @@ use crate::commands::{source, threads};
 use crate::output::Out;
 
 pub(super) fn trial(g: &GlobalArgs, out: Out, path: &Path, work: Option<&Path>) -> Result<i32, Failure> {
-    let source = std::fs::canonicalize(path).map_err(|e| failed(&t!("{} cannot be read", path.display()), e))?;
+    let source = std::fs::canonicalize(path).map_err(|e| failed(&t!("cannot read {}", path.display()), e))?;
     let work = WorkFolder::create(out, work, Some(&source))?;
     let home = work.join("zone");
     let target = work.join("target");
     let mut zone = work.new_zone(&home, &host_name(), std::slice::from_ref(&target))?;
-    out.say("1. a zone of one device with its own keys, and a local target");
+    out.say("1. creating a zone with one node, its own keys and a local target");
     let code = run(g, out, &mut zone, &source, &work.restored())?;
     out.say("");
-    out.say(t!("the zone is in {}; its passphrase in {}", home.display(), work.passphrase_file().display()));
+    out.say(t!(
+        "the zone's state directory is {}; its passphrase is in {}",
+        home.display(),
+        work.passphrase_file().display()
+    ));
     out.say(t!("look around:          zoneward --home {} status", quoted(&home)));
     work.conclude(&home, &target, code == 0);
     Ok(code)
@@ -67,7 +71,7 @@ fn run(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Path, restored: &Path
     ));
     let t = Instant::now();
     let check = check::run(g, zone, CheckDepth::Everything)?;
-    out.say(t!("3. read back and checked every stored byte: {}", rate(check.bytes_read, t.elapsed().as_secs_f64())));
+    out.say(t!("3. read and verified every stored byte: {}", rate(check.bytes_read, t.elapsed().as_secs_f64())));
     if !check.is_clean() {
         return Ok(check::tell(out, zone, &check, 0.0));
     }
@@ -111,13 +115,13 @@ fn compare(
         }
     }
     out.say(t!(
-        "5. compared with the original: {} the same, {} different, in {}",
+        "5. compared with the original: {} identical, {} different, in {}",
         plural(same, "entry", "entries"),
         differ.len(),
         duration(t.elapsed().as_secs_f64())
     ));
     for path in differ.iter().take(20) {
-        out.warn(t!("differs (or changed meanwhile): {}", show_path(path)));
+        out.warn(t!("differs (or was changed in the meantime): {}", show_path(path)));
     }
     Ok(match (differ.is_empty(), incomplete) {
         (true, 0) => 0,

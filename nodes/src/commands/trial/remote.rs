@@ -43,17 +43,17 @@ pub(super) fn trial(
     let report = report.map_err(|e| e.of(&source.path))?;
     let version = env!("CARGO_PKG_VERSION");
     out.json(&serde_json::json!({"schema": "zoneward.try-remote/1", "version": version, "report": report}));
-    out.row(t!("Zoneward {version} has read through {}", report.protocol));
+    out.row(t!("Zoneward {version} read the files using {}", report.protocol));
     let files = plural(report.files, "file", "files");
     let folders = plural(report.folders, "folder", "folders");
-    out.row(t!("listed: {files} with {}, in {folders}", bytes(report.bytes)));
-    out.row(t!("opened: {}; left out by the usual patterns: {}", report.opened, report.left_out));
+    out.row(t!("listed: {files} ({}) in {folders}", bytes(report.bytes)));
+    out.row(t!("opened: {}; excluded by the default patterns: {}", report.opened, report.left_out));
     for (why, count) in &report.failures {
         out.row(t!("failed {count} times: {why}"));
     }
     for warning in &report.warnings {
         out.warn(warning);
     }
-    out.say("nothing was stored. This report names no file and no computer, so you can send it to others");
+    out.say("nothing was stored. This report contains no file or computer names, so you can share it");
     Ok(if report.failures.is_empty() { exit::OK } else { exit::INCOMPLETE })
 }

@@ -36,12 +36,12 @@ pub(super) fn trial(out: Out, work: Option<&Path>) -> Result<i32, Failure> {
     let sample = Sample::write(&work.join("files")).map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
     let mut trial = Trial { out, work: &work, sample, daemons: Vec::new() };
     let home = trial.run().map_err(|failure| match failure.is(table::TRIAL_FAILED) {
-        true => failure.help(t!("the log of each device is in {}", work.dir.display())),
+        true => failure.help(t!("the log of each node is in {}", work.dir.display())),
         false => failure,
     })?;
-    out.say(t!("8. stopped the devices. All of this took {}", duration(begun.elapsed().as_secs_f64())));
+    out.say(t!("8. stopped the nodes. Total time: {}", duration(begun.elapsed().as_secs_f64())));
     out.say("");
-    out.say(t!("the log of each device is in {}", work.dir.display()));
+    out.say(t!("the log of each node is in {}", work.dir.display()));
     work.conclude(&home, &work.join(TARGETS[0]), true);
     Ok(0)
 }
@@ -51,7 +51,7 @@ fn need_space(work: &WorkFolder) -> Result<(), Failure> {
     match crate::disk_full::room(&work.dir) {
         Some(free) if free < SPACE => {
             let why = t!("the trial needs {}, and its disk has {} free", bytes(SPACE), bytes(free));
-            Err(failed(&t!("the work folder cannot be used"), why).help("give another --work DIR"))
+            Err(failed(&t!("the work folder cannot be used"), why).help("choose a different --work DIR"))
         }
         _ => Ok(()),
     }
@@ -108,7 +108,7 @@ impl Trial<'_> {
             self.daemons.push(device.start()?);
         }
         for daemon in &self.daemons {
-            wait_for(&t!("the devices did not all get a vote"), || {
+            wait_for(&t!("not all nodes became voting nodes"), || {
                 Ok((daemon.voters()? == DEVICES.len()).then_some(()))
             })?;
         }
@@ -130,7 +130,7 @@ impl Trial<'_> {
     fn kill_packer(&mut self) -> Result<CheckpointId, Failure> {
         let backup = ["backup", "--shared", "--copies", "2"].map(OsStr::new);
         let mut caller = self.daemons[0].device.begin(&[&backup[..], &[self.sample.dir.as_os_str()]].concat())?;
-        let (at, checkpoint) = wait_for(&t!("no device began the backup"), || {
+        let (at, checkpoint) = wait_for(&t!("no node started the backup"), || {
             caller.check()?;
             let Some(at) = self.packer()? else { return Ok(None) };
             Ok(self.daemons[at].state()?.running().map(|checkpoint| (at, checkpoint.id)))
@@ -139,28 +139,28 @@ impl Trial<'_> {
         let name = packer.device.name;
         let pid = packer.pid();
         let files = plural(self.sample.files.len() as u64, "file", "files");
-        self.out.say(t!("2. {name} is packing a backup of {files} ({})", bytes(self.sample.bytes)));
+        self.out.say(t!("2. {name} is backing up {files} ({})", bytes(self.sample.bytes)));
         // The command dies too: nothing but the zone's own state knows of the backup now.
         drop(caller);
         drop(packer);
-        self.out.say(t!("3. killed {name} in the middle of it (kill -9 {pid})"));
+        self.out.say(t!("3. killed {name} during the backup (kill -9 {pid})"));
         Ok(checkpoint)
     }
 
     fn finish_backup(&self, checkpoint: CheckpointId) -> Result<(), Failure> {
         let killed = Instant::now();
-        let heir = &self.daemons[wait_for(&t!("no other device took the backup over"), || self.packer())?];
+        let heir = &self.daemons[wait_for(&t!("no other node took over the backup"), || self.packer())?];
         let pause = duration(killed.elapsed().as_secs_f64());
         heir.device.run(&["schedule", "limit", "--clear"])?;
         for daemon in &self.daemons {
-            wait_for(&t!("the backup was not finished"), || {
+            wait_for(&t!("the backup did not finish"), || {
                 let state = daemon.state()?;
                 let is_done = state.checkpoints.get(&checkpoint).is_some_and(|c| c.state == CheckpointState::Published);
                 Ok((is_done && is_on_each_target(&state)).then_some(()))
             })?;
         }
         let name = heir.device.name;
-        self.out.say(t!("4. {name} took over after {pause}. That backup is finished, with a copy on each target"));
+        self.out.say(t!("4. {name} took over after {pause}. The backup is complete, with a copy on each target"));
         Ok(())
     }
 
@@ -170,11 +170,11 @@ impl Trial<'_> {
         let largest = data_copies(&state).max_by_key(|copy| copy.stored_len);
         let (lost, file) = largest
             .and_then(|copy| Some((copy, file_of(&state, copy)?)))
-            .ok_or_else(|| Failure::new(table::TRIAL_FAILED, "the backup was not finished"))?;
+            .ok_or_else(|| Failure::new(table::TRIAL_FAILED, "the backup did not finish"))?;
         std::fs::remove_file(&file).map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
         // The zone looks at each copy once a week. `check` does it now, and only reports.
         daemon.device.begin(&["check"])?.expect_exit(exit::DAMAGE)?;
-        self.out.say(t!("5. destroyed a copy of {} on a target, and a check noticed it", bytes(lost.stored_len)));
+        self.out.say(t!("5. destroyed a copy ({}) on a target, and a check detected it", bytes(lost.stored_len)));
 
         for daemon in &self.daemons {
             wait_for(&t!("the zone did not rebuild the copy"), || {
@@ -184,7 +184,7 @@ impl Trial<'_> {
             })?;
         }
         daemon.device.run(&["check", "--read-data"])?;
-        self.out.say("6. the zone rebuilt that copy from the other target, and every stored byte reads back");
+        self.out.say("6. the zone rebuilt that copy from the other target, and every stored byte is verified");
         Ok(())
     }
 
@@ -197,7 +197,7 @@ impl Trial<'_> {
             return Err(failed(&t!("a restored file differs from its original"), file.display()));
         }
         let files = plural(self.sample.files.len() as u64, "file", "files");
-        self.out.say(t!("7. {} restored {files}, and each equals its original byte for byte", device.name));
+        self.out.say(t!("7. {} restored {files}, each identical to its original byte for byte", device.name));
         Ok(())
     }
 }

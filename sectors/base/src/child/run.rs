@@ -30,7 +30,7 @@ const EXIT_PAUSE: Duration = Duration::from_micros(100);
 pub enum RunError {
     #[error("{program} cannot be started")]
     Start { program: String, source: io::Error },
-    #[error("it took longer than {0} s and was ended")]
+    #[error("it took longer than {0} s and was terminated")]
     TooLong(u64),
     #[error("{0}")]
     Failed(Text),
@@ -109,8 +109,8 @@ fn run_to_end(
 /// Describes how a program failed, with the beginning of its message `said`.
 pub fn failure(status: ExitStatus, said: &[u8]) -> Text {
     let end = match (status.code(), status.signal()) {
-        (Some(code), _) => t!("it ended with exit code {code}"),
-        (None, Some(signal)) => t!("signal {signal} ended it"),
+        (Some(code), _) => t!("it exited with code {code}"),
+        (None, Some(signal)) => t!("it was terminated by signal {signal}"),
         (None, None) => t!("it failed"),
     };
     let text = String::from_utf8_lossy(said);

@@ -79,7 +79,7 @@ impl Extractor<'_> {
     pub fn is_one(&mut self, path: &[u8], other: &[u8]) -> Result<bool, ExtractError> {
         let mut id = |path: &[u8]| {
             let (dir, name) = self.dir_of(path)?;
-            id_at(&dir, &name).map_err(ExtractError::of("look at what is there"))
+            id_at(&dir, &name).map_err(ExtractError::of("inspect the existing item"))
         };
         Ok(id(path)? == id(other)?)
     }

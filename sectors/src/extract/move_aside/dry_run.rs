@@ -52,7 +52,7 @@ impl Extractor<'_> {
     /// Checks that permissions allow replacing the entry at `path`.
     pub fn may_replace_at(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         let (dir, name) = self.dir_of(path)?;
-        may_remove(&dir, &name, false, self.root.uid).map_err(ExtractError::of("replace what is there"))
+        may_remove(&dir, &name, false, self.root.uid).map_err(ExtractError::of("replace the existing item"))
     }
 
     /// Whether this user may read the file at `path`.
@@ -75,7 +75,7 @@ impl Extractor<'_> {
     pub fn may_make_parent(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         let (dir, _) = self.dir_of(path)?;
         let may = accessat(&dir.fd, c".", Access::WRITE_OK | Access::EXEC_OK, AtFlags::empty());
-        may.map_err(ExtractError::of("make the directory above"))
+        may.map_err(ExtractError::of("create the parent directory"))
     }
 
     /// The parent directory of `path`, or the nearest ancestor that exists.
@@ -99,9 +99,9 @@ impl Extractor<'_> {
     /// Checks that this user and the file system at `path` can create an entry of this kind at all.
     pub fn may_be(&mut self, path: &[u8], kind: EntryKind) -> Result<(), ExtractError> {
         let (what, needs_root) = match kind {
-            EntryKind::Symlink => ("make the link", false),
-            EntryKind::Fifo => ("make the fifo", false),
-            EntryKind::CharDevice | EntryKind::BlockDevice => ("make the device", true),
+            EntryKind::Symlink => ("create the link", false),
+            EntryKind::Fifo => ("create the named pipe", false),
+            EntryKind::CharDevice | EntryKind::BlockDevice => ("create the device file", true),
             EntryKind::File | EntryKind::Dir | EntryKind::HardLink => return Ok(()),
         };
         let lacks_privilege = needs_root && self.root.uid != 0;

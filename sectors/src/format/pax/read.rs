@@ -236,7 +236,7 @@ impl<R: Read> TarReader<R> {
             size: if kind == MemberKind::Entry(EntryKind::File) { real_size } else { 0 },
             rdev: match kind {
                 MemberKind::Entry(EntryKind::CharDevice | EntryKind::BlockDevice) => {
-                    (small(329, 337, "a device")?, small(337, 345, "a device")?)
+                    (small(329, 337, "a device number")?, small(337, 345, "a device number")?)
                 }
                 _ => (0, 0),
             },
@@ -345,7 +345,7 @@ impl Extended {
             b"GNU.sparse.name" => self.sparse_name = parsed(value, at, bytes)?,
             b"GNU.sparse.realsize" => self.real_size = parsed(value, at, decimal)?,
             _ if key.starts_with(b"GNU.sparse.") => {
-                return Err(ReadError::Unsupported { at, what: "a sparse file of an older form" });
+                return Err(ReadError::Unsupported { at, what: "a sparse file in an older format" });
             }
             _ => {
                 if let Some(name) = key.strip_prefix(XATTR_KEY) {
@@ -361,7 +361,7 @@ impl Extended {
             (None, None, None) if self.sparse_name.is_none() => Ok(false),
             (Some(1), Some(0), Some(_)) if kind == MemberKind::Entry(EntryKind::File) => Ok(true),
             (Some(1), Some(0), _) => Err(ReadError::Damaged { at, what: "a sparse file" }),
-            _ => Err(ReadError::Unsupported { at, what: "a sparse file of another form" }),
+            _ => Err(ReadError::Unsupported { at, what: "a sparse file in another format" }),
         }
     }
 }

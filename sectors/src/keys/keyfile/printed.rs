@@ -34,19 +34,20 @@ pub const PRINTED_LEN_MAX: usize = 1 << 14;
 pub enum PrintedError {
     #[error("line {0} of the printed key is mistyped: compare it with the paper, letter by letter")]
     Line(usize),
-    #[error("this is no printed key, or a part of it is missing")]
+    #[error("this is not a printed key, or part of it is missing")]
     NotOne,
     #[error("the printed key is mistyped, or was misread")]
     Sum,
     #[error("the printed key has a newer format: use a newer zoneward")]
     Version,
     #[error(
-        "the recovery words do not open the printed key: they belong to another kit, or the paper shows another kit's key"
+        "the recovery words do not unlock the printed key: they belong to another recovery kit, or the printed key \
+         does"
     )]
     WrongWords,
     #[error("the printed keys belong to different owners")]
     Mixed,
-    #[error("the printed key holds no owner key")]
+    #[error("the printed key contains no owner key")]
     Key(#[from] OwnerKeyError),
 }
 

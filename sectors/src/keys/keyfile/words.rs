@@ -17,14 +17,14 @@ pub const WORD_COUNT: usize = 24;
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum WordsError {
-    #[error("there are {WORD_COUNT} recovery words, not {0}")]
+    #[error("expected {WORD_COUNT} recovery words, but got {0}")]
     Count(usize),
     #[error("word {position} is not a recovery word: compare its spelling with the recovery kit")]
     Unknown {
         /// From 1.
         position: usize,
     },
-    #[error("each word is known, but together they do not fit: a word is wrong or two are swapped")]
+    #[error("all words are valid, but their checksum does not match: a word is wrong or two are swapped")]
     Checksum,
 }
 

@@ -26,13 +26,13 @@ const FORMAT_MANY: u32 = 2;
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ZoneSecretError {
-    #[error("the zone secret file has {len} bytes, more than the {FILE_LEN_MAX} a valid one may have")]
+    #[error("the zone secret file has {len} bytes, more than the maximum of {FILE_LEN_MAX}")]
     TooLong { len: usize },
-    #[error("the zone secret file has format {0}, this program knows up to {FORMAT_MANY}: use a newer zoneward")]
+    #[error("the zone secret file has format {0}, but this program supports up to {FORMAT_MANY}: use a newer zoneward")]
     Version(u32),
     #[error("the zone secret file is damaged: {0}")]
     Damaged(&'static str),
-    #[error("the zone had {EPOCHS_MAX} secrets, the most it can have")]
+    #[error("the zone has already used the maximum of {EPOCHS_MAX} secrets")]
     Full,
 }
 
@@ -139,7 +139,7 @@ impl ZoneSecrets {
     /// Keeps a secret of a later epoch than the first, in place of one of the same epoch.
     pub fn put(&mut self, secret: ZoneSecret) -> Result<(), ZoneSecretError> {
         if secret.epoch <= self.first().epoch {
-            return Err(ZoneSecretError::Damaged("its first secret would be another"));
+            return Err(ZoneSecretError::Damaged("its first secret would be replaced"));
         }
         match self.0.binary_search_by_key(&secret.epoch, |s| s.epoch) {
             Ok(at) => self.0[at] = secret,
@@ -175,7 +175,7 @@ impl ZoneSecrets {
             return Err(ZoneSecretError::TooLong { len: bytes.len() });
         }
         // Serde's message could quote the secret, so it is dropped.
-        let not_json = |_| ZoneSecretError::Damaged("it is not the JSON that is expected");
+        let not_json = |_| ZoneSecretError::Damaged("it is not the expected JSON");
         let version: Version = serde_json::from_slice(bytes).map_err(not_json)?;
         match version.format {
             FORMAT => {

@@ -22,7 +22,8 @@ use crate::tree::entry::{Entry, EntryKind, Extent, Meta};
 use crate::tree::extents::Extents;
 
 /// Why a hard link could not be stored.
-const NO_HOLDER: &str = "a file with hard links is read by its first name, which is gone or cannot be read";
+const NO_HOLDER: &str =
+    "a file with hard links is read through its first name, which no longer exists or cannot be read";
 
 impl<S: SectorSupply> SectorFiller<'_, S> {
     pub(super) fn news(&mut self, news: UnitEvent, shared: &PackContext<'_>) -> Result<(), PackError> {

@@ -32,7 +32,7 @@ impl NameSpill {
 
     /// Drops the error's kind, so that `NotFound` never looks as if the scanned directory had vanished.
     fn error(&self, e: io::Error) -> io::Error {
-        io::Error::other(t!("its many names cannot be sorted in {}: {e}", self.dir.display()))
+        io::Error::other(t!("it has many entries, and they cannot be sorted in {}: {e}", self.dir.display()))
     }
 }
 

@@ -103,7 +103,7 @@ pub(super) fn open_root(path: &Path) -> io::Result<(ScanRoot, Meta, u64)> {
     let dev = found.dev;
     let data = super::data_of(&found, &meta);
     let refuse_made_up = |fd: OwnedFd| match super::kernel::is_made_up(&fd) {
-        Ok(true) => Err(io::Error::other(t!("it is on a virtual file system of the kernel: nothing is kept there"))),
+        Ok(true) => Err(io::Error::other(t!("it is on a virtual kernel file system, which stores no data"))),
         _ => Ok(fd),
     };
     let dir_flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;

@@ -26,7 +26,7 @@ const FILE_FLAGS: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC).union(OFlags:
 /// Names for foreign entries in the place of one of our files.
 pub(super) const LINK: &str = "a symbolic link";
 pub(super) const DIRECTORY: &str = "a directory";
-const SECOND_NAME: &str = "a file with a second name";
+const SECOND_NAME: &str = "a file with another hard link";
 const SPECIAL: &str = "a device, pipe or socket";
 
 /// An open directory.

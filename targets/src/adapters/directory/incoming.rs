@@ -202,7 +202,7 @@ impl DirectoryIncoming {
         }
         if self.has_gap().map_err(self.io(Op::Seal))? {
             self.remove().and_then(|()| self.incoming.sync()).map_err(self.io(Op::Seal))?;
-            return Err(self.io(Op::Seal)(io::Error::other(t!("a loss of power has left a gap in it"))));
+            return Err(self.io(Op::Seal)(io::Error::other(t!("a power failure left a gap in it"))));
         }
         fsx::point("target-seal:before");
         // Written before the sector's sync, so that one commit of the file system's journal serves both.

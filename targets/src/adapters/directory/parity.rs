@@ -291,7 +291,7 @@ impl DirectoryTarget {
             new.with_draft(|builder, write| builder.add(piece, at, write))
         })?;
         if all != verified {
-            return Err(io::Error::other(t!("the disk gave other bytes than those that were verified")));
+            return Err(io::Error::other(t!("the disk returned data that differs from what was verified")));
         }
         new.complete(reader.len, &|buf, at| reader.read(buf, at).map(drop))?;
         new.place()

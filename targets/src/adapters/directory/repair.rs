@@ -218,7 +218,7 @@ impl DirectoryTarget {
         let draft = DraftFile::new(&self.shared, alias, copy)?;
         let name = sector_file(copy);
         if reader.each_piece(|piece, at| fsx::write_all_at(&draft.file, piece, at))? > 0 {
-            return Err(io::Error::other(t!("some of its damage is beyond its parity")));
+            return Err(io::Error::other(t!("some of the damage is more than its parity can repair")));
         }
         fsx::sync(&draft.file)?;
         // A sector that was removed meanwhile must not come back.

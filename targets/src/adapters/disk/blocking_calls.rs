@@ -47,7 +47,7 @@ impl DiskLane {
     }
 
     fn silent(&self, op: Op) -> TargetError {
-        TargetError::Unreachable { op, what: self.url.clone(), reason: t!("its file system sends no data") }
+        TargetError::Unreachable { op, what: self.url.clone(), reason: t!("its file system returns no data") }
     }
 
     /// The time that a question gets beyond the usual one.

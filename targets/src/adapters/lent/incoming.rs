@@ -134,8 +134,7 @@ impl Writer {
             flow.enter(|| deliver(&target, &call, seal.is_some(), before.as_ref(), &failed));
             drop(running);
         });
-        let no_thread =
-            |e| self.failed.get_or_init(|| LenderError::Lost(t!("no thread could be started: {e}"))).again();
+        let no_thread = |e| self.failed.get_or_init(|| LenderError::Lost(t!("could not start a thread: {e}"))).again();
         queue.under_way.push_back(batch.map_err(no_thread)?);
         Ok(())
     }

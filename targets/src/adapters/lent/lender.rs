@@ -42,7 +42,7 @@ struct Progress {
 }
 
 fn closed() -> LenderError {
-    LenderError::Lost(t!("the device with the target no longer has this sector open, so it must be begun again"))
+    LenderError::Lost(t!("the node with the target no longer has this sector open, so the upload must be restarted"))
 }
 
 impl Lender {

@@ -143,7 +143,7 @@ impl LenderError {
 }
 
 pub(super) fn unreadable() -> LenderError {
-    LenderError::Lost(t!("the two devices do not understand each other: run the same release on both"))
+    LenderError::Lost(t!("the two nodes are incompatible: run the same release on both"))
 }
 
 fn join(head: &impl Serialize, bytes: &[u8]) -> Vec<u8> {

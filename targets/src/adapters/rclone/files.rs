@@ -114,7 +114,7 @@ fn wait<T>(work: impl Future<Output = reqwest::Result<T>>) -> Result<T, RemoteFa
 }
 
 fn broke_off() -> RemoteFault {
-    RemoteFault::Silent(t!("rclone broke off"))
+    RemoteFault::Silent(t!("rclone was interrupted"))
 }
 
 fn send(request: RequestBuilder) -> Result<Response, RemoteFault> {
@@ -126,7 +126,7 @@ fn own_words(error: &str) -> RemoteFault {
 }
 
 fn unknown_form() -> RemoteFault {
-    RemoteFault::Other(t!("rclone's answer has an unknown form"))
+    RemoteFault::Other(t!("rclone's response has an unknown format"))
 }
 
 impl RcloneFiles {

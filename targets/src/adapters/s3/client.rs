@@ -86,7 +86,9 @@ impl S3Client {
         // The secret is only used for signing, so it may have any characters.
         for name in ["access_key_id", "session_token"] {
             if given(name).is_some_and(|value| !is_plain(value)) {
-                return Err(refusal(t!("{name} has a space or another character that a request cannot carry")));
+                return Err(refusal(t!(
+                    "{name} contains a space or another character that is not allowed in a request"
+                )));
             }
         }
         let needed =
@@ -434,7 +436,7 @@ fn checked(ask: &WireRequest, answer: HttpAnswer) -> Result<HttpAnswer, WireErro
         let said = error_text::in_body(&answer.body, []);
         return Err(WireError::Status { status, code, said, wait: None, region: None });
     }
-    Err(WireError::Nonsense(t!("it does not answer as S3 does")))
+    Err(WireError::Nonsense(t!("its response is not a valid S3 response")))
 }
 
 /// Whether a header can carry this text.
@@ -464,7 +466,7 @@ fn failed(op: Op, what: &str, e: &object_store::Error) -> TargetError {
         Some(wire) => of_wire(op, what, wire),
         // The library's words may hold what the server sent, so they are not passed on.
         None => {
-            let reason = t!("its answer cannot be understood");
+            let reason = t!("its response cannot be parsed");
             TargetError::Protocol { op, what: what.to_owned(), reason }
         }
     }
@@ -480,9 +482,9 @@ pub(super) fn of_wire(op: Op, what: &str, e: &WireError) -> TargetError {
         _ if error_text::tells_of_no_space(said) => e.to_target(op, what),
         "NoSuchBucket" => TargetError::Unplugged { op, what: owned, reason: Text::from(NO_BUCKET) },
         // Which of them is wrong; the name is that of the credentials.
-        "InvalidAccessKeyId" => auth("access_key_id is not known there"),
-        "SignatureDoesNotMatch" => auth("secret_access_key does not fit"),
-        "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => auth("session_token has ended"),
+        "InvalidAccessKeyId" => auth("the server does not know this access_key_id"),
+        "SignatureDoesNotMatch" => auth("secret_access_key does not match"),
+        "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => auth("session_token has expired"),
         "RequestTimeTooSkewed" | "RequestExpired" => TargetError::Clock { op, what: owned, reason },
         "AccountProblem" | "NotSignedUp" => TargetError::Auth { op, what: owned, reason },
         // Some say so with the status of a success.

@@ -120,7 +120,7 @@ impl BucketClient {
 
     /// The request as it goes out.
     fn shape(&self, dialect: &Dialect, request: &BucketRequest) -> Result<WireRequest, WireError> {
-        let nonsense = || WireError::Nonsense(t!("the request cannot be made"));
+        let nonsense = || WireError::Nonsense(t!("the request cannot be built"));
         let scheme = if self.tls { "https" } else { "http" };
         let server = format!("{scheme}://{}", dialect.host);
         let host = named_host(&self.bucket, &dialect.host);

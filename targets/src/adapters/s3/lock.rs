@@ -314,7 +314,7 @@ impl S3Client {
 }
 
 fn nonsense(op: Op, what: &str) -> TargetError {
-    TargetError::Protocol { op, what: what.to_owned(), reason: t!("its answer cannot be understood") }
+    TargetError::Protocol { op, what: what.to_owned(), reason: t!("its response cannot be parsed") }
 }
 
 #[derive(Deserialize)]

@@ -128,7 +128,7 @@ impl Objects {
         let key = format!("{}{key}", self.prefix);
         let is_dots = |part: &str| matches!(part, "." | "..");
         if key.is_empty() || is_dots(&key) {
-            return Err(WireError::Nonsense(t!("no URL can name this key")));
+            return Err(WireError::Nonsense(t!("this key cannot be expressed as a URL")));
         }
         // A URL loses its parts of dots, and would name another object or bucket.
         let rest = format!("/{}{query}", encode(&key, !key.split('/').any(is_dots)));
@@ -165,7 +165,7 @@ impl Objects {
             let (headers, body) = Default::default();
             let answer =
                 all.ask(BucketRequest { method: Method::GET, rest, headers, body, answer_max: ANSWER_LEN_MAX }).await?;
-            page(&answer.body, &all.prefix).ok_or_else(|| WireError::Nonsense(t!("its listing is not whole")))
+            page(&answer.body, &all.prefix).ok_or_else(|| WireError::Nonsense(t!("its listing is incomplete")))
         })
     }
 
@@ -190,7 +190,7 @@ impl Objects {
 }
 
 fn unclear() -> WireError {
-    WireError::Nonsense(t!("its answer cannot be understood"))
+    WireError::Nonsense(t!("its response cannot be parsed"))
 }
 
 fn text(headers: &HeaderMap, name: header::HeaderName) -> &str {

@@ -111,7 +111,7 @@ impl<T: Send + 'static> SpawnedTask<T> {
     }
 
     fn wait(&self, patience: Duration) -> Result<T, LinkError> {
-        self.result.recv_timeout(patience).map_err(|_| LinkError::Broken(t!("the append did not end")))
+        self.result.recv_timeout(patience).map_err(|_| LinkError::Broken(t!("the append did not finish")))
     }
 }
 
@@ -149,7 +149,7 @@ impl Way {
             return Err(LinkAnswer::misbehaves(
                 op,
                 &self.what,
-                t!("it holds {offset} bytes, more than any sector has"),
+                t!("it holds {offset} bytes, more than the maximum sector size"),
             ));
         }
         Ok((offset, got.headers.get(AHEAD).is_some_and(|v| v == "?1")))
@@ -162,7 +162,7 @@ impl Way {
         let what = self.what.clone();
         let got = self.link().exchange(LinkRequest::new(Method::GET, format!("{ROOT}/"))).await.ok()?;
         let document: ServerDocument = got.json(op, &what).ok()?;
-        let source = std::io::Error::other(t!("it hung up, and has no room"));
+        let source = std::io::Error::other(t!("it closed the connection, and has no free space"));
         (document.free_bytes < bytes).then_some(TargetError::Full { op, what, source })
     }
 
@@ -245,7 +245,7 @@ impl Way {
                     }
                 }
                 Ok((now, _)) => {
-                    let how = t!("it acknowledged {acknowledged} bytes and holds {now}");
+                    let how = t!("it acknowledged {acknowledged} bytes but holds {now}");
                     return Err(LinkAnswer::misbehaves(op, &self.what, how));
                 }
                 Err(TargetError::Busy { .. } | TargetError::Unreachable { .. }) => {}
@@ -459,7 +459,7 @@ impl IncomingSector for ServerIncoming {
         drop(state);
         let told = got?.number(op, &what, UPLOAD_OFFSET)?;
         if told != len {
-            return Err(LinkAnswer::misbehaves(op, &what, t!("it sealed {told} bytes instead of {len}")));
+            return Err(LinkAnswer::misbehaves(op, &what, t!("it stored {told} bytes instead of {len}")));
         }
         Ok(())
     }

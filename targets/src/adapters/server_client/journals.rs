@@ -58,7 +58,7 @@ pub(super) fn list(s: &RemoteServer, alias: ZoneAlias) -> Result<Vec<(CopyId, u6
             return Ok(all);
         }
     }
-    Err(LinkAnswer::misbehaves(Op::List, &what, "its list has no end"))
+    Err(LinkAnswer::misbehaves(Op::List, &what, "its listing never ends"))
 }
 
 pub(super) fn read(
@@ -80,7 +80,11 @@ pub(super) fn read(
         match (got.status, told) {
             (StatusCode::PARTIAL_CONTENT, _) if got.len() == wanted => part.copy_from_slice(&got.body()),
             (StatusCode::PARTIAL_CONTENT, _) => {
-                return Err(LinkAnswer::misbehaves(op, &what, t!("it sends {} bytes for {wanted}", got.len())));
+                return Err(LinkAnswer::misbehaves(
+                    op,
+                    &what,
+                    t!("it sent {} bytes instead of the requested {wanted}", got.len()),
+                ));
             }
             (StatusCode::RANGE_NOT_SATISFIABLE, Some(have)) => {
                 return Err(TargetError::Truncated { op, what, offset, wanted, have });

@@ -52,15 +52,15 @@ impl LinkError {
             LinkError::Broken(reason) => TargetError::Unreachable { op, what, reason },
             LinkError::Stopped => FlowStopped.named(op, &what),
             LinkError::Slow(time) => {
-                let reason = t!("it was silent for {:.1} s", time.as_secs_f32());
+                let reason = t!("no data was received for {:.1} s", time.as_secs_f32());
                 TargetError::Unreachable { op, what, reason }
             }
             LinkError::Stranger(found) => TargetError::Untrusted { op, what, reason: t!("its fingerprint is {found}") },
             LinkError::Endless(limit) => {
-                TargetError::Protocol { op, what, reason: t!("it sends more than the limit of {limit} bytes") }
+                TargetError::Protocol { op, what, reason: t!("it sent more than the limit of {limit} bytes") }
             }
             LinkError::Crumbs => {
-                TargetError::Protocol { op, what, reason: t!("it sends its answer a few bytes at a time") }
+                TargetError::Protocol { op, what, reason: t!("it sends its response only a few bytes at a time") }
             }
         }
     }
@@ -255,7 +255,7 @@ impl ServerLink {
 
 #[messages]
 #[derive(Debug, thiserror::Error)]
-#[error("connecting took too long")]
+#[error("the connection attempt timed out")]
 struct ConnectTimeout(Duration);
 
 async fn watch_connect<T>(

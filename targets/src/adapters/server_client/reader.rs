@@ -51,7 +51,7 @@ impl ServerReader {
             StatusCode::RANGE_NOT_SATISFIABLE => {
                 return Err(wrong(t!("it had {} bytes and now reports fewer", self.len)));
             }
-            status if status.is_success() => return Err(wrong(t!("status {} for a range", status.as_u16()))),
+            status if status.is_success() => return Err(wrong(t!("status {} for a range request", status.as_u16()))),
             _ => return Err(got.refusal(op, &self.what)),
         }
         let told = got.headers.get("content-range").and_then(|v| v.to_str().ok()).unwrap_or_default();
@@ -61,10 +61,10 @@ impl ServerReader {
         };
         if told != format!("bytes {offset}-{last}/{total}") {
             let told: String = told.chars().filter(|c| !c.is_control()).take(80).collect();
-            return Err(wrong(t!("it sends the range {told:?} for bytes {offset}-{last}/{}", self.len)));
+            return Err(wrong(t!("it sent the range {told:?} instead of bytes {offset}-{last}/{}", self.len)));
         }
         if got.len() != wanted {
-            return Err(wrong(t!("it sends {} bytes for {wanted}", got.len())));
+            return Err(wrong(t!("it sent {} bytes instead of the requested {wanted}", got.len())));
         }
         let mut rest = buf;
         for frame in &got.frames {

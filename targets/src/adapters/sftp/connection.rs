@@ -179,7 +179,8 @@ fn to_target(e: SftpError, op: Op, what: &str) -> TargetError {
     match e {
         SftpError::Status(NO_SUCH_FILE, _) => TargetError::NotFound { op, what },
         SftpError::Status(n, said) => {
-            let own = if n == DENIED { t!("the server refuses") } else { t!("the server answers with failure {n}") };
+            let own =
+                if n == DENIED { t!("the server refused the request") } else { t!("the server returned error {n}") };
             let source = std::io::Error::other(own + &after_colon(&said));
             match n {
                 _ if NO_SPACE.contains(&n) || tells_of_no_space(&said) => TargetError::Full { op, what, source },

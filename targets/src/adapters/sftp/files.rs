@@ -71,9 +71,7 @@ impl SftpFiles {
         match e {
             SftpError::Status(NO_SUCH_FILE, _) => RemoteFault::Gone,
             SftpError::Status(DENIED, _) => RemoteFault::Denied,
-            SftpError::Status(n, said) => {
-                RemoteFault::Other(t!("the server answers with failure {n}") + &after_colon(&said))
-            }
+            SftpError::Status(n, said) => RemoteFault::Other(t!("the server returned error {n}") + &after_colon(&said)),
             SftpError::TooMany => RemoteFault::too_many(),
             SftpError::NoFile | SftpError::NoDirectory(_) => RemoteFault::Other(t!("it is no longer a file")),
             SftpError::End(_) => RemoteFault::Other(t!("it became shorter while it was read")),

@@ -365,7 +365,7 @@ impl IncomingSector for SftpIncoming {
         match found.map_err(|e| self.place.or_full(e))? {
             Found::Sealed(Some(found)) | Found::SealedBefore(found) if found == len => Ok(()),
             Found::Sealed(found) => {
-                Err(TargetError::Protocol { op, what, reason: t!("it sealed {len} bytes and shows {found:?}") })
+                Err(TargetError::Protocol { op, what, reason: t!("it stored {len} bytes but reports {found:?}") })
             }
             Found::SealedBefore(found) => {
                 Err(TargetError::WrongLength { op, what: self.which.sector(), expected: len, found })

@@ -73,7 +73,7 @@ impl SftpLogin {
         let host_key = needed(HOST_KEY)?;
         let fits = user.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._@".contains(&b)) && !user.starts_with('-');
         if !fits {
-            return Err(TargetError::Auth { op, what, reason: t!("its user is not in the usual form") });
+            return Err(TargetError::Auth { op, what, reason: t!("its user has an invalid format") });
         }
         let Some(known) = hostkey::known(host_key) else {
             let reason = t!("its host_key is not a key: give the lines that ssh-keyscan {} prints", url.host);
@@ -141,7 +141,7 @@ impl SftpLogin {
                 || words.english().contains("Permission denied") =>
             {
                 let key = words.english().contains("Host key");
-                let reason = if key { OTHER_HOST_KEY } else { "it does not take the key" };
+                let reason = if key { OTHER_HOST_KEY } else { "it does not accept the key" };
                 TargetError::Auth { op, what: what(), reason: reason.into() }
             }
             _ => TargetError::Unreachable { op, what: what(), reason: words },

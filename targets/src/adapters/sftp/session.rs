@@ -122,7 +122,7 @@ impl Shared {
 
     /// Hands the next answer to its request.
     fn receive(&self, output: &mut BufReader<ChildStdout>) -> Result<(), SftpError> {
-        const ABSURD: SftpError = SftpError::Nonsense("a packet of an absurd length");
+        const ABSURD: SftpError = SftpError::Nonsense("a packet with an invalid length");
         let mut len = [0; 4];
         output.read_exact(&mut len).map_err(broke)?;
         let len = u32::from_be_bytes(len) as usize;
@@ -138,7 +138,7 @@ impl Shared {
             (_, id) => id,
         };
         let mut state = self.state.lock();
-        if len > state.open.get(&id).ok_or(SftpError::Nonsense("an answer to another request"))?.answer_max {
+        if len > state.open.get(&id).ok_or(SftpError::Nonsense("a response to a different request"))?.answer_max {
             return Err(ABSURD);
         }
         state.last_answer = Some(Instant::now());
@@ -166,13 +166,13 @@ impl Shared {
             ("", Some(SftpError::Line(io::ErrorKind::TimedOut))) => {
                 t!("it took longer than {} seconds", OPEN_TIME.as_secs())
             }
-            ("", _) => t!("the connection broke"),
+            ("", _) => t!("the connection was lost"),
             (text, _) => Text::plain(text.to_owned()),
         }
     }
 }
 
-const OTHER_VERSION: SftpError = SftpError::Nonsense("it does not speak SFTP version 3");
+const OTHER_VERSION: SftpError = SftpError::Nonsense("it does not support SFTP version 3");
 
 fn extensions(kind: u8, body: Bytes) -> Result<Vec<Vec<u8>>, SftpError> {
     if kind != GREETING {

@@ -112,7 +112,7 @@ impl SftpSession {
             let Some((answer, space, at)) = asked.pop_front() else { return Ok(()) };
             let data = answer.wait()?.ok_or(SftpError::End(at))?;
             if data.is_empty() || data.len() > space.len() {
-                return Err(SftpError::Nonsense("more bytes than were asked for"));
+                return Err(SftpError::Nonsense("more bytes than were requested"));
             }
             let (filled, rest) = space.split_at_mut(data.len());
             filled.copy_from_slice(&data);
@@ -172,7 +172,8 @@ impl SftpSession {
 
     /// Whether it can replace a file at once. Without that no head could ever be put whole.
     pub fn can_replace(&self) -> Result<(), SftpError> {
-        let lacks = SftpError::Nonsense("it lacks posix-rename@openssh.com, which replaces a file in one step");
+        let lacks =
+            SftpError::Nonsense("it does not support posix-rename@openssh.com, which replaces a file atomically");
         if self.knows(b"posix-rename@openssh.com") { Ok(()) } else { Err(lacks) }
     }
 
@@ -266,7 +267,7 @@ fn handle(kind: u8, body: Bytes) -> Result<SftpHandle, SftpError> {
     // The protocol allows 256 bytes. Each request in flight repeats them.
     Some(string(HANDLE, kind, body)?)
         .filter(|h| h.len() <= STATUS_LEN_MAX)
-        .ok_or(SftpError::Nonsense("an absurd handle"))
+        .ok_or(SftpError::Nonsense("an invalid handle"))
 }
 
 fn string(wanted: u8, kind: u8, body: Bytes) -> Result<Bytes, SftpError> {
@@ -312,7 +313,7 @@ fn expect(wanted: u8, kind: u8, body: Bytes) -> Result<Bytes, SftpError> {
     match kind {
         STATUS => match PacketReader(&body).u32()? {
             0 if wanted == STATUS => Ok(body),
-            0 => Err(SftpError::Nonsense("an answer of another kind")),
+            0 => Err(SftpError::Nonsense("a response of the wrong type")),
             n => {
                 // Old servers send the number alone.
                 let words = PacketReader(&body[4..]).string().unwrap_or_default();
@@ -320,6 +321,6 @@ fn expect(wanted: u8, kind: u8, body: Bytes) -> Result<Bytes, SftpError> {
             }
         },
         kind if kind == wanted => Ok(body),
-        _ => Err(SftpError::Nonsense("an answer of another kind")),
+        _ => Err(SftpError::Nonsense("a response of the wrong type")),
     }
 }

@@ -144,7 +144,7 @@ impl DavClient {
         body: Bytes,
         answer_max: u64,
     ) -> Result<WireRequest, WireError> {
-        let nonsense = || WireError::Nonsense(t!("the request cannot be made"));
+        let nonsense = || WireError::Nonsense(t!("the request cannot be built"));
         let mut all = HeaderMap::new();
         if let Some(auth) = &self.auth {
             all.insert(header::AUTHORIZATION, auth.clone());
@@ -230,7 +230,7 @@ impl DavClient {
         let answer = self.ask("PROPFIND", path, &depth, Bytes::new(), ANSWER_LEN_MAX).await;
         match answer.map_err(|e| e.to_target(op, what)) {
             Err(TargetError::NotFound { op, what }) => {
-                Err(TargetError::Protocol { op, what, reason: t!("it has taken a file, and does not list it") })
+                Err(TargetError::Protocol { op, what, reason: t!("it accepted a file but does not list it") })
             }
             answer => answer.map(drop),
         }
@@ -260,7 +260,7 @@ impl DavClient {
         match self.ask("DELETE", &format!("{path}/"), &[], Bytes::new(), ANSWER_LEN_MAX).await {
             // 207 tells of what could not be removed.
             Ok(answer) if answer.status == StatusCode::MULTI_STATUS => {
-                let reason = t!("it removed only a part of what it should");
+                let reason = t!("it deleted only part of what was requested");
                 Err(TargetError::Protocol { op, what: what.to_owned(), reason })
             }
             Ok(_) => Ok(()),
@@ -300,7 +300,8 @@ impl DavClient {
     pub async fn must_list(&self, op: Op, what: &str) -> Result<(), TargetError> {
         match self.propfind(object_names::ZONES, "").await {
             Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 405 | 501) => {
-                let reason = "it cannot list: WebDAV is off in this folder, or nginx lacks dav_ext_methods PROPFIND";
+                let reason =
+                    "it cannot list files: WebDAV is disabled for this folder, or nginx lacks dav_ext_methods PROPFIND";
                 Err(TargetError::Protocol { op, what: what.to_owned(), reason: reason.into() })
             }
             // Servers answer in many ways about a folder that is not there yet.
@@ -357,7 +358,7 @@ impl DavClient {
     /// The entries of a folder; `None` if it is missing.
     pub async fn try_list(&self, op: Op, folder: &str) -> Result<Option<Vec<DavEntry>>, TargetError> {
         let nonsense = |reason: &Text| TargetError::Protocol { op, what: folder.to_owned(), reason: reason.to_owned() };
-        let unclear = || nonsense(&t!("its listing cannot be understood"));
+        let unclear = || nonsense(&t!("its listing cannot be parsed"));
         let mut all = Vec::new();
         let mut page = String::new();
         for _ in 0..PAGES_MAX {
@@ -367,7 +368,7 @@ impl DavClient {
                 answer => answer?,
             };
             if answer.status.as_u16() != 207 {
-                return Err(nonsense(&t!("it does not answer as WebDAV does")));
+                return Err(nonsense(&t!("its response is not a valid WebDAV response")));
             }
             all.extend(read_listing(&answer.body, folder).ok_or_else(unclear)?);
             let Some(next) = next_page(&answer.headers) else { return Ok(Some(all)) };

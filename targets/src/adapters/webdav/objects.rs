@@ -94,7 +94,7 @@ pub(super) async fn get(
             }
         }
     }
-    let reason = if torn { "no version of it is whole" } else { "its versions keep changing" };
+    let reason = if torn { "no version of it is intact" } else { "its versions keep changing" };
     Err(TargetError::Protocol { op, what, reason: reason.into() })
 }
 

@@ -29,8 +29,8 @@ use crate::remote_client::reach::{CONNECT_TIME, reach};
 /// The account may not log in over the network.
 const LOGON_TYPE_NOT_GRANTED: NtStatus = NtStatus(0xC000_015B);
 
-const NO_LONGER_ENCRYPTS: &str = "its server no longer offers encryption, so nothing is fetched. Switch SMB encryption \
-    on there. To fetch without it, add \"encryption\": \"optional\" to the credentials";
+const NO_LONGER_ENCRYPTS: &str = "its server no longer offers encryption, so nothing is fetched. Enable SMB \
+     encryption on the server. To fetch without it, add \"encryption\": \"optional\" to the credentials";
 
 /// A connection to a share.
 pub(super) struct ShareConnection {
@@ -42,7 +42,7 @@ pub(super) struct ShareConnection {
 }
 
 fn missing() -> Error {
-    Error::invalid_data("an answer is missing")
+    Error::invalid_data("a response is missing")
 }
 
 /// Sends a token of NTLM. The answer must have this status.
@@ -141,17 +141,17 @@ fn refusal(e: Error) -> RemoteFault {
     let is_denied = matches!(e, Error::Protocol { status: NtStatus::ACCESS_DENIED, command: Command::SessionSetup });
     let why = match e.status() {
         Some(NtStatus::PASSWORD_EXPIRED | NtStatus::PASSWORD_MUST_CHANGE) => {
-            "this account's password has expired. Set one there that never expires"
+            "this account's password has expired. On that computer, set a password that never expires"
         }
-        Some(NtStatus::ACCOUNT_LOCKED_OUT) => "it has locked this account after wrong passwords",
-        Some(NtStatus::ACCOUNT_DISABLED | NtStatus::ACCOUNT_EXPIRED) => "this account is disabled there",
+        Some(NtStatus::ACCOUNT_LOCKED_OUT) => "it has locked this account after too many wrong passwords",
+        Some(NtStatus::ACCOUNT_DISABLED | NtStatus::ACCOUNT_EXPIRED) => "this account is disabled on that computer",
         Some(LOGON_TYPE_NOT_GRANTED) => "this account may not log in over the network",
         _ if is_denied || matches!(e.kind(), ErrorKind::AuthRequired | ErrorKind::GuestSessionRefused) => {
-            "it does not take this user and password"
+            "it does not accept this user name and password"
         }
         _ => match fault(e) {
             silent @ RemoteFault::Silent(_) => return silent,
-            RemoteFault::Gone => "it has no share of this name",
+            RemoteFault::Gone => "it has no share with this name",
             other => return RemoteFault::Refused(Text::of(&other)),
         },
     };
@@ -165,7 +165,7 @@ fn account(credentials: &Credentials) -> Result<NtlmCredentials, RemoteFault> {
     let (domain, user) = user.split_once('\\').unwrap_or(("", user));
     // Anybody could answer a guest.
     if user.is_empty() || user.eq_ignore_ascii_case("guest") {
-        return Err(RemoteFault::Refused(t!("a guest cannot tell the right computer from another: use an account")));
+        return Err(RemoteFault::Refused(t!("guest access cannot verify the computer's identity: use an account")));
     }
     Ok(NtlmCredentials { username: user.into(), password: password.into(), domain: domain.into() })
 }

@@ -84,7 +84,7 @@ pub(super) async fn negotiated(address: SocketAddr, name: &str) -> Result<(Conne
     let mut own = request.clone();
     own[CAPABILITIES_AT] &= !ENCRYPTION;
     if hash_with(&own).value() != connection.preauth_hasher().value() {
-        return Err(Error::invalid_data("an answer is missing"));
+        return Err(Error::invalid_data("a response is missing"));
     }
     connection.with_preauth_hasher_mut(|hasher| *hasher = hash_with(request));
     Ok((connection, line))

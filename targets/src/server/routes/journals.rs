@@ -27,13 +27,15 @@ pub(super) async fn append(server: ServerData, req: HttpRequest, payload: Payloa
     let (alias, id) = key(&req)?;
     let offset = number(&req, UPLOAD_OFFSET)?;
     if server.settings.fixed_sectors {
-        return Err(ServerRefusal::new(ProblemCode::NotFound, "there is nothing of this name"));
+        return Err(ServerRefusal::new(ProblemCode::NotFound, "nothing exists with this name"));
     }
     let turn = tokio::time::timeout(REQUEST_TIME, server.appends.acquire()).await;
-    let Ok(Ok(_turn)) = turn else { return Err(ServerRefusal::new(ProblemCode::Busy, "too much is being written")) };
+    let Ok(Ok(_turn)) = turn else {
+        return Err(ServerRefusal::new(ProblemCode::Busy, "too much data is being written at once"));
+    };
     let time = APPEND_PAUSE_MAX + Duration::from_secs(JOURNAL_APPEND_MAX as u64 / APPEND_RATE_MIN);
     let bytes = tokio::time::timeout(time, body(payload, JOURNAL_APPEND_MAX)).await;
-    let bytes = bytes.map_err(|_| bad("the body came too slowly"))??;
+    let bytes = bytes.map_err(|_| bad("the request body arrived too slowly"))??;
     let len = bytes.len() as u64;
     let work = move |s: &TargetServer| {
         s.accounts.claim(&s.target, &who, alias)?;
@@ -73,7 +75,7 @@ pub(super) async fn range(server: ServerData, req: HttpRequest) -> RouteResult {
     let asked = super::asked(&req).ok_or_else(|| bad("a range bytes=first-last is needed"))?;
     let pieces = on_disk(&server, move |s| Ok(JournalPieces::of(&s.target, key.0, key.1)?)).await?;
     if pieces.0.is_empty() {
-        return Err(ServerRefusal::new(ProblemCode::NotFound, "it is not here"));
+        return Err(ServerRefusal::new(ProblemCode::NotFound, "it is not on this server"));
     }
     Ok(ranged(Box::new(Reader { server, key, len: pieces.end() }), asked))
 }

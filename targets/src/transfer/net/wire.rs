@@ -165,11 +165,11 @@ pub(crate) enum WireError {
     Unreachable(Text),
     #[error("it took longer than {} seconds", .0.as_secs())]
     TimedOut(Duration),
-    #[error("its answer is longer than the {0} bytes that were asked for")]
+    #[error("its response is longer than the requested {0} bytes")]
     Endless(u64),
-    #[error("its answer ended early")]
+    #[error("its response was truncated")]
     Short,
-    #[error("it answers {status}{}{code}{}", if .code.is_empty() { "" } else { " " }, after_colon(.said))]
+    #[error("it returned {status}{}{code}{}", if .code.is_empty() { "" } else { " " }, after_colon(.said))]
     Status {
         status: StatusCode,
         code: String,
@@ -180,7 +180,7 @@ pub(crate) enum WireError {
         region: Option<String>,
     },
     /// Something that is not only read is there now.
-    #[error("it redirects to {0}: if the target is there, give that address")]
+    #[error("it redirects to {0}: if the target is there, use that address")]
     Elsewhere(String),
     #[error("{0}")]
     Nonsense(Text),
@@ -262,8 +262,11 @@ impl Wire {
             .redirect(reqwest::redirect::Policy::none())
             .pool_idle_timeout(Duration::from_secs(30));
         if let Some(pem) = credentials.and_then(|c| c.get("ca")) {
-            let bad =
-                |_| TargetError::Auth { op, what: what.to_owned(), reason: t!("its ca is not a certificate in PEM") };
+            let bad = |_| TargetError::Auth {
+                op,
+                what: what.to_owned(),
+                reason: t!("its ca is not a certificate in PEM format"),
+            };
             builder = builder.tls_certs_merge(reqwest::Certificate::from_pem_bundle(pem.as_bytes()).map_err(bad)?);
         }
         let client = builder.build().map_err(|e| TargetError::Io {
@@ -396,7 +399,7 @@ impl Wire {
             }
             url = next;
         }
-        Err(WireError::Nonsense(t!("it redirects without end")))
+        Err(WireError::Nonsense(t!("it redirects too many times")))
     }
 
     /// Reads an answer to its end.
@@ -453,7 +456,7 @@ impl Wire {
         let tls = url.scheme() == "https";
         if tls && causes(e).any(speaks_no_tls) {
             let plain = self.url.replacen("://", "+http://", 1);
-            return WireError::Nonsense(t!("it speaks no TLS; without it, its URL is {plain}"));
+            return WireError::Nonsense(t!("it does not support TLS; its URL without TLS is {plain}"));
         }
         if let Some(rustls::Error::InvalidCertificate(why)) = causes(e).find_map(|e| e.downcast_ref()) {
             // This may pass: the login page of a hotel's network looks the same.
@@ -465,7 +468,7 @@ impl Wire {
         };
         if !tls && causes(e).any(no_http) {
             let secure = self.url.replacen("+http://", "://", 1);
-            return WireError::Unreachable(t!("{}; if it speaks TLS, its URL is {secure}", reasons(e)));
+            return WireError::Unreachable(t!("{}; if it uses TLS, its URL is {secure}", reasons(e)));
         }
         WireError::Unreachable(reasons(e))
     }
@@ -538,8 +541,9 @@ pub fn how_to_certify(reasons: &Text, host: &str) -> Option<Text> {
     let host = host.trim_matches(['[', ']']);
     let kind = if host.parse::<std::net::IpAddr>().is_ok() { "IP" } else { "DNS" };
     Some(t!(
-        "the server's certificate says CA:TRUE or has no name. Give it a new one: openssl req -x509 -nodes -days 3650 \
-         -keyout key.pem -out cert.pem -subj /CN=server -addext basicConstraints=CA:FALSE -addext subjectAltName={kind}:{host}"
+        "the server's certificate is marked CA:TRUE or has no host name. Create a new one: openssl req -x509 -nodes \
+         -days 3650 -keyout key.pem -out cert.pem -subj /CN=server -addext basicConstraints=CA:FALSE -addext \
+         subjectAltName={kind}:{host}"
     ))
 }
 
@@ -547,10 +551,10 @@ fn certificate_advice(why: &rustls::CertificateError) -> &'static str {
     use rustls::CertificateError as E;
     match why {
         E::Expired | E::ExpiredContext { .. } | E::NotValidYet | E::NotValidYetContext { .. } => {
-            "check this device's clock, or renew the server's certificate"
+            "check this node's clock, or renew the server's certificate"
         }
-        E::NotValidForName | E::NotValidForNameContext { .. } => "the URL must have a name that the certificate has",
-        _ => "a certificate of your own needs its issuer's PEM text as ca in the credentials: see docs/targets.md",
+        E::NotValidForName | E::NotValidForNameContext { .. } => "the host name in the URL must match the certificate",
+        _ => "to use your own certificate, put its issuer's PEM text in the credentials as ca: see docs/targets.md",
     }
 }
 

@@ -229,7 +229,10 @@ impl MultipartWriter {
             if !state.sent.contains_key(&index) {
                 let scattered = !state.open.contains_key(&index) && state.open.len() >= PARTS_OPEN_MAX;
                 if scattered {
-                    let e = std::io::Error::new(std::io::ErrorKind::InvalidInput, t!("writes lie too far apart"));
+                    let e = std::io::Error::new(
+                        std::io::ErrorKind::InvalidInput,
+                        t!("the write offsets are too far apart"),
+                    );
                     return Err(self.shared.io(Op::Write)(e));
                 }
                 let filling = state.open.entry(index).or_insert_with(|| Filling::new(state.buffers.take()));
@@ -400,7 +403,7 @@ impl IncomingSector for MultipartWriter {
                         (Some(found), _) if found == len => {}
                         (_, Err(e)) => return Err(e),
                         (found, Ok(())) => {
-                            let reason = t!("it sealed {len} bytes and shows {found:?}");
+                            let reason = t!("it stored {len} bytes but reports {found:?}");
                             return Err(TargetError::Protocol { op, what: which.incoming(), reason }.into());
                         }
                     }

@@ -122,8 +122,10 @@ impl Checker<'_> {
         for (sector, seqs) in gone {
             self.reach.insert(self.zone.table().number(sector), DamageReach::everywhere());
             let seqs: Vec<String> = seqs.iter().map(u64::to_string).collect();
-            let what =
-                t!("no target has a whole copy of it, and these backups need it: {}", Text::join(seqs.iter(), ", "));
+            let what = t!(
+                "no target has an intact copy of it, and these checkpoints need it: {}",
+                Text::join(seqs.iter(), ", ")
+            );
             self.find(None, Some(sector), None, what, true);
         }
     }
@@ -237,7 +239,7 @@ impl SweepVisitor for ChainBatch<'_, '_> {
         self.checker.report.lacks_catalog |= e.is_damage();
         self.seen.broken.extend(chains);
         for seqs in chains.iter().map(|chain| &self.seqs[*chain]) {
-            let what = t!("the catalog of backup {seqs:?} cannot be read: {}", log::chain(e));
+            let what = t!("cannot read the catalog of checkpoint {seqs:?}: {}", log::chain(e));
             self.checker.find(None, None, None, what, e.is_damage());
         }
     }
@@ -330,8 +332,8 @@ fn outside(extents: &Extents, ends: &HashMap<u32, u64>) -> io::Result<Option<&'s
     for extent in extents {
         let Extent::Data { sector, offset, len, .. } = extent? else { continue };
         match ends.get(&sector) {
-            None => return Ok(Some("its content lies in a sector that the zone does not hold")),
-            Some(end) if offset + len > *end => return Ok(Some("its content lies beyond the end of its sector")),
+            None => return Ok(Some("its content is in a sector that the zone does not have")),
+            Some(end) if offset + len > *end => return Ok(Some("its content extends beyond the end of its sector")),
             Some(_) => {}
         }
     }

@@ -53,7 +53,7 @@ impl TargetTimeouts {
         read: impl FnOnce() -> Result<T, SectorReadError>,
     ) -> Result<T, SectorReadError> {
         if self.is_too_long(target) {
-            return Err(std::io::Error::other(t!("its target did not answer before, and was not asked again")).into());
+            return Err(std::io::Error::other(t!("its target did not respond earlier and was not tried again")).into());
         }
         let begun = Instant::now();
         let done = read();
@@ -125,7 +125,8 @@ impl Checker<'_> {
             match self.silence.note(copy.target, || ExaminedCopy::of(opener, copy)) {
                 Ok(examined) => {
                     if self.unlisted.contains(&copy.id) {
-                        let what = "it is there, and its target does not list it so: a recovery would not find it";
+                        let what =
+                            "it exists, but its target does not list it correctly: disaster recovery would not find it";
                         self.find(Some(copy.target), Some(copy.sector), None, Text::from(what), true);
                     }
                     opened.push((copy, examined));

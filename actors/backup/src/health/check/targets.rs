@@ -29,14 +29,14 @@ fn odd_objects(
     kept: Option<ObjectName>,
 ) -> Vec<(Text, bool)> {
     let wanted = [
-        (ObjectName::Pointer, record.pointer.as_ref().map(|p| p.hash), "the head (pointer.json)"),
-        (ObjectName::OwnerKey, record.owner_key_hash, "the owner's sealed key (owner-key.json)"),
-        (ObjectName::SecondOwnerKey, record.owner_key_hash, "the owner's sealed key (owner-key.2.json)"),
+        (ObjectName::Pointer, record.pointer.as_ref().map(|p| p.hash), "the head record (pointer.json)"),
+        (ObjectName::OwnerKey, record.owner_key_hash, "the encrypted owner key (owner-key.json)"),
+        (ObjectName::SecondOwnerKey, record.owner_key_hash, "the encrypted owner key (owner-key.2.json)"),
     ];
     let mut found = Vec::new();
     if record.owner_key_hash.is_none() {
-        let what =
-            "it has no sealed key of the owner, so the 24 words do not open it alone: the next backup puts one there";
+        let what = "it lacks the encrypted owner key, so the 24 recovery words alone cannot open it: the next backup writes \
+             the key to it";
         found.push((what.into(), false));
     }
     for (name, hash, what) in wanted {
@@ -48,7 +48,7 @@ fn odd_objects(
             Ok(bytes) if sha256(&[&bytes]) == hash => {}
             // Targets that an earlier release filled get it with the next backup.
             Err(e) if e.is_not_found() && name == ObjectName::SecondOwnerKey => {}
-            Ok(_) => found.push((t!("{what:t} is not what was written"), true)),
+            Ok(_) => found.push((t!("{what:t} differs from what was written"), true)),
             Err(e) => {
                 let damage = matches!(e, TargetError::NotFound { .. } | TargetError::TooLarge { .. });
                 found.push((t!("{what:t} cannot be read: {}", chain(&e)), damage));
@@ -105,9 +105,10 @@ impl Checker<'_> {
                     Some(copy) => format!("{copy}.zws"),
                 };
                 let what = if mended.is_rewritten {
-                    t!("{file} was mended from its parity, and written anew. No data is lost")
+                    t!("{file} was repaired from its parity and rewritten. No data was lost")
                 } else {
-                    t!("{file} is mended from its parity in each read, and not written anew yet. No data is lost")
+                    t!("{file} is repaired from its parity on every read, but has not been rewritten yet. No data \
+                         was lost")
                 };
                 self.report.mended += 1;
                 self.find(Some(id), None, None, what, true);
@@ -123,7 +124,7 @@ impl Checker<'_> {
                 Ok(false) => t!("has changed, so the disk may be failing"),
                 Err(e) => t!("cannot be read ({})", chain(&e)),
             };
-            let what = t!("zoneward-reserve {why}. It holds no data: delete it, and the next backup makes it again");
+            let what = t!("zoneward-reserve {why}. It holds no data: delete it, and the next backup recreates it");
             self.warn(id, what);
         }
     }
@@ -147,7 +148,7 @@ impl Checker<'_> {
             }
             match listing::of(self.zone.state(), &**target, self.zone.keys().alias(id)) {
                 Ok(listing) => self.compare_listing(id, listing, &hidden),
-                Err(e) => self.find(Some(id), None, None, t!("it cannot list its sectors: {}", chain(&e)), false),
+                Err(e) => self.find(Some(id), None, None, t!("cannot list its sectors: {}", chain(&e)), false),
             }
         }
     }

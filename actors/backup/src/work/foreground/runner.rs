@@ -114,7 +114,9 @@ impl<'a> Runner<'a> {
     /// The work that was done, and what is left undone.
     pub fn finish(mut self, state: &State) -> SettleReport {
         if self.give_way.has_left_copies {
-            self.report.failed.push(t!("a later backup waits for this home, and makes the remaining copies"));
+            self.report
+                .failed
+                .push(t!("another backup is waiting for this state directory and will create the remaining copies"));
         }
         let still_full = self.refused.targets();
         self.report.failed.extend(still_full.iter().filter_map(|target| self.refusals.remove(target)));

@@ -129,7 +129,7 @@ impl ObjectFetcher {
             Some(Ok(download)) if listed.as_ref().is_some_and(|listed| is_recoded(listed, &download.object)) => (
                 listed,
                 FetchedBody::Failed(io::Error::other(t!(
-                    "the server packs or unpacks it on the way, so its own bytes cannot be had"
+                    "the server compresses or decompresses it in transit, so its original bytes cannot be fetched"
                 ))),
             ),
             // It keeps the time of the listing, which is exact. If it was replaced since, the next backup fetches it

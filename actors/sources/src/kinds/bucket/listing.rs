@@ -105,7 +105,7 @@ impl BucketListing {
                 last = path;
             }
             if idle > IDLE_PAGES_MAX {
-                return Err(WorkloadError::Failed(t!("its listing does not end")));
+                return Err(WorkloadError::Failed(t!("the server returns an endless listing")));
             }
         }
         for row in listing.select(DISPLACED) {

@@ -273,7 +273,7 @@ impl BucketRestoreRun<'_> {
                 if self.verify && self.has_content(&object, entry).is_none() {
                     done.leave_out(
                         &self.shown(&job.key),
-                        t!("what was written does not read back as it should: is the disk failing?"),
+                        t!("the data that was written failed verification: is the disk failing?"),
                     );
                 } else {
                     (done.files, done.bytes) = (1, object.size);

@@ -30,7 +30,7 @@ pub fn into_source(
     match load_live(stored, part, to, stop) {
         Err(WorkloadError::Exists(name)) if unfinished::is_half_loaded(to.home, to.source.id, &name) => {
             Err(WorkloadError::Unfit(t!(
-                "the database {name} is half loaded, because its load was cut: drop it, and load it again"
+                "the database {name} is only partly loaded, because loading was interrupted: drop it and load it again"
             )))
         }
         loaded => loaded,

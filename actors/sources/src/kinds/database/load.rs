@@ -128,7 +128,7 @@ pub(super) fn into_server(
         if !left.is_empty() {
             // The record stays, so that backups know of these databases.
             return Err(WorkloadError::Failed(t!(
-                "{e}; these databases are half loaded, so drop them: {}",
+                "{e}; these databases are only partly loaded, so drop them: {}",
                 some(left.into_iter())
             )));
         }
@@ -141,7 +141,9 @@ pub(super) fn into_server(
         begun.end();
     }
     if is_second_try {
-        load.done.warnings.push(t!("an earlier load was cut. Users that it made may lack their rights: check them"));
+        load.done
+            .warnings
+            .push(t!("an earlier load was interrupted. Users that it created may lack their privileges: check them"));
     }
     Ok(load.done)
 }
@@ -153,7 +155,7 @@ fn new_names<'a>(stored: &'a StoredDump, part: Option<DatabasePart<'a>>) -> Resu
         return Ok(all.keys().map(|name| (name.as_str(), name.as_str())).collect());
     };
     if !all.contains_key(database) {
-        return Err(WorkloadError::Unfit(t!("the backup has no database {database}, only: {}", some(all.keys()))));
+        return Err(WorkloadError::Unfit(t!("the checkpoint has no database {database}, only: {}", some(all.keys()))));
     }
     Ok(BTreeMap::from([(database, new_name)]))
 }
@@ -193,7 +195,7 @@ fn undo(load: &DatabaseLoad<'_>) -> Vec<String> {
     }
     if !load.done.users.is_empty() {
         zoneward_zone::util::log::dropped(
-            "remove the users of a failed load",
+            "remove the users created by a failed load",
             engine.remove_users(&server, &load.done.users),
         );
     }
@@ -210,11 +212,11 @@ fn table_meant(typed: &str, all: Option<&BTreeSet<String>>) -> Result<String> {
         all().filter(|name| name.split_once('.').is_some_and(|(_, rest)| rest == typed)).collect();
     match short.len() {
         1 => Ok(short[0].clone()),
-        0 => Err(WorkloadError::Unfit(t!("the backup has no table {typed}, only: {}", some(all())))),
-        _ => Err(WorkloadError::Unfit(t!("name one of these tables: {}", some(short.into_iter())))),
+        0 => Err(WorkloadError::Unfit(t!("the checkpoint has no table {typed}, only: {}", some(all())))),
+        _ => Err(WorkloadError::Unfit(t!("specify one of these tables: {}", some(short.into_iter())))),
     }
 }
 
 pub(super) fn bad_name(name: &str) -> WorkloadError {
-    WorkloadError::Unfit(t!("a database of this kind cannot be called {name:?}"))
+    WorkloadError::Unfit(t!("{name:?} is not a valid name for this type of database"))
 }

@@ -176,7 +176,7 @@ fn log_of(source: &Source) -> Result<&'static dyn EngineLog> {
 }
 
 pub(super) fn no_log() -> WorkloadError {
-    unfit(&t!("only the logs of PostgreSQL and MariaDB can be followed. Use --continuous=no"))
+    unfit(&t!("continuous log backup supports only PostgreSQL and MariaDB. Use --continuous=no"))
 }
 
 pub(super) fn unfit(why: &Text) -> WorkloadError {
@@ -186,12 +186,15 @@ pub(super) fn unfit(why: &Text) -> WorkloadError {
 /// Refuses the settings of a source that no history can keep.
 fn check(source: &Source) -> Result<()> {
     if !source.excludes.is_empty() {
-        return Err(unfit(&t!("a server has one log for all its databases, so --continuous takes no --exclude")));
+        return Err(unfit(&t!(
+            "a server has one log for all its databases, so --continuous cannot be combined with --exclude"
+        )));
     }
     match address_of(source)? {
-        ServerAddress::Container(_) => Err(unfit(&t!(
-            "the log's receiver cannot run in a container. Publish the server's port, and use --from USER@127.0.0.1:PORT --password-file FILE"
-        ))),
+        ServerAddress::Container(_) => {
+            Err(unfit(&t!("the log receiver cannot run in a container. Publish the server's port, and use --from \
+             USER@127.0.0.1:PORT --password-file FILE")))
+        }
         _ => Ok(()),
     }
 }

@@ -154,7 +154,7 @@ impl DatabaseEngine for Mariadb {
         let tool = dump_program(&server.site, &version)?.version()?;
         if is_mariadb(&tool) != is_mariadb(&version) {
             return Err(WorkloadError::Missing(t!(
-                "the tools of MariaDB and MySQL do not fit each other: install those of {version}"
+                "the MariaDB and MySQL tools are not interchangeable: install the tools for {version}"
             )));
         }
         let mut about = DatabaseAbout {
@@ -181,7 +181,8 @@ impl DatabaseEngine for Mariadb {
             }
         } else {
             about.warnings.push(t!(
-                "this user may not read mysql.user, so no users are stored, and only the databases that they can see"
+                "this user cannot read mysql.user, so no users are backed up, and only the databases visible to this \
+                 user are"
             ));
         }
         for [database, user] in own_users {
@@ -194,16 +195,18 @@ impl DatabaseEngine for Mariadb {
             Some(some(names)).filter(|names| !names.is_empty())
         };
         about.warnings.extend(
-            named(3, "NO")
-                .map(|names| t!("these tables have no transactions, and may be of different moments: {names}")),
+            named(3, "NO").map(|names| {
+                t!("these tables are non-transactional and may be from different points in time: {names}")
+            }),
         );
         about.warnings.extend(
-            named(2, "SYSTEM VERSIONED").map(|names| t!("these tables are stored without their history: {names}")),
+            named(2, "SYSTEM VERSIONED").map(|names| t!("these tables are backed up without their history: {names}")),
         );
         let lacking = lacking(&DUMP_RIGHTS, &sql(server, r"show grants")?).join(", ");
         if !lacking.is_empty() {
             about.warnings.push(t!(
-                "the server may hide databases, tables or triggers from this user, who lacks these rights on *.*: {lacking}"
+                "the server may hide databases, tables or triggers from this user, who lacks these privileges on \
+                 *.*: {lacking}"
             ));
         }
         Ok(about)

@@ -109,7 +109,9 @@ impl DatabaseEngine for Mongodb {
         let mut about = DatabaseAbout { version, tool, databases, ..DatabaseAbout::default() };
         match has_oplog(server)? {
             true => drop(about.facts.insert(OPLOG.into(), "yes".into())),
-            false => about.warnings.push(t!("it is no replica set, so its collections may be of different moments")),
+            false => about
+                .warnings
+                .push(t!("it is not a replica set, so its collections may be from different points in time")),
         }
         Ok(about)
     }
@@ -164,7 +166,9 @@ impl DatabaseEngine for Mongodb {
                 format!("--nsTo={new}.*"),
             ]);
             if has_oplog {
-                load.done.warnings.push(t!("only the whole server comes back of one moment"));
+                load.done
+                    .warnings
+                    .push(t!("the data is consistent to one point in time only if the entire server is restored"));
             }
         } else if has_oplog {
             restore = restore.arg("--oplogReplay");
@@ -174,7 +178,9 @@ impl DatabaseEngine for Mongodb {
             // Documents of different moments may break a unique index.
             Err(WorkloadError::Failed(why)) if load.errors != LoadErrors::Fail && load.server.is_private => {
                 restore.args(["--drop", "--noIndexRestore"]).feed(load.stored.read(ARCHIVE)?)?;
-                load.done.warnings.push(t!("the copy has no indexes, because it did not load with them: {why}"));
+                load.done
+                    .warnings
+                    .push(t!("the restored copy has no indexes, because loading failed with them: {why}"));
                 Ok(())
             }
             done => done.map(drop),

@@ -93,7 +93,7 @@ fn program(site: &ToolSite, name: &str, version: &str) -> Result<ToolCall> {
     }
     newer.into_iter().min_by_key(|(found, _)| *found).map(|(_, call)| call).ok_or_else(|| match wanted {
         0 => crate::kinds::shared::tool::not_installed(name),
-        _ => WorkloadError::Missing(t!("this device needs {name} of PostgreSQL {wanted} or newer")),
+        _ => WorkloadError::Missing(t!("this node needs {name} from PostgreSQL {wanted} or newer")),
     })
 }
 
@@ -185,7 +185,7 @@ fn load_one(load: &mut DatabaseLoad<'_>, mut restore: ToolCall, old: &str, new: 
     if has_cron(database) && psql(server, BUILT_IN, new, &cron)?.trim() != "t" {
         edits.is_without_cron = true;
         restore = restore.arg("--exclude-schema=cron");
-        load.done.warnings.push(t!("the jobs of pg_cron are left out, because {CRON_DATABASE} is not {new}"));
+        load.done.warnings.push(t!("the pg_cron jobs were skipped, because {CRON_DATABASE} is not {new}"));
     }
     // Dropping the subscription of a copy would drop the slot of the live one.
     let restore = connected(restore.args((old != new).then_some("--no-subscriptions")), server, new);
@@ -252,12 +252,13 @@ impl DatabaseEngine for Postgres {
         if !about.facts.contains_key(SUPERUSER) {
             about
                 .warnings
-                .push(t!("the passwords of its users are not stored, because only a superuser may read them"));
+                .push(t!("the passwords of its users are not backed up, because only a superuser can read them"));
         }
         if major(&about.tool) > major(&about.version) {
             let wanted = major(&about.version);
             about.warnings.push(t!(
-                "pg_dump is newer than the server, which may not load its dumps: install that of PostgreSQL {wanted}"
+                "pg_dump is newer than the server, which may be unable to load its dumps: install pg_dump from \
+                 PostgreSQL {wanted}"
             ));
         }
         Ok(about)

@@ -37,7 +37,8 @@ const LOGGED: &str = r#"cd "$0" && exec "$@" >>zoneward-copy.log 2>&1"#;
 /// Seconds that a server may take to start, and to stop.
 const START_S: u64 = 3600;
 const STOP_S: u64 = 600;
-const NOT_OWN: &str = "this device does not back that server up, so the copy and its folder belong to the user nobody";
+const NOT_OWN: &str =
+    "this node does not back up that server, so the test instance and its folder belong to the user nobody";
 const LOOK: Duration = Duration::from_millis(100);
 
 /// A running copy. Dropping it stops the server cleanly.
@@ -105,7 +106,7 @@ impl PrivateCopy {
         let address = ServerAddress::Socket(folder.socket.clone());
         let replay = Replay::of(stored)?;
         let admin = stored.about.facts.get(ADMIN).filter(|name| Some(&***name) != defaults.user);
-        let warnings = Vec::from_iter(admin.map(|name| t!("the superuser of this copy is {name}")));
+        let warnings = Vec::from_iter(admin.map(|name| t!("the superuser of this test instance is {name}")));
         let server = DatabaseServer {
             site,
             address,
@@ -122,7 +123,8 @@ impl PrivateCopy {
         let site = &copy.server.site;
         site.call("mkdir").args(["-m", "700", &copy.folder.data]).text().map_err(|e| match e {
             WorkloadError::Failed(why) => WorkloadError::Unfit(t!(
-                "the server's user cannot write to the folder, so choose one that all users can reach, or set TMPDIR to one: {why}"
+                "the server's user cannot write to the folder, so choose one that all users can access, or set \
+                 TMPDIR to one: {why}"
             )),
             e => e,
         })?;
@@ -161,7 +163,8 @@ impl PrivateCopy {
             let warnings = match into_server(stored, None, &copy.server, first, None) {
                 // A tool that skips errors may not report them, so it runs second.
                 Err(WorkloadError::Failed(why)) if errors == LoadErrors::Skip => {
-                    let warning = t!("the copy lacks what did not load. The first error: {why}");
+                    let warning =
+                        t!("the test instance is incomplete, because some data failed to load. First error: {why}");
                     let loaded = into_server(stored, None, &copy.server, errors, None)
                         .map_err(|_| WorkloadError::Failed(why))?;
                     [loaded.warnings, vec![warning]].concat()
@@ -181,8 +184,9 @@ impl PrivateCopy {
         let mut docker = client::command()?;
         let image = images.iter().find(|image| client::run(["image", "inspect", "--", image], &site.patience).is_ok());
         let wanted = zoneward_zone::util::paths::typed(images.last().map_or("", String::as_str));
-        let image = image
-            .ok_or_else(|| WorkloadError::Missing(t!("this device lacks the server's image: docker pull {wanted}")))?;
+        let image = image.ok_or_else(|| {
+            WorkloadError::Missing(t!("this node does not have the server's image: docker pull {wanted}"))
+        })?;
         let SystemAccount { uid, gid } =
             site.account.unwrap_or(SystemAccount { uid: geteuid().as_raw(), gid: getegid().as_raw() });
         let name = format!("zoneward-copy-{:.12}", SourceId::random().to_string());
@@ -229,7 +233,7 @@ impl PrivateCopy {
         log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(4096)))?;
         log.take(4096).read_to_end(&mut tail)?;
         Err(WorkloadError::Failed(t!(
-            "the private copy's server has ended: {}",
+            "the server of the test instance has exited: {}",
             cause(&String::from_utf8_lossy(&tail))
         )))
     }
@@ -251,7 +255,7 @@ impl PrivateCopy {
         let lacking = all().filter(|(database, name)| !found.get(*database).is_some_and(|names| names.contains(*name)));
         match &*some(lacking.map(|(database, name)| format!("{database}/{name}"))) {
             "" => Ok(all().count()),
-            names => Err(WorkloadError::Failed(t!("the private copy lacks these tables: {names}"))),
+            names => Err(WorkloadError::Failed(t!("these tables are missing from the test instance: {names}"))),
         }
     }
 }
@@ -281,7 +285,8 @@ fn user_for(
         Err(WorkloadError::Failed(why) | WorkloadError::Missing(why)) => match SystemAccount::called(ACCOUNT) {
             Some(known) => Ok((known, None)),
             None => Err(WorkloadError::Missing(t!(
-                "this system gives a private copy no user of its own ({why}). Make one: useradd --system --user-group {ACCOUNT}"
+                "this system cannot provide a dedicated user for the test instance ({why}). Create one: useradd \
+                 --system --user-group {ACCOUNT}"
             ))),
         },
         tried => tried.map(|_| (account, site.passwd)),
@@ -291,7 +296,7 @@ fn user_for(
 impl Drop for PrivateCopy {
     fn drop(&mut self) {
         for tool in [self.process.take(), self.container.take()].into_iter().flatten() {
-            dropped("stop a private copy", tool.close_input().text());
+            dropped("stop a test instance", tool.close_input().text());
         }
     }
 }

@@ -97,7 +97,7 @@ fn check_evictions(server: &DatabaseServer, before: u64) -> Result<()> {
     match bytes_in(&info(server)?, "evicted_keys")?.saturating_sub(before) {
         0 => Ok(()),
         count => Err(WorkloadError::Failed(t!(
-            "the server has reached maxmemory, and has dropped {count} keys, which may be live ones: raise that limit"
+            "the server has reached maxmemory and evicted {count} keys, possibly including live ones: raise that limit"
         ))),
     }
 }
@@ -113,7 +113,8 @@ fn check_space(copy: &DatabaseServer, server: &DatabaseServer, passing_len: u64)
     let needed = bytes_in(&live, "used_memory")? + keys + keys / 4 + passing_len + SPARE_LEN;
     if needed > limit {
         return Err(WorkloadError::Unfit(t!(
-            "the keys do not fit beside the live ones, which the server might drop. In redis-cli, type: config set maxmemory {}mb",
+            "there is not enough memory for both the restored and the live keys, so the server might evict live \
+             ones. In redis-cli, run: config set maxmemory {}mb",
             (needed + keys / 4).div_ceil(1 << 20) + 1
         )));
     }
@@ -212,12 +213,14 @@ impl DatabaseEngine for Redis {
         };
         for (file, command) in EXTRAS {
             if if_permitted(server, command)?.is_none() {
-                about.warnings.push(t!("{file} is not stored, because the server refuses the command {}", command[0]));
+                about
+                    .warnings
+                    .push(t!("{file} is not backed up, because the server rejects the command {}", command[0]));
             }
         }
         modules::describe(server, &mut about)?;
         if info.get("cluster_enabled").is_some_and(|flag| flag == "1") {
-            about.warnings.push(t!("it is a part of a cluster, and only its own keys are stored"));
+            about.warnings.push(t!("it is part of a cluster, and only its own keys are backed up"));
         }
         Ok(about)
     }

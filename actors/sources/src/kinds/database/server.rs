@@ -84,12 +84,12 @@ fn peer(socket: &str, user: &str, defaults: &ServerDefaults) -> Option<SystemAcc
 }
 
 fn read_password(path: &Path) -> Result<Zeroizing<String>> {
-    let unusable = |why: &Text| WorkloadError::Failed(t!("the password file {} cannot be used: {why}", path.display()));
+    let unusable = |why: &Text| WorkloadError::Failed(t!("cannot use the password file {}: {why}", path.display()));
     let status = path.metadata().map_err(|e| unusable(&Text::of(&e)))?;
     // Its group may be the service's.
     let is_public = status.mode() & 0o004 != 0 && input_file::others_can_read(path);
     if !status.is_file() || (is_public && input_file::is_left_open(path)) {
-        return Err(unusable(&t!("it must be a file that others cannot read (chmod 600)")));
+        return Err(unusable(&t!("it must be a file that other users cannot read (chmod 600)")));
     }
     if is_public {
         tracing::warn!("others can read the password file of a database");
@@ -97,5 +97,5 @@ fn read_password(path: &Path) -> Result<Zeroizing<String>> {
     let bytes = Zeroizing::new(on_behalf::read(path, PASSWORD_FILE_LEN_MAX).map_err(|e| unusable(&Text::of(&e)))?);
     let all = text::decode(&bytes).map_err(|e| unusable(&Text::of(e)))?;
     let first = all.split(['\r', '\n']).next().filter(|line| !line.is_empty() && !line.contains('\0'));
-    first.map(|line| line.to_owned().into()).ok_or_else(|| unusable(&t!("its first line has no password")))
+    first.map(|line| line.to_owned().into()).ok_or_else(|| unusable(&t!("its first line contains no password")))
 }

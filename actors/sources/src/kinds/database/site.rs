@@ -67,7 +67,9 @@ impl ToolSite {
             return Ok(self.call(&path.to_string_lossy()));
         };
         match self.call("sh").args(["-c", FIND, "sh"]).args(names).feed(std::io::empty())?.trim() {
-            "" => Err(WorkloadError::Missing(t!("the container {container} has no program {}", names[0]))),
+            "" => {
+                Err(WorkloadError::Missing(t!("the program {} was not found in the container {container}", names[0])))
+            }
             path => Ok(self.call(path)),
         }
     }

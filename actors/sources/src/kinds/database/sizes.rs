@@ -25,7 +25,9 @@ pub(super) fn measure(
         Ok(Some(facts)) => _ = measured.set(facts),
         Ok(None) => {}
         Err(WorkloadError::Failed(why)) => {
-            about.warnings.push(t!("its tables cannot be measured, so nothing shows whether it was emptied: {why}"));
+            about
+                .warnings
+                .push(t!("cannot measure its tables, so it is not possible to detect whether it was emptied: {why}"));
         }
         Err(e) => return Err(e),
     }

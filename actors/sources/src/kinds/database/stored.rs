@@ -107,7 +107,7 @@ impl StoredDump {
     }
 
     fn extents(&self, path: &str) -> Result<&Extents> {
-        self.files.get(path.as_bytes()).ok_or_else(|| WorkloadError::Failed(t!("its backup has no file {path}")))
+        self.files.get(path.as_bytes()).ok_or_else(|| WorkloadError::Failed(t!("its checkpoint has no file {path}")))
     }
 
     pub(super) fn read(&self, path: &str) -> Result<ContentStream> {

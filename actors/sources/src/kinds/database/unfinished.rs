@@ -19,7 +19,8 @@ use zoneward_zone::util::log::dropped;
 
 use super::{Result, some};
 
-const HALF_LOADED: &str = "a load into it has not finished, so a database lacks rows. If that load was cut: drop the database, and load it again";
+const HALF_LOADED: &str = "a load into it has not finished, so a database is missing rows. If that load was \
+     interrupted, drop the database and load it again";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
@@ -69,7 +70,10 @@ pub(super) fn keep_only(home: &Path, server: SourceId, there: &BTreeSet<String>)
         has_forgotten = true;
         record.databases.retain(|name| there.contains(name));
         let file = HomeFile::at(&files::LOADS, path);
-        dropped("forget a cut load", if record.databases.is_empty() { file.remove() } else { file.store(&record) });
+        dropped(
+            "clear the record of an interrupted load",
+            if record.databases.is_empty() { file.remove() } else { file.store(&record) },
+        );
     }
     has_forgotten
 }
@@ -94,7 +98,7 @@ pub(super) fn before_backup(
         return Ok(None);
     }
     let names = some(left.iter().flat_map(|record| &record.databases));
-    Ok(Some(t!("the load of these databases has not finished, so they may lack rows: {names}")))
+    Ok(Some(t!("these databases have not finished loading, so they may be missing rows: {names}")))
 }
 
 /// The record of a load that runs. Dropping it leaves the record, as a kill does.

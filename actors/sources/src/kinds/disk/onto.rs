@@ -48,7 +48,7 @@ pub fn restore(
 ) -> Result<Vec<Text>> {
     if format_of(to) != "raw" {
         return Err(WorkloadError::Unfit(t!(
-            "only raw images are written: restore into a file that ends with .raw, and then use qemu-img convert -O {}",
+            "only raw images can be written: restore to a file that ends in .raw, then use qemu-img convert -O {}",
             format_of(to)
         )));
     }
@@ -57,7 +57,7 @@ pub fn restore(
     let mut warnings = Vec::new();
     if has_lost {
         warnings.push(t!(
-            "the image has zeros where its disk could not be read: see {}, and check its file systems",
+            "the image contains zeros where the original disk was unreadable: see {}, and check its file systems",
             salvage::LIST
         ));
     }
@@ -73,7 +73,7 @@ pub fn restore(
         Err(e) => Err(WorkloadError::at(to)(e)),
     };
     if let Err(e) = written {
-        dropped("remove a private copy", std::fs::remove_file(to));
+        dropped("remove a test instance", std::fs::remove_file(to));
         return Err(e);
     }
     Ok(warnings)
@@ -107,7 +107,7 @@ fn onto_existing(
         && new != old
         && has_boot_sector
     {
-        return Err(refused(t!("{shown} has sectors of {new} bytes, and the stored disk needs {old}")));
+        return Err(refused(t!("{shown} has a sector size of {new} bytes, but the backed-up disk needs {old}")));
     }
 
     let mut smaller = None;
@@ -118,7 +118,7 @@ fn onto_existing(
         let table = if may_shrink { PartitionTable::of(&head, old.into()) } else { None };
         let needed = needed_len(table.as_ref(), &about, image.len);
         if device.len < needed {
-            return Err(refused(t!("{shown} has {} bytes, and the stored disk needs {needed}", device.len)));
+            return Err(refused(t!("{shown} has {} bytes, but the backed-up disk needs {needed}", device.len)));
         }
         smaller = table.map(|table| (table, device.len));
     }
@@ -128,7 +128,7 @@ fn onto_existing(
     let sfdisk = if must_move_gpt { Some(program("sfdisk")?) } else { None };
 
     if !may_overwrite && holds_data(&device, patience)? {
-        return Err(refused(t!("{shown} holds data, which only --overwrite always replaces")));
+        return Err(refused(t!("{shown} contains data: to replace it, use --overwrite always")));
     }
     let free = if stored.has(FREE) { stored.bytes(FREE)? } else { Vec::new() };
     let free = FreeSpace::parse(&String::from_utf8_lossy(&free)).ok_or_else(|| unexpected(FREE))?;
@@ -143,14 +143,14 @@ fn onto_existing(
     if let Some(sfdisk) = sfdisk
         && let Err(e) = move_second_gpt(sfdisk, to, patience)
     {
-        warnings.push(t!("the second partition table is not at the disk's end: {e}"));
+        warnings.push(t!("the secondary partition table is not at the end of the disk: {e}"));
     }
     if is_disk {
         // Partitions and logical volumes have no table for the kernel to read.
         let _ = program("blockdev").and_then(|mut call| Tool::run(call.arg("--rereadpt").arg(to), patience)?.text());
     }
     if is_cut {
-        warnings.push(t!("the disk is smaller, so the room after the last partition was left out"));
+        warnings.push(t!("the disk is smaller than the original, so the space after the last partition was skipped"));
     }
     Ok(warnings)
 }

@@ -53,14 +53,15 @@ impl LostRanges {
         let hit = Vec::from_iter(partitions.iter().filter(is_hit).map(|p| p.number.to_string())).join(", ");
         let hit = if hit.is_empty() { "-".into() } else { hit };
         Some(t!(
-            "the image has zeros for {len} bytes that the disk cannot read, from byte {first} on (partitions: {hit}). {LIST} lists them"
+            "{len} bytes of the disk are unreadable, starting at byte {first} (partitions: {hit}), and are zeros in \
+             the image. {LIST} lists them"
         ))
     }
 }
 
 /// The failure of a backup that has no leave to go on after a refused read.
 pub(super) fn refused(refusal: &io::Error) -> WorkloadError {
-    WorkloadError::Failed(t!("{refusal}; to store the rest of it, back it up with --exclude {PATTERN}"))
+    WorkloadError::Failed(t!("{refusal}; to back up the rest of it, use --exclude {PATTERN}"))
 }
 
 /// A disk, with or without leave to go on after a refused read.

@@ -131,7 +131,7 @@ impl<'a> StoredApplication<'a> {
             let report = fill(&self.wanted(), &stored, folder, self.progress)?;
             let shown = |path: &[u8]| String::from_utf8_lossy(path).into_owned();
             let aside = report.put_aside.iter().map(|moved| (shown(&moved.from), shown(&moved.to)));
-            warnings.extend(aside.map(|(from, to)| t!("{from} may be in no backup: it is kept as {to}")));
+            warnings.extend(aside.map(|(from, to)| t!("{from} may not be in any checkpoint: it is kept as {to}")));
             report.is_told();
         }
         // A folder of this device, or another project, may have brought such a file back, and a newer one.
@@ -155,7 +155,7 @@ impl<'a> StoredApplication<'a> {
         let all = self.containers()?;
         let mut warnings = Vec::new();
         for name in self.about.containers.keys().filter(|name| self.successor(name, &all).is_none()) {
-            warnings.push(t!("Compose has not made the container {name} again: it may belong to a profile"));
+            warnings.push(t!("Compose did not recreate the container {name}: it may belong to a profile"));
         }
         for volume in self.about.volumes.keys() {
             let stored = self.stored_volume(volume);
@@ -164,7 +164,7 @@ impl<'a> StoredApplication<'a> {
                 continue;
             }
             let Some((container, mount)) = self.place_for(volume, container, at, &all) else {
-                warnings.push(t!("the project has no place for the volume {volume} any more: restore it with --into"));
+                warnings.push(t!("the project no longer has a mount for the volume {volume}: restore it with --into"));
                 continue;
             };
             if container.has_ever_run() {
@@ -208,7 +208,7 @@ impl<'a> StoredApplication<'a> {
     /// Starts the successor of one stored container, and returns its name.
     pub fn start_one(&self, stored: &str) -> Result<String, ZoneError> {
         let all = self.containers()?;
-        let lacking = || WorkloadError::Failed(t!("the project has no container in the place of {stored}"));
+        let lacking = || WorkloadError::Failed(t!("the project has no container that corresponds to {stored}"));
         let container = self.successor(stored, &all).ok_or_else(|| self.failed(lacking()))?;
         client::run(["start", "--", container.name()], &self.patience()).map_err(|e| self.failed(e))?;
         Ok(container.name().to_owned())
@@ -233,10 +233,10 @@ impl<'a> StoredApplication<'a> {
         self.compose(&Vec::from_iter(["up", "-d", "--no-recreate", "--"].into_iter().chain(services)))?;
         let now = self.containers()?;
         match now.iter().find(|it| it.has_crashed() && ran.iter().any(|own| own.id == it.id)) {
-            Some(it) => {
-                Err(self
-                    .failed(WorkloadError::Failed(t!("the container {} has ended: docker logs says why", it.name()))))
-            }
+            Some(it) => Err(self.failed(WorkloadError::Failed(t!(
+                "the container {} has exited: see docker logs for the reason",
+                it.name()
+            )))),
             None => Ok(()),
         }
     }

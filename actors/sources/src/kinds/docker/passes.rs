@@ -139,7 +139,7 @@ impl Passes {
                 self.stage = Stage::Snapshots;
             }
             Err(why) if self.source.reading.snapshot == SnapshotKind::Auto => {
-                self.note(&t!("no snapshot could be made, so the containers were stopped for longer: {why}"));
+                self.note(&t!("could not create a snapshot, so the containers were stopped for longer: {why}"));
             }
             Err(why) => return Err(WorkloadError::Failed(why)),
         }
@@ -258,7 +258,7 @@ impl Passes {
 
 fn started_early() -> WorkloadError {
     WorkloadError::Failed(t!(
-        "a container was started before all was read, by another program or after the time of --hook-limit"
+        "a container was started before all data was read, either by another program or because --hook-limit expired"
     ))
 }
 
@@ -276,13 +276,16 @@ fn refuse_emptied(pass: Pass<'_>, source: &Source, project: &Project) -> Result<
     for entry in pass.zone.catalogs(&opener).entries(&chain).into_iter().flatten().map_while(Result::ok) {
         let is_in = |top: &str| is_below(&entry.path, top.as_bytes());
         if is_down && is_in(FOLDER) {
-            let why = "the project has no container, so its folder is unknown: docker compose up --no-start makes them";
+            let why = "the project has no containers, so its folder is unknown: create them with docker compose up \
+                 --no-start";
             return Err(WorkloadError::Empty(why).of(&source.path));
         } else if has_no_data
             && entry.meta.kind == EntryKind::File
             && (is_in(super::project::VOLUMES) || project.roots.iter().any(|root| root.is_data && is_in(&root.at)))
         {
-            return Err(WorkloadError::Empty("its volumes held files and are empty now").of(&source.path));
+            return Err(
+                WorkloadError::Empty("its volumes previously contained files, but are now empty").of(&source.path)
+            );
         } else if !has_no_data && is_in(super::project::VOLUMES) {
             break;
         }

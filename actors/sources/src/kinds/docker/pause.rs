@@ -129,7 +129,7 @@ impl ContainerPause {
         };
         match &*Vec::from_iter(now.iter().filter(is_down).map(Container::name)).join(", ") {
             "" => Ok(()),
-            names => Err(WorkloadError::Failed(t!("these containers were started again, and do not work: {names}"))),
+            names => Err(WorkloadError::Failed(t!("these containers were restarted, but are not working: {names}"))),
         }
     }
 }
@@ -138,7 +138,7 @@ impl Drop for ContainerPause {
     fn drop(&mut self) {
         dropped("start stopped containers", self.end());
         // A child that is being started shares the lock, so closing would not end it.
-        dropped("end a lock", self.lock.unlock());
+        dropped("release a lock", self.lock.unlock());
     }
 }
 
@@ -169,11 +169,12 @@ fn resume(record: &Record) -> Result<(), WorkloadError> {
                 let now = client::containers(&patience)?;
                 let is_down = |c: &&Container| !c.is_active() && record.containers.iter().any(|(_, id)| *id == c.id);
                 let names = Vec::from_iter(now.iter().filter(is_down).map(Container::name)).join(", ");
-                Err(WorkloadError::Failed(t!("Docker did not start them: {names}")))
+                Err(WorkloadError::Failed(t!("Docker did not start these containers: {names}")))
             }
         }
     };
-    start().map_err(|e| WorkloadError::Failed(t!("a backup stopped containers that do not run again: {e}")))
+    start()
+        .map_err(|e| WorkloadError::Failed(t!("containers that were stopped for a backup are not running again: {e}")))
 }
 
 /// Whether a backup has stopped containers, now or before it was killed.

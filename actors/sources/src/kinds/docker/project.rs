@@ -71,7 +71,7 @@ impl Project {
         };
         let mut volumes: Vec<&DockerVolume> = all.iter().filter(belongs).collect();
         if own.is_empty() && volumes.is_empty() {
-            let none = || WorkloadError::Failed(t!("Docker has no Compose project and no volume of this name"));
+            let none = || WorkloadError::Failed(t!("Docker has no Compose project or volume with this name"));
             volumes.push(all.iter().find(|v| v.name == name).ok_or_else(none)?);
         }
         let patterns = left_out(source).map_err(|e| WorkloadError::Unfit(zoneward_zone::util::log::chain(&e)))?;
@@ -181,14 +181,15 @@ impl Project {
         let omitted = self.omitted.iter().filter(|path| !is_covered(path));
         let omitted = omitted.map(|path| {
             if path.as_os_str().as_encoded_bytes().contains(&b'$') && !path.exists() {
-                return t!("the project uses {}, which may not be stored: set its variable in .env", path.display());
+                return t!("the project uses {}, which may not be backed up: set its variable in .env", path.display());
             }
             t!("the project uses {}, which this source does not store: make it a source of its own", path.display())
         });
         let own = self.writers.iter().filter(|c| is_own(c)).map(goes_on);
         let paused = self.writers.iter().filter(|c| self.pauses(c)).map(|c| {
             t!(
-                "the container {} would not survive a stop, so it is only paused: its files are as after a power cut",
+                "the container {} could not be restarted after a stop, so it is only paused: its files are \
+                 crash-consistent, as after a power failure",
                 c.name()
             )
         });
@@ -220,7 +221,11 @@ pub(super) fn needs_backup(source: &Source, mount: &Path) -> bool {
 
 /// The warning about a container that is not held still.
 pub(super) fn goes_on(container: &Container) -> Text {
-    t!("the container {} would not survive a stop, so it may write while its files are read", container.name())
+    t!(
+        "the container {} could not be restarted after a stop, so it keeps running and may write while its files are \
+         read",
+        container.name()
+    )
 }
 
 /// The folder that has a volume's files also while no container runs; `None` if it keeps none.
@@ -231,7 +236,7 @@ fn place_of(volume: &DockerVolume) -> Result<Option<PathBuf>, WorkloadError> {
         ("local", _) if option("type") == "tmpfs" => Ok(None),
         ("local", device) if option("o").split(',').any(|o| o == "bind" || o == "rbind") => Ok(Some(device.into())),
         _ => Err(WorkloadError::Failed(t!(
-            "a volume that is mounted only while a container runs cannot be stored: add --exclude {}",
+            "cannot back up a volume that is mounted only while a container is running: add --exclude {}",
             volume.name
         ))),
     }

@@ -84,7 +84,7 @@ pub(super) fn restore(
     let done: Result<Vec<_>, ZoneError> = names.into_iter().map(make).collect();
     if done.is_err() {
         for name in &made {
-            dropped("remove a volume that is half restored", client::run(["volume", "rm", "--", name], &patience));
+            dropped("remove a partly restored volume", client::run(["volume", "rm", "--", name], &patience));
         }
     }
     done
@@ -100,7 +100,7 @@ pub(super) fn fill(
     let total = wanted.files.restore(stored, to, wanted.as_stored, progress)?;
     match total.failed.first() {
         Some((_, why)) => {
-            let why = t!("not all files can be restored, and --to gives the others: {why}");
+            let why = t!("some files cannot be restored; use --to to restore the others: {why}");
             Err(WorkloadError::Failed(why).of(&wanted.source.path))
         }
         None => Ok(total),
@@ -125,8 +125,8 @@ fn new_names(
             "" if old == new => {
                 if let Some((_, at)) = about.anonymous_at(volume) {
                     warnings.push(t!(
-                        "the volume at {at} had no name, so Compose would make an empty one: name {volume} in the Compose \
-                         file, as external"
+                        "the volume at {at} was anonymous, so Compose would create an empty one: declare {volume} as \
+                         external in the Compose file"
                     ));
                 }
                 volume.clone()
@@ -136,7 +136,8 @@ fn new_names(
                 let name = format!("{new}_{}", short.unwrap_or(volume));
                 if short.is_none() {
                     warnings.push(t!(
-                        "name the volume {name} in the new Compose file, or the new project may use the live {volume}"
+                        "specify the volume {name} in the new Compose file; otherwise the new project may use the \
+                         live {volume}"
                     ));
                 }
                 name
@@ -149,7 +150,7 @@ fn new_names(
         }
     }
     if names.is_empty() {
-        return Err(WorkloadError::Unfit(t!("the backup has no such volume: name volumes/NAME, or use --to"))
+        return Err(WorkloadError::Unfit(t!("the checkpoint has no such volume: specify volumes/NAME, or use --to"))
             .of(&wanted.source.path));
     }
     Ok(names)

@@ -75,7 +75,7 @@ impl std::fmt::Debug for FolderRules {
 pub(super) fn refuse_own(home: &Path, source: &Source, live: &Path) -> Result<(), ZoneError> {
     let place = real(live);
     let why = match state_dirs::keys_around(&place) {
-        Some(home) => t!("{} is the home of a zone", home.display()),
+        Some(home) => t!("{} is the state directory of a zone", home.display()),
         None if kits::among(home, |kit| kit == place)?.is_empty() && !kits::is_copy(&place) => return Ok(()),
         None => t!("it is a recovery kit"),
     };
@@ -130,7 +130,7 @@ impl FolderRules {
     pub fn of(zone: &Zone, source: &Source, live: &Path) -> Result<Self, ZoneError> {
         let stores = own::stores(zone);
         if real(live).iter().any(|name| stores.contains(name.as_bytes())) {
-            let why = t!("it holds the backups of this zone");
+            let why = t!("it contains the backups of this zone");
             return Err(ZoneError::OwnSource { path: source_path(source), why });
         }
         let ground = source.grounds.get(&zone.node()).cloned();

@@ -224,7 +224,7 @@ pub fn in_words(was: &SourceMounts, now: &SourceMounts) -> (Text, Text) {
     let on = |identity: Option<&str>| identity.map_or_else(|| t!("on another file system"), |i| t!("on {i}"));
     match (was.identity(), now.identity()) {
         (None, None) if on_other(was, now) => (on(None), on(Some("xfs"))),
-        (None, None) => (on(None), t!("on the one around it")),
+        (None, None) => (on(None), t!("on the parent file system")),
         (was, now) => (on(was), on(now)),
     }
 }

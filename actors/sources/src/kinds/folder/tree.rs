@@ -36,8 +36,8 @@ use crate::survey::{ScanFindings, Survey, SurveyBase};
 use crate::{Pass, PassPurpose, ReadingDevice, source_path};
 
 /// The note for a file that marks the folder of a database server.
-const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are read at one moment: \
-     the server needs a source of its own, or this one --before or a snapshot";
+const OF_A_SERVER: &str = "a database server keeps its data here, and its files are consistent only if all are read \
+     at the same point in time: add the server as a separate source, or use --before or a snapshot for this source";
 const OF_A_DUMPED_SERVER: &str =
     "these files of a running database server may be inconsistent: restore the server from its own source";
 

@@ -21,7 +21,7 @@ use crate::{files_of, source_path};
 /// How a person says that all is right with this source, and with no other.
 fn say_so(zone: &Zone, source: &Source) -> Text {
     let name = typed(&String::from_utf8_lossy(&zone.state().full_name(source)));
-    t!("its last version is kept. If it is gone for good: zoneward backup {name} --allow-empty")
+    t!("its last version is kept. If it was removed permanently, run: zoneward backup {name} --allow-empty")
 }
 
 /// Such a place.
@@ -112,7 +112,11 @@ fn sources_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilte
         let is_seen = is_read(live, &place, &|inside| left_out(inside, true));
         (is_seen && is_odd(zone, other, &place)).then(|| LostPlace {
             path: path.as_os_str().as_bytes().to_vec(),
-            why: t!("the source {} is not what it was: {}", source_path(other).display(), say_so(zone, source)),
+            why: t!(
+                "the source {} is no longer the same as before: {}",
+                source_path(other).display(),
+                say_so(zone, source)
+            ),
             mount: None,
         })
     };

@@ -51,7 +51,7 @@ impl LibvirtDomain {
         if self.name.parse::<i32>().is_err() {
             return Ok(self.name.clone());
         }
-        let none = || WorkloadError::Failed(t!("libvirt has no machine called {}", self.name));
+        let none = || WorkloadError::Failed(t!("libvirt has no virtual machine named {}", self.name));
         self.listed_uuid(&["--all"], patience)?.ok_or_else(none)
     }
 
@@ -138,7 +138,7 @@ impl LibvirtDomain {
             (now.get("os/kernel").is_some(), NO_KERNEL),
             (
                 has_lun || !now.all("devices/filesystem").is_empty(),
-                "the folders and LUNs that the host passes through are not stored",
+                "folders and LUNs passed through from the host are not backed up",
             ),
         ];
         machine.warnings.extend(lacks.into_iter().filter(|(applies, _)| *applies).map(|(_, warning)| warning.into()));

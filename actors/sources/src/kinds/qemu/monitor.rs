@@ -72,9 +72,10 @@ impl Monitor {
             };
         message(&mut line).map_err(|e| match e {
             WorkloadError::Stopped => e,
-            _ => {
-                WorkloadError::Failed(t!("{} is no QMP socket, or another program is connected to it", path.display()))
-            }
+            _ => WorkloadError::Failed(t!(
+                "{} is not a QMP socket, or another program is connected to it",
+                path.display()
+            )),
         })?;
         line.get_mut().patience = patience.clone();
         let mut monitor = Self::Socket(line);
@@ -97,7 +98,7 @@ impl Monitor {
             }
         };
         let returned = answer.get_mut("return").map(Value::take);
-        returned.ok_or_else(|| WorkloadError::Failed(t!("QEMU refuses {command}: {}", text(&answer["error"]["desc"]))))
+        returned.ok_or_else(|| WorkloadError::Failed(t!("QEMU rejected {command}: {}", text(&answer["error"]["desc"]))))
     }
 
     pub fn list(&mut self, command: &str) -> Result<Vec<Value>> {
@@ -150,6 +151,6 @@ pub struct QemuWatchdog(Child);
 
 impl Drop for QemuWatchdog {
     fn drop(&mut self) {
-        dropped("end a program", self.0.kill().and_then(|()| self.0.wait()));
+        dropped("terminate a program", self.0.kill().and_then(|()| self.0.wait()));
     }
 }

@@ -39,7 +39,7 @@ pub struct Report {
 
 /// The reason for a silence may hold the computer's address.
 fn nameless(fault: &RemoteFault) -> Text {
-    if matches!(fault, RemoteFault::Silent(_)) { t!("the computer went away") } else { Text::of(fault) }
+    if matches!(fault, RemoteFault::Silent(_)) { t!("the computer stopped responding") } else { Text::of(fault) }
 }
 
 pub fn run(

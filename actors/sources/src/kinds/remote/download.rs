@@ -201,7 +201,7 @@ impl RemoteDownload {
         if self.rewind(block) == block * BLOCK_LEN as u64 {
             return Ok(None);
         }
-        Err(RemoteFault::Other(t!("the home's disk has damaged what had come of it")))
+        Err(RemoteFault::Other(t!("the part already downloaded was corrupted on the disk of the state directory")))
     }
 
     /// The next piece of the file.

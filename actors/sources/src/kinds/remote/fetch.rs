@@ -60,7 +60,7 @@ fn body(entry: &mut Entry, mut download: RemoteDownload) -> Result<FetchedBody, 
         }
     }
     if entry.meta.kind == EntryKind::Symlink {
-        return Err(RemoteFault::Other(t!("it is a link that no file system takes")));
+        return Err(RemoteFault::Other(t!("it is a symlink that is not valid on any file system")));
     }
     Ok(FetchedBody::Long(Box::new(download.with_beginning(content))))
 }

@@ -42,10 +42,12 @@ use crate::{Pass, PassPurpose, source_path};
 /// Changes that a survey keeps. With more, each round compares the listing again.
 const KEPT_MAX: usize = 50_000;
 
-const OF_A_DATABASE: &str = "this database is in use, and is copied as plain files, so its copy may not open";
-const OF_A_SESSION: &str = "it is locked, and passed over with its like: they hold only sign-ins, open tabs or copies";
-const OF_A_CONTAINER: &str = "it came over several wakings, and may be an encrypted container. If it was used in between, this copy may not open: give it the ending .hc";
-const LISTING_LOST: &str = "the home's disk has damaged its listing";
+const OF_A_DATABASE: &str = "this database is in use and is copied as plain files, so its backup may be unusable";
+const OF_A_SESSION: &str =
+    "it is locked and was skipped, along with similar files: they contain only sign-in sessions, open tabs or copies";
+const OF_A_CONTAINER: &str = "it may be an encrypted container, and was transferred in several sessions. If it was \
+     used in between, this copy may be unusable: give it the extension .hc";
+const LISTING_LOST: &str = "its file list was corrupted on the disk of the state directory";
 
 pub(super) struct RemoteFiles {
     source: Source,
@@ -156,7 +158,8 @@ impl RemoteFiles {
         }
         if let Err(e) = listings.commit() {
             self.note(&t!(
-                "its files are fetched in the order of their names, because the home cannot keep their list: {e}"
+                "its files are fetched in name order, because the file list cannot be saved in the state directory: \
+                 {e}"
             ));
             return;
         }
@@ -178,7 +181,7 @@ impl RemoteFiles {
             let fetched_len = saved.fetched_len.saturating_add(self.downloads.tally.lock().fetched_len);
             ledger.listing = Some(SavedListing { fetched_len, ..saved.clone() });
         }
-        dropped("note how far a source is fetched", ledger.store(folder));
+        dropped("record the download progress of a source", ledger.store(folder));
     }
 
     /// Forgets the unfinished files that are stored, gone or excluded by now.

@@ -12,8 +12,7 @@ use super::connections::RemoteConnections;
 use super::hidden::HIDES;
 use super::refusal;
 
-const UNENCRYPTED: &str =
-    "its server does not encrypt, so others on the network can read the files as they are fetched";
+const UNENCRYPTED: &str = "its server does not use encryption, so others on the network can read the files in transit";
 
 pub(super) fn protocol_of(address: &RemoteAddress) -> Protocol {
     match address {

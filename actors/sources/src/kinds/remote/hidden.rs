@@ -19,8 +19,8 @@ use super::connections::RemoteConnections;
 use super::walk::RemoteWalk;
 
 /// The warning for such a share.
-pub const HIDES: &str = "its share hides what this account may not read, so the backup may lack files that it cannot name. \
-    Switch access-based enumeration off there (docs/other-computers.md)";
+pub const HIDES: &str = "its share hides files that this account cannot read, so files may be missing from the \
+     backup without being reported. Disable access-based enumeration on that computer (docs/other-computers.md)";
 
 /// Whether the server hides. A login that fails is for the walk to report.
 pub(super) fn hides(line: &RemoteConnections) -> bool {

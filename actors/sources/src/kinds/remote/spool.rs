@@ -217,7 +217,7 @@ impl SpooledFile {
         let written = self.write_blocks();
         self.rest.drain(..(self.blocks - before) as usize * BLOCK_LEN);
         self.is_closed = written.is_err();
-        dropped("keep the beginning of a file", written);
+        dropped("save a partly downloaded file", written);
         *self.spool.writing.lock() += begun.elapsed();
     }
 

@@ -22,8 +22,8 @@ const PATH_LEN_MAX: usize = 4096;
 const ENTRIES_MAX: u64 = 100_000_000;
 
 const IN_A_CLOUD: &str =
-    "it lies only in a cloud, and is not downloaded. Exclude it, and add that drive as rclone://NAME";
-const TWIN: &str = "another entry of its folder has the same name";
+    "it is stored only in the cloud and is not downloaded. Exclude it, and add that cloud drive as rclone://NAME";
+const TWIN: &str = "another entry in its folder has the same name";
 
 enum Listing {
     Asked(RemoteAnswer<Vec<RemoteItem>>),
@@ -168,7 +168,7 @@ impl RemoteWalk {
         let (path, remote_path, listing) = self.entered.take()?;
         let (mut listed, was_asked) = self.items(&path, &remote_path, listing);
         if listed.is_ok() && self.count > ENTRIES_MAX {
-            listed = Err(RemoteFault::Other(t!("its listing does not end")));
+            listed = Err(RemoteFault::Other(t!("the server returns an endless listing")));
         }
         self.saved.lock().save(&path, &listed);
         match listed {

@@ -25,7 +25,8 @@ use crate::ready::{ReadySource, SourceChanges, SourceShape, SourceVerdict};
 use crate::source_path;
 use crate::survey::{CompareMode, ScanFindings, Survey, SurveyBase};
 
-const MISSED: &str = "QEMU's bitmap had missed changes. This backup is right, but those since the last one that read all may lack them: does another program write to the disks?";
+const MISSED: &str = "QEMU's dirty bitmap missed some changes. This checkpoint is correct, but those created since \
+     the last full read may lack the changes: is another program writing to the disks?";
 
 /// The entries of the last backup, by name.
 pub type PreviousEntries = BTreeMap<String, Entry>;
@@ -125,7 +126,8 @@ impl SourceShape for Images {
         self.opened = (self.open)(&self.before).map_err(|e| e.of(&self.source.path))?;
         self.facts = self.opened.facts.take();
         let lost = self.gone().filter(|name| name.ends_with(RAW));
-        let lost: Vec<_> = lost.map(|name| t!("the last backup has the disk {name}, and this one does not")).collect();
+        let lost: Vec<_> =
+            lost.map(|name| t!("the disk {name} is in the previous checkpoint, but not in this one")).collect();
         self.prepared.notes.extend(self.opened.notes.drain(..).chain(lost));
         let all = self.names().count() as u64;
         let gone = self.gone().count() as u64;
@@ -175,7 +177,7 @@ impl SourceShape for Images {
         }
         all.extend(self.opened.report.take().map(|(name, content)| workload::made(&name, Some(content))));
         for Image { name, len, blocks, xattrs, has_bitmap, is_audited } in self.opened.images.drain(..) {
-            let blocks = blocks.ok_or(ZoneError::State { what: "a backup that is being made" })?;
+            let blocks = blocks.ok_or(ZoneError::State { what: "a backup in progress" })?;
             let extents = self.before.remove(&name).map(|entry| entry.extents).unwrap_or_default();
             let former = PreviousContent { extents, gone: base.gone.clone() };
             let tally = self.tally.clone();
@@ -225,7 +227,8 @@ impl SourceShape for Images {
             verdict = verdict.and(Err(own.unwrap_or_else(|| WorkloadError::Failed(Text::of(e)))));
         }
         if was_packed && self.needs_data && data.load(Relaxed) == 0 {
-            verdict = verdict.and(Err(WorkloadError::Empty("it held data, and has only zeros now")));
+            verdict =
+                verdict.and(Err(WorkloadError::Empty("it previously contained data, but now contains only zeros")));
         }
         if missed.load(Relaxed) > 0 {
             self.prepared.failed += 1;

@@ -68,7 +68,8 @@ pub(crate) fn require(naming: &Path, owner: u32, path: &Path, patience: &WaitLim
         return Ok(());
     }
     Err(WorkloadError::Failed(t!(
-        "{} names {}, which its owner cannot read: let them read that, or give the first to root",
+        "{} refers to {}, but the owner of the former cannot read the latter: grant them read access, or make root \
+         the owner of the former",
         naming.display(),
         path.display()
     )))

@@ -35,7 +35,8 @@ pub(crate) fn in_new_folder<T>(dir: &Path, start: impl FnOnce(&str) -> Result<T>
         |text: &&str| text.len() <= PATH_LEN_MAX && text.chars().all(|c| c.is_alphanumeric() || "/._-+".contains(c));
     let top = dir.to_str().filter(is_plain).ok_or_else(|| {
         WorkloadError::Unfit(t!(
-            "a server needs a folder whose path has at most {PATH_LEN_MAX} letters, digits and /._-+, unlike {}",
+            "cannot use {} for a server: the path must have at most {PATH_LEN_MAX} characters, and only letters, \
+             digits and /._-+",
             dir.display()
         ))
     })?;
@@ -49,7 +50,7 @@ pub(crate) fn in_new_folder<T>(dir: &Path, start: impl FnOnce(&str) -> Result<T>
     };
     let lock = File::open(dir)?;
     lock.try_lock().map_err(|_| WorkloadError::Exists(top.into()))?;
-    start(top).inspect_err(|_| dropped("remove a private copy", put_back(dir, before)))
+    start(top).inspect_err(|_| dropped("remove a test instance", put_back(dir, before)))
 }
 
 /// Empties a folder and gives it its old owner and mode, or removes one that is new.
@@ -97,7 +98,8 @@ impl Scratch {
             return Ok(());
         }
         Err(WorkloadError::Missing(t!(
-            "a drill needs more room in {}, where it leaves {} MiB free. Make room, or set TMPDIR to a larger disk",
+            "not enough space for a drill in {}, where {} MiB must remain free. Free up space, or set TMPDIR to a \
+             larger disk",
             Self::parent().display(),
             reserve >> 20
         )))
@@ -139,7 +141,7 @@ impl Scratch {
                 .metadata()
                 .is_ok_and(|m| m.is_dir() && m.uid() == geteuid().as_raw() && m.mode() & 0o777 == 0o711);
             if is_ours && File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_ok()) {
-                dropped("remove a private copy", remove(&entry.path()));
+                dropped("remove a test instance", remove(&entry.path()));
             }
         }
     }
@@ -147,7 +149,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        dropped("remove a private copy", remove(&self.path));
+        dropped("remove a test instance", remove(&self.path));
     }
 }
 

@@ -19,11 +19,12 @@ pub struct ServerLogin {
 impl ServerLogin {
     /// The error does not repeat the text, which may hold a password.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        const FORM: &str = "--from takes USER@ and the absolute path of a socket, HOST:PORT, or container:NAME";
+        const FORM: &str =
+            "--from expects USER@ followed by the absolute path of a socket, HOST:PORT, or container:NAME";
         let before_path = &text[..text.find('/').unwrap_or(text.len())];
         let (user, place) = before_path.rfind('@').map_or((None, text), |at| (Some(&text[..at]), &text[at + 1..]));
         if user.is_some_and(|user| user.contains(':')) {
-            return Err("--from takes no password: put it into a file, and name that with --password-file");
+            return Err("--from must not contain a password: put it in a file, and specify that with --password-file");
         }
         let is_plain = |name: &str, signs: &str| {
             !name.is_empty()

@@ -46,8 +46,9 @@ const REST: Duration = Duration::from_secs(3);
 const SPARE: u64 = 32 << 20;
 
 /// The warning for a database that was locked.
-const LOCKED: &str = "this database was locked while it was copied, because its program wrote without a pause. Writes \
-     that do not wait for a lock may have failed. A snapshot, or journal_mode=wal in the program, avoids that";
+const LOCKED: &str = "this database was locked during the copy, because its application was writing continuously. \
+     Writes that do not wait for a lock may have failed. To avoid this, use a snapshot, or journal_mode=wal in the \
+     application";
 
 /// Why there is no whole copy.
 #[messages]
@@ -55,11 +56,11 @@ const LOCKED: &str = "this database was locked while it was copied, because its 
 enum SqliteCopyError {
     #[error("a program keeps it locked and writes to it")]
     Locked,
-    #[error("a copy of it needs {needed} bytes in {home}, where {free} are free", home = home.display())]
+    #[error("copying it needs {needed} bytes in {home}, but only {free} are free", home = home.display())]
     NoRoom { needed: u64, free: u64, home: PathBuf },
     #[error("SQLite cannot read it: {0}")]
     Sqlite(#[from] rusqlite::Error),
-    #[error("its last change is one of several databases at once, and was cut")]
+    #[error("its last transaction spans several databases and was interrupted")]
     Several,
     #[error("cannot {what}: {source}")]
     Io { what: &'static str, source: io::Error },
@@ -125,7 +126,7 @@ impl SqliteCopier {
 
     fn make(&self, seen: &ScannedEntry, file: &File, stop: &AtomicBool) -> Result<File, SqliteCopyError> {
         let _claim = claim(seen.file_key(), stop)?;
-        let _copying = self.hold_folder().map_err(io_at("make a folder for its copy"))?;
+        let _copying = self.hold_folder().map_err(io_at("create a folder for its copy"))?;
         self.refuse_if_full(seen, file)?;
         // No index: its program died, or keeps the database for itself. SQLite would need to make one.
         if has(seen, WAL)? && !has(seen, SHARED)? {
@@ -147,9 +148,9 @@ impl SqliteCopier {
 
     fn refuse_if_full(&self, seen: &ScannedEntry, file: &File) -> Result<(), SqliteCopyError> {
         let size = |m: Option<zoneward_sectors::tree::entry::Meta>| m.map_or(0, |m| m.size);
-        let log = size(seen.beside(WAL).map_err(io_at("look at its log"))?);
-        let needed = file.metadata().map_err(io_at("look at it"))?.len().saturating_add(log);
-        let space = rustix::fs::statvfs(&self.dir).map_err(|e| io_at("see how much room there is")(e.into()))?;
+        let log = size(seen.beside(WAL).map_err(io_at("inspect its log"))?);
+        let needed = file.metadata().map_err(io_at("inspect it"))?.len().saturating_add(log);
+        let space = rustix::fs::statvfs(&self.dir).map_err(|e| io_at("check the free space")(e.into()))?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
         match free >= needed.saturating_add(self.spare) {
             true => Ok(()),
@@ -179,7 +180,10 @@ impl SqliteCopier {
         }
         // A program makes the log first, and then its index.
         patiently(stop, || if has(seen, SHARED).unwrap_or(true) { Ok(()) } else { Err(busy()) })?;
-        let index = seen.beside(SHARED).map_err(io_at("look beside it"))?.filter(|index| index.ino != seen.meta.ino);
+        let index = seen
+            .beside(SHARED)
+            .map_err(io_at("inspect the files next to it"))?
+            .filter(|index| index.ino != seen.meta.ino);
         let _claim = index.map(|index| claim((seen.file_key().0, index.ino), stop)).transpose()?;
         self.copy_of(&path, stop)
     }
@@ -208,18 +212,18 @@ impl SqliteCopier {
 
     fn nameless_file(&self) -> Result<File, SqliteCopyError> {
         let path = self.dir.join(SourceId::random().to_string());
-        let file = fsx::create_new(&path, 0o600).map_err(io_at("make a file for its copy"))?;
-        fsx::remove_file(&path).map_err(io_at("take the name from its copy"))?;
+        let file = fsx::create_new(&path, 0o600).map_err(io_at("create a file for its copy"))?;
+        fsx::remove_file(&path).map_err(io_at("unlink its temporary copy"))?;
         Ok(file)
     }
 
     /// An empty database, and the file that it is in, which has no name any more.
     fn nameless(&self) -> Result<(File, Connection), SqliteCopyError> {
         let path = self.dir.join(SourceId::random().to_string());
-        let file = fsx::create_new(&path, 0o600).map_err(io_at("make a file for its copy"))?;
+        let file = fsx::create_new(&path, 0o600).map_err(io_at("create a file for its copy"))?;
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let opened = Connection::open_with_flags(&path, flags);
-        fsx::remove_file(&path).map_err(io_at("take the name from its copy"))?;
+        fsx::remove_file(&path).map_err(io_at("unlink its temporary copy"))?;
         let to = opened?;
         to.execute_batch("PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF; PRAGMA locking_mode=EXCLUSIVE")?;
         Ok((file, to))
@@ -290,7 +294,7 @@ fn claim(key: (u64, u64), stop: &AtomicBool) -> Result<FileClaim, SqliteCopyErro
 }
 
 fn has(seen: &ScannedEntry, end: &[u8]) -> Result<bool, SqliteCopyError> {
-    seen.beside(end).map(|m| m.is_some()).map_err(io_at("look beside it"))
+    seen.beside(end).map(|m| m.is_some()).map_err(io_at("inspect the files next to it"))
 }
 
 /// Whether a database says that its changes go to a log first. Opened where there is none, SQLite makes one.

@@ -58,7 +58,7 @@ impl WaitLimits {
             return Err(WorkloadError::Stopped);
         }
         if since.elapsed() > self.silence {
-            return Err(WorkloadError::Failed(t!("{name}: nothing came for {} s", self.silence.as_secs())));
+            return Err(WorkloadError::Failed(t!("{name}: no output for {} s", self.silence.as_secs())));
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ pub fn which(name: &str) -> Option<PathBuf> {
 }
 
 pub(crate) fn not_installed(name: &str) -> WorkloadError {
-    WorkloadError::Missing(t!("the program {name} is not installed on this device"))
+    WorkloadError::Missing(t!("the program {name} is not installed on this node"))
 }
 
 /// A call of an installed program that answers in English.
@@ -133,7 +133,7 @@ impl Tool {
         command: &mut Command,
         patience: &WaitLimits,
     ) -> Result<Self, WorkloadError> {
-        let failed = |e: io::Error| WorkloadError::Missing(t!("{name} cannot be started: {e}"));
+        let failed = |e: io::Error| WorkloadError::Missing(t!("cannot start {name}: {e}"));
         command.current_dir("/").stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut group = ProcessGroup::start(role, command).map_err(failed)?;
         let pipes = [group.program.stdout.take().map(OwnedFd::from), group.program.stderr.take().map(OwnedFd::from)];
@@ -295,7 +295,7 @@ impl Read for Tool {
                     let said =
                         self.secret.iter().fold(said.into_owned(), |said, secret| said.replace(&**secret, "***"));
                     if self.is_launched && matches!(status.code(), Some(126 | 127)) {
-                        let why = t!("{} cannot be started: {}", self.name, cause(&said));
+                        let why = t!("cannot start {}: {}", self.name, cause(&said));
                         return Err(WorkloadError::Missing(why).into());
                     }
                     let why = failure(status, cause(&said).as_bytes());
@@ -313,7 +313,7 @@ impl Drop for Tool {
     fn drop(&mut self) {
         self.output = None;
         self.errors = None;
-        dropped("end a program", self.group.end());
+        dropped("terminate a program", self.group.end());
     }
 }
 
@@ -343,7 +343,7 @@ pub(crate) fn cause(log: &str) -> &str {
 }
 
 pub(crate) fn unexpected(name: &str) -> WorkloadError {
-    WorkloadError::Failed(t!("the output of {name} is cut off, or has an unknown form"))
+    WorkloadError::Failed(t!("the output of {name} is truncated or has an unknown format"))
 }
 
 #[cfg(test)]

@@ -48,20 +48,22 @@ impl InputOffer {
         let dir = folder_of(home, source);
         let folder =
             fsx::create_dir_all(&dir, 0o700).and_then(|()| File::open(&dir)).map_err(WorkloadError::at(&dir))?;
-        folder.try_lock().map_err(|_| WorkloadError::Failed(t!("another command is storing this stream")))?;
+        folder
+            .try_lock()
+            .map_err(|_| WorkloadError::Failed(t!("another command is already backing up this stream")))?;
         let socket = socket_in(&folder);
         let listener =
             fsx::remove_file(&socket).and_then(|()| UnixListener::bind(&socket)).map_err(WorkloadError::at(&dir))?;
         fsx::file_owner::take_socket(&folder, SOCKET);
         // The packer reports a failure, because it misses the end mark.
-        std::thread::Builder::new().spawn(move || dropped("pass standard input on", serve(listener, input, &stop)))?;
+        std::thread::Builder::new().spawn(move || dropped("forward standard input", serve(listener, input, &stop)))?;
         Ok(Self { folder })
     }
 }
 
 impl Drop for InputOffer {
     fn drop(&mut self) {
-        dropped("pass standard input on", fsx::remove_file(&socket_in(&self.folder)));
+        dropped("forward standard input", fsx::remove_file(&socket_in(&self.folder)));
     }
 }
 
@@ -87,7 +89,8 @@ fn serve(listener: UnixListener, mut input: impl Read, stop: &AtomicBool) -> io:
 /// The input that a command offers for a source.
 pub(super) fn take(home: &Path, source: SourceId, patience: WaitLimits) -> Result<impl Read + use<>, WorkloadError> {
     let socket = File::open(folder_of(home, source)).and_then(|folder| UnixStream::connect(socket_in(&folder)));
-    let none = |_| WorkloadError::Failed(t!("it has no --command, and no zoneward backup --stdin offers its content"));
+    let none =
+        |_| WorkloadError::Failed(t!("it has no --command, and no zoneward backup --stdin is supplying its content"));
     let socket = socket.map_err(none)?;
     socket.set_read_timeout(Some(LOOK))?;
     Ok(Blocks { line: InputSocket { socket, patience }, left: Some(0) })
@@ -105,7 +108,7 @@ impl Read for InputSocket {
         loop {
             self.patience.check("--stdin", since)?;
             match self.socket.read(buf) {
-                Ok(0) => return Err(io::Error::other(t!("standard input was not read to its end"))),
+                Ok(0) => return Err(io::Error::other(t!("standard input was not read to the end"))),
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 read => return read,
             }

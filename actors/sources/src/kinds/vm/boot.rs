@@ -94,7 +94,7 @@ fn confine(qemu: &mut Command, patience: &WaitLimits) -> Result<()> {
     Ok(())
 }
 
-pub(super) const EMULATED: &str = "this device has no KVM, so the machine is emulated, and slow";
+pub(super) const EMULATED: &str = "this node has no KVM, so the virtual machine is emulated and runs slowly";
 
 pub(super) fn has_kvm() -> bool {
     std::fs::File::options().read(true).write(true).open("/dev/kvm").is_ok()
@@ -133,7 +133,7 @@ pub(super) fn put(stored: &StoredImages, name: &str, path: PathBuf) -> Result<Pa
         let names_a_file = bytes.starts_with(b"QFI\xfb")
             && (bytes.get(8..16) != Some(&[0; 8]) || bytes.get(79).is_some_and(|bits| bits & 4 != 0));
         if names_a_file {
-            return Err(WorkloadError::Unfit(t!("{name} depends on a file that is not stored")));
+            return Err(WorkloadError::Unfit(t!("{name} depends on a file that is not backed up")));
         }
         fsx::write_durably(&path, &bytes, 0o600).map_err(WorkloadError::at(&path))?;
     }
@@ -144,9 +144,8 @@ fn add_firmware(qemu: &mut Command, copy: &StartedImages, machine: &Machine) -> 
     if machine.file(FIRMWARE[0]).is_none() && machine.file(FIRMWARE[1]).is_some() {
         let len = copy.stored.extents(FIRMWARE[1])?.sums().len;
         let found = UEFI.iter().find(|(fits, path)| *fits == len && Path::new(path).exists());
-        let (_, code) = found.ok_or_else(|| {
-            WorkloadError::Missing(t!("this device lacks the UEFI firmware: install the package ovmf"))
-        })?;
+        let (_, code) = found
+            .ok_or_else(|| WorkloadError::Missing(t!("this node has no UEFI firmware: install the package ovmf")))?;
         qemu.args(["-drive", &format!("if=pflash,unit=0,format=raw,readonly=on,file={code}")]);
     }
     for (unit, file) in FIRMWARE.iter().enumerate().filter_map(|(unit, name)| Some((unit, machine.file(name)?))) {
@@ -189,7 +188,7 @@ pub(crate) fn check_booted(copy: &StartedImages, patience: &WaitLimits) -> Resul
     let written: u64 = disks.iter().filter_map(|disk| disk["stats"]["wr_bytes"].as_u64()).sum();
     let has_booted = written >= WRITTEN_MIN || String::from_utf8_lossy(&console).contains("login:");
     if !has_booted {
-        return Err(WorkloadError::Failed(t!("the guest neither wrote to its disks nor asked for a login")));
+        return Err(WorkloadError::Failed(t!("the guest neither wrote to its disks nor showed a login prompt")));
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ pub(super) fn behind(monitor: &mut Monitor) -> Result<Machine> {
             let name = FIRMWARE[usize::from(device.ends_with('1'))].to_owned();
             match path {
                 Some(path) => machine.files.push(HostFile { name, path, format }),
-                None => machine.warnings.push(t!("{name} is not stored, because its file was not found")),
+                None => machine.warnings.push(t!("{name} is not backed up, because its file was not found")),
             }
             continue;
         }

@@ -70,7 +70,7 @@ impl RestoredMachine {
             if let Err(e) = new.define(&machine, as_stored, &mut made) {
                 let cause = new.stored.cause_of(e);
                 for path in &made {
-                    dropped("remove a private copy", fsx::remove_file(path));
+                    dropped("remove a test instance", fsx::remove_file(path));
                 }
                 return Err(cause);
             }
@@ -79,7 +79,8 @@ impl RestoredMachine {
             Ok(()) => new.runs = true,
             Err(e) => new
                 .warnings
-                .push(t!("the machine does not start yet, and is tried again when its disks are filled: {e}")),
+                .push(t!("the virtual machine cannot start yet, and will be started again once its disks are fully \
+                     restored: {e}")),
         }
         Ok(new)
     }
@@ -181,13 +182,16 @@ impl RestoredMachine {
         let mut domain = if self.stored.has(definition::FILE) {
             Element::parse(&String::from_utf8_lossy(&self.stored.bytes(definition::FILE)?))?
         } else {
-            self.warnings.push(t!("the stored machine was not libvirt's, so the new one has no network yet"));
+            self.warnings.push(t!(
+                "the backed-up virtual machine was not managed by libvirt, so the new one has no network yet"
+            ));
             definition::plain(machine)
         };
         if !as_stored {
             let gone = definition::detach(&mut domain, machine).join(", ");
             if !gone.is_empty() {
-                self.warnings.push(t!("these parts used the host, and only --as-stored keeps them: {gone}"));
+                self.warnings
+                    .push(t!("these components depend on the host and are kept only with --as-stored: {gone}"));
             }
             let uuid = std::fs::read_to_string("/proc/sys/kernel/random/uuid")?;
             domain.children.push(Element::new("uuid", &[]).with_text(&uuid));
@@ -253,7 +257,10 @@ impl RestoredMachine {
                 return Ok(());
             }
         }
-        tried.and(Err(WorkloadError::Failed(t!("QEMU could not fill {}: is its disk full?", overlay.path.display()))))
+        tried.and(Err(WorkloadError::Failed(t!(
+            "QEMU could not write all data to {}: is its disk full?",
+            overlay.path.display()
+        ))))
     }
 
     fn pull(&self, path: &str, tell: impl Fn(u64)) -> Result<()> {

@@ -66,7 +66,7 @@ fn boot_and_test(drill: &DrillRequest<'_>, stored: StoredImages) -> Result<usize
             _ if patience.stop.load(Ordering::Relaxed) => return Err(WorkloadError::Stopped),
             Err(_) if !copy.runs()? => {
                 return Err(WorkloadError::Failed(t!(
-                    "the machine found nothing to boot, restarted, or switched itself off"
+                    "the virtual machine found nothing to boot, rebooted, or powered off"
                 )));
             }
             Err(WorkloadError::Failed(_)) if since.elapsed() < patience.silence => std::thread::sleep(RETRY),

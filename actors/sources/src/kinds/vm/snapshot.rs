@@ -76,7 +76,7 @@ fn parts(monitor: &mut Monitor, source: SourceId, machine: &Machine, before: &Pr
             device_of(block).strip_prefix(&disk.device).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
         let missing =
-            || WorkloadError::Failed(t!("QEMU does not hold disk {} itself: leave it out with --exclude", disk.name));
+            || WorkloadError::Failed(t!("QEMU does not manage disk {} itself: exclude it with --exclude", disk.name));
         let block = blocks.iter().find(is_it).ok_or_else(missing)?;
         let medium = &block["inserted"];
         // The bitmap misses what another machine writes. Some devices have no such property.
@@ -125,9 +125,10 @@ pub(super) fn take(
         if part.is_copied {
             opened.notes.push(threads::warning(&part.image));
         } else if part.former.is_none() && before.contains_key(&part.image) {
-            opened
-                .notes
-                .push(t!("all of {} was read: QEMU has no bitmap of its changes, as after a restart", part.image));
+            opened.notes.push(t!(
+                "{} was read in full: QEMU has no bitmap of its changes, for example after a restart",
+                part.image
+            ));
         }
     }
     let mut moment = MachineSnapshot::prepare(backup, monitor, &parts)?;
@@ -137,7 +138,9 @@ pub(super) fn take(
         MachineAccess::Libvirt(domain) if machine.has_agent && is_awake()? => {
             machine.frozen = freeze::during(&backup.home, &domain, begin)?;
             if !machine.frozen {
-                opened.notes.push(t!("the guest's agent failed, so the disks are as after a power cut"));
+                opened.notes.push(t!(
+                    "the guest agent failed, so the disks are only crash-consistent, as after a power failure"
+                ));
             }
         }
         _ => begin()?,
@@ -257,11 +260,11 @@ fn path_of(file: &File) -> Result<String> {
 }
 
 fn ended() -> WorkloadError {
-    WorkloadError::Failed(t!("the machine was switched off during the backup, or its backup job was cancelled"))
+    WorkloadError::Failed(t!("the virtual machine was powered off during the backup, or its backup job was cancelled"))
 }
 
 fn no_room(folder: &Path) -> WorkloadError {
-    WorkloadError::Failed(t!("{} has too little room for the scratch files of a backup", folder.display()))
+    WorkloadError::Failed(t!("not enough space in {} for the backup's temporary files", folder.display()))
 }
 
 impl MachineSnapshot {

@@ -32,14 +32,14 @@ pub(super) fn needs_copy(monitor: &mut Monitor, name: &str, block: &Value) -> Re
     let medium = &block["inserted"];
     if medium["drv"] == "throttle" || LIMITS.iter().any(|limit| medium[limit].as_u64().is_some_and(|limit| limit > 0)) {
         return Err(WorkloadError::Failed(t!(
-            "disk {name} has an I/O thread and a speed limit, so this QEMU would hang if the machine paused during a backup: remove one of the two, use QEMU 9, or switch the machine off for its backups"
+            "disk {name} has both an I/O thread and a speed limit, so this QEMU version would hang if the virtual \
+             machine paused during a backup: remove one of the two, use QEMU 9, or shut the machine down for backups"
         )));
     }
     Ok(true)
 }
 
 pub(super) fn warning(image: &str) -> Text {
-    t!(
-        "each backup copies all of {image} to a scratch file first, because this QEMU cannot serve a disk with an I/O thread: remove that, or use QEMU 9"
-    )
+    t!("each backup first copies all of {image} to a temporary file, because this QEMU version cannot export a disk \
+         with an I/O thread: remove the thread, or use QEMU 9")
 }

@@ -18,7 +18,7 @@ fn btrfs(args: &[&str], path: &Path) -> Command {
 
 /// The root of the subvolume that holds a path, as far as it is mounted.
 fn subvolume(path: &Path) -> Result<PathBuf, SnapshotError> {
-    let look = |p: &Path| std::fs::metadata(p).map(|m| (m.dev(), m.ino())).map_err(io_at("cannot look at", p));
+    let look = |p: &Path| std::fs::metadata(p).map(|m| (m.dev(), m.ino())).map_err(io_at("cannot inspect", p));
     let (dev, _) = look(path)?;
     for p in path.ancestors() {
         match look(p)? {
@@ -54,8 +54,8 @@ fn refuse_subvolumes_below(root: &Path, inside: &Path) -> Result<(), SnapshotErr
     let ours = |p: &Path| p.to_str().is_some_and(|t| t.starts_with(BTRFS_PREFIX));
     match below.filter(|p| !ours(p)).find(|p| p.starts_with(inside)) {
         Some(p) => Err(SnapshotError::Unfit(t!(
-            "{} is a subvolume inside it, and a snapshot would leave it out: --one-file-system leaves it out, or make it \
-             a source of its own",
+            "{} is a subvolume inside it and would be missing from a snapshot: exclude it with --one-file-system, or \
+             add it as a separate source",
             root.join(p).display()
         ))),
         None => Ok(()),
@@ -65,15 +65,15 @@ fn refuse_subvolumes_below(root: &Path, inside: &Path) -> Result<(), SnapshotErr
 pub fn remove(path: &Path) -> Result<(), SnapshotError> {
     let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
     if !name.starts_with(BTRFS_PREFIX) {
-        return Err(SnapshotError::Unfit(t!("{} is not a snapshot that Zoneward made", path.display())));
+        return Err(SnapshotError::Unfit(t!("{} is not a snapshot created by Zoneward", path.display())));
     }
     match std::fs::symlink_metadata(path) {
         // It was written down and never made; or its file system is not mounted now: then it is found when it is.
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => match path.parent().map(subvolume_is_there) {
             Some(true) => Ok(()),
-            _ => Err(io_at("cannot look at", path)(e)),
+            _ => Err(io_at("cannot inspect", path)(e)),
         },
-        Err(e) => Err(io_at("cannot look at", path)(e)),
+        Err(e) => Err(io_at("cannot inspect", path)(e)),
         // Only once it is gone for good its record may go.
         Ok(_) => tool(&mut btrfs(&["subvolume", "delete", "--commit-after"], path)).map(|_| ()),
     }

@@ -14,11 +14,11 @@ const SPACE: &str = "15%ORIGIN";
 
 pub fn plan(path: &Path, name: &str, at: &Path) -> Result<PlannedSnapshot, SnapshotError> {
     let all = mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
-    let mount = mount_of(&all, path).ok_or_else(|| SnapshotError::Unfit(t!("it is on no mounted file system")))?;
+    let mount = mount_of(&all, path).ok_or_else(|| SnapshotError::Unfit(t!("it is not on a mounted file system")))?;
     let (volume, create) = plan_volume(Path::new(&mount.device), name)?;
     let mut show = Command::new("mount");
     show.args(["-t", &mount.fs_type, "-o", options(&mount.fs_type)]).arg(format!("/dev/{volume}")).arg(at);
-    fsx::create_dir_all(at, 0o700).map_err(io_at("cannot make", at))?;
+    fsx::create_dir_all(at, 0o700).map_err(io_at("cannot create", at))?;
     let read = at.join(inside(&mount, path));
     Ok(PlannedSnapshot { made: SnapshotRecord::Lvm { volume, mount: at.to_owned() }, read, make: vec![create, show] })
 }
@@ -33,7 +33,7 @@ pub fn plan_volume(device: &Path, name: &str) -> Result<(String, Command), Snaps
     let origin = fields.next().unwrap_or_default();
     let pool = fields.next();
     if group.is_empty() || origin.is_empty() {
-        return Err(SnapshotError::Unfit(t!("{} is no logical volume", device.display())));
+        return Err(SnapshotError::Unfit(t!("{} is not a logical volume", device.display())));
     }
     let volume = format!("{group}/{NAME}{name}");
     let mut create = Command::new("lvcreate");
@@ -83,7 +83,7 @@ pub fn remove_volume(volume: &str) -> Result<(), SnapshotError> {
 
 fn require_own(volume: &str) -> Result<(), SnapshotError> {
     if !volume.split_once('/').is_some_and(|(_, name)| name.starts_with(NAME)) {
-        return Err(SnapshotError::Unfit(t!("{volume} is not a snapshot that Zoneward made")));
+        return Err(SnapshotError::Unfit(t!("{volume} is not a snapshot created by Zoneward")));
     }
     Ok(())
 }

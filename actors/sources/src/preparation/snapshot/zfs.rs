@@ -13,7 +13,7 @@ pub fn plan(path: &Path, name: &str) -> Result<PlannedSnapshot, SnapshotError> {
     let mut list = Command::new("zfs");
     list.args(["list", "-H", "-t", "filesystem", "-o", "name,mountpoint"]).arg(path);
     let answer = tool(&mut list)?;
-    let unfit = || SnapshotError::Unfit(t!("zfs names no mounted dataset for it"));
+    let unfit = || SnapshotError::Unfit(t!("zfs reports no mounted dataset for it"));
     let (dataset, mounted) = answer.lines().next().and_then(|l| l.split_once('\t')).ok_or_else(unfit)?;
     let (mounted, inside) = match path.strip_prefix(mounted) {
         Ok(inside) => (PathBuf::from(mounted), inside.to_owned()),
@@ -21,7 +21,7 @@ pub fn plan(path: &Path, name: &str) -> Result<PlannedSnapshot, SnapshotError> {
         Err(_) => {
             let all = mounts::mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
             top_of(&all, path).ok_or_else(|| {
-                SnapshotError::Unfit(t!("the top of dataset {dataset}, which holds its snapshots, is not mounted"))
+                SnapshotError::Unfit(t!("the root of dataset {dataset}, which holds its snapshots, is not mounted"))
             })?
         }
     };
@@ -41,7 +41,7 @@ fn top_of(all: &[Mount], path: &Path) -> Option<(PathBuf, PathBuf)> {
 
 pub fn remove(snapshot: &str) -> Result<(), SnapshotError> {
     if !snapshot.split_once('@').is_some_and(|(_, name)| name.starts_with(NAME)) {
-        return Err(SnapshotError::Unfit(t!("{snapshot} is not a snapshot that Zoneward made")));
+        return Err(SnapshotError::Unfit(t!("{snapshot} is not a snapshot created by Zoneward")));
     }
     let mut list = Command::new("zfs");
     list.args(["list", "-H", "-t", "snapshot", "-o", "name"]).arg(snapshot);

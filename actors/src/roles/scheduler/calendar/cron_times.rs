@@ -49,7 +49,7 @@ pub fn parse(cron: &str, time_zone: Option<&str>) -> Result<CronTimes, Text> {
         None => TimeZone::system(),
         Some(name) => DateTimeParser::new()
             .parse_time_zone(name)
-            .map_err(|_| t!("the time zone {name:?} is unknown: Europe/Berlin is one, for example"))?,
+            .map_err(|_| t!("unknown time zone {name:?}: use a name such as Europe/Berlin"))?,
     };
     let moments = CronTimes { line, zone, hourly: matches!(hours, "*" | "*/1" | "0-23") };
     // A line may be well formed and never come true. 2000 is followed by years of every kind.

@@ -129,7 +129,7 @@ impl GarageAdmin {
             let why = Text::plain(said["message"].as_str().unwrap_or_default()).shortened(WHY_LEN_MAX);
             return Err(GarageError::Refused { call, status: status.as_u16(), why });
         }
-        serde_json::from_slice(bytes).map_err(|_| silent(t!("its answer has an unknown form")))
+        serde_json::from_slice(bytes).map_err(|_| silent(t!("its response has an unknown format")))
     }
 
     fn send(&self, call: &'static str, query: &[(&str, &str)], body: Value) -> Result<()> {

@@ -76,7 +76,7 @@ pub fn given() -> Option<Secret32> {
 }
 
 pub fn open(credential: &[u8]) -> Result<Secret32, Text> {
-    key_of(&creds("decrypt", &[], credential)?).ok_or_else(|| t!("the credential holds no key"))
+    key_of(&creds("decrypt", &[], credential)?).ok_or_else(|| t!("the credential contains no key"))
 }
 
 /// Makes a credential, and proves that it opens. It depends on no measurement of the boot, which an update would
@@ -85,10 +85,13 @@ pub fn seal(key: &Secret32) -> Result<Vec<u8>, Text> {
     let make = |pcrs: &str| creds("encrypt", &["--with-key=tpm2", &format!("--tpm2-pcrs={pcrs}")], &key.0);
     let prove = |credential: Zeroizing<Vec<u8>>| -> Result<Vec<u8>, Text> {
         if lacks_tpm(&credential) {
-            return Err(t!("systemd-creds made a credential that opens without the TPM: seal the home as root"));
+            return Err(t!(
+                "systemd-creds created a credential that can be decrypted without the TPM: seal the state \
+                 directory as root"
+            ));
         }
         if !same_secret(&open(&credential)?.0, &key.0) {
-            return Err(t!("the credential holds no key"));
+            return Err(t!("the credential contains no key"));
         }
         Ok(credential.to_vec())
     };

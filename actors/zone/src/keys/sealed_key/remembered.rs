@@ -16,8 +16,8 @@ use crate::home::{Home, HomeError, HomeFile, LoadError, io_at};
 const FILES_MAX: usize = 8;
 // Escaping may double a key file.
 const _: () = assert!(2 * KEY_LEN_MAX * FILES_MAX as u64 <= TARGET_KEYS.len_max);
-const DAMAGED: &str = "it is damaged, and held the key file for the newest 24 words. Run zoneward key show-recovery for new \
-    words. Or delete it: then only older words may open a new target";
+const DAMAGED: &str = "it is damaged; it held the key file for the newest 24 recovery words. Run zoneward key \
+     show-recovery to get new words. Or delete it, but then a new target may open only with older words";
 
 fn file(home: &Home) -> HomeFile<Vec<String>> {
     HomeFile::of(&TARGET_KEYS, home.dir())
@@ -38,7 +38,7 @@ pub(super) fn remembered(home: &Home) -> Result<Vec<Vec<u8>>, HomeError> {
 /// Like [`remembered`], for callers that can do without: an error counts as no files.
 pub(super) fn remembered_if_whole(home: &Home) -> Vec<Vec<u8>> {
     remembered(home).unwrap_or_else(|e| {
-        crate::util::log::dropped("read the remembered key files", Err::<(), _>(e));
+        crate::util::log::dropped("read the saved key files", Err::<(), _>(e));
         Vec::new()
     })
 }

@@ -71,7 +71,7 @@ impl KnownCopy {
     fn read_header(&self, input: &dyn SectorIn) -> Result<Header, SectorReadError> {
         let header = read_header(input)?;
         if header.core().copy != self.named.copy || header.core().alias != self.named.alias {
-            return Err(SectorReadError::Other("its header names another copy"));
+            return Err(SectorReadError::Other("its header belongs to a different copy"));
         }
         Ok(header)
     }
@@ -202,7 +202,7 @@ impl SectorCopies {
 
     pub fn known(&self, record: &BackupCopy) -> Result<KnownCopy, SectorReadError> {
         let known = self.of(record.sector).into_iter().find(|copy| copy.id == record.id);
-        known.ok_or(SectorReadError::Other("the zone knows no such copy"))
+        known.ok_or(SectorReadError::Other("the zone has no record of this copy"))
     }
 
     /// Copies of a sector that may be read: the nearest first, those on silent targets last.
@@ -233,8 +233,8 @@ impl SectorCopies {
             return Ok(file.clone());
         }
         let Some(target) = self.targets.get(&copy.target) else {
-            let staged = staged(&self.context.home, copy.id)
-                .ok_or_else(|| io::Error::other(t!("its target is not reachable")))?;
+            let staged =
+                staged(&self.context.home, copy.id).ok_or_else(|| io::Error::other(t!("its target is unreachable")))?;
             return Ok(Arc::new(staged));
         };
         let open = || {
@@ -266,7 +266,7 @@ impl SectorCopies {
         if let Some(minted_hash) = copy.expected.header_hash
             && minted_hash != header.hash()
         {
-            return Err(SectorReadError::Other("its header is not the one that was minted"));
+            return Err(SectorReadError::Other("its header differs from the one originally created"));
         }
         Ok(input)
     }
@@ -282,7 +282,7 @@ impl SectorCopies {
         let core = header.core();
         owner
             .unwrap(&core.owner_fingerprint, header.wrapped(), &core.label().0)
-            .map_err(|_| SectorReadError::Other("its key is not wrapped for this owner"))
+            .map_err(|_| SectorReadError::Other("its key is not encrypted for this owner"))
     }
 
     /// Opens one copy, and verifies its header, key, trailer and seek table.
@@ -377,7 +377,7 @@ impl SectorCopies {
 
     /// Opens a damaged copy with the trailer from the state, and a fallback to the others.
     fn join(self: &Arc<Self>, sector: SectorId, copy: &KnownCopy) -> Result<SectorReader, SectorReadError> {
-        let trailer = self.trailer(sector).ok_or(SectorReadError::Other("it was never finished"))?;
+        let trailer = self.trailer(sector).ok_or(SectorReadError::Other("it was never completely written"))?;
         SectorReader::join(self.records(copy, AskPolicy::UnlessSilent)?, self.others(sector, copy), trailer)
     }
 
@@ -428,12 +428,12 @@ impl SectorCopies {
                 owner_only = e.is_owner_only();
                 why.push(chain(e));
             }
-            None if all.is_empty() => why.push(t!("no copy of it is stored")),
+            None if all.is_empty() => why.push(t!("it has no stored copy")),
             _ => {}
         }
-        let what = if failed.is_some() { "a part of sector" } else { "sector" };
+        let what = if failed.is_some() { "part of sector" } else { "sector" };
         NoReadableCopy {
-            why: t!("{what:t} {sector} cannot be read: {}", Text::join(why.iter(), "; ")),
+            why: t!("cannot read {what:t} {sector}: {}", Text::join(why.iter(), "; ")),
             damage,
             owner_only,
         }

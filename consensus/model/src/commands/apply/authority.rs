@@ -46,7 +46,7 @@ table! {
         => [Unreferenced];
     AnyWithinLimits: "any node; the owner at once, or beyond the limits", "the signature in the command"
         => [Forget];
-    Maker: "whoever makes the store", "there is no zone yet"
+    Maker: "whoever makes the store", "no zone exists yet"
         => [CreateZone];
     Itself: "a node, of itself only", "the command names no other node"
         => [StartNode, Wiped, Reach, Credit, Staged, Unstaged, OfferSecret, HoldSecret, SetMaintenance];
@@ -114,7 +114,7 @@ pub(super) fn by_owner(change: &mut StateChange<'_>, signed: &Roster, command: O
     if let Some(command) = command
         && !matches!(who(command), Who::Owner | Who::OwnerForRoles | Who::MemberThenOwner)
     {
-        return Err(Refusal::State("a command that needs no list of devices"));
+        return Err(Refusal::State("a command that needs no node list"));
     }
     let zone = change.state.zone.as_ref().ok_or(Refusal::NoZone)?;
     if !signed.is_signed_for(zone) {
@@ -126,7 +126,7 @@ pub(super) fn by_owner(change: &mut StateChange<'_>, signed: &Roster, command: O
         next.serial = signed.serial;
     }
     if next != *signed && !planted(Bug::AnyListCounts) {
-        return Err(Refusal::Differs("the list of devices that the owner signed"));
+        return Err(Refusal::Differs("the node list signed by the owner"));
     }
     let zone = after.zone.as_mut().filter(|z| z.has_named_key()).ok_or(Refusal::Differs("the owner's key"))?;
     zone.roster = Some(next);

@@ -41,7 +41,7 @@ pub fn change(change: &mut StateChange<'_>, request: &bucket_store::StoreChange)
             leave(touch(&mut store, me)?, &DiskRemoval { is_lost, ..exit.clone() })?;
             store.drop_engines(|_, engine| engine.disks.is_empty());
             if !is_lost && store.lacks() > lacked_before {
-                return Err(Refusal::Range("the number of devices with a disk"));
+                return Err(Refusal::Range("the number of nodes with a disk"));
             }
         }
         C::Drain { node } => {
@@ -49,7 +49,7 @@ pub fn change(change: &mut StateChange<'_>, request: &bucket_store::StoreChange)
                 disk.is_leaving = true;
             }
             if store.lacks() > 0 {
-                return Err(Refusal::Range("the number of devices with a disk"));
+                return Err(Refusal::Range("the number of nodes with a disk"));
             }
         }
         C::Release { turn } => {

@@ -30,7 +30,7 @@ pub fn open(
     allow_empty: bool,
 ) -> ApplyResult {
     if kind == CheckpointKind::Synthetic {
-        return Err(Refusal::Range("the kind of the checkpoint"));
+        return Err(Refusal::Range("the checkpoint type"));
     }
     if sources.is_empty() || sources.iter().any(|s| !change.state.sources.contains_key(s)) {
         return Err(Refusal::Unknown("a source"));
@@ -404,14 +404,14 @@ pub fn publish_head(change: &mut StateChange<'_>, command: &Command) -> ApplyRes
     // The number may jump, if a state directory was lost that had written heads since.
     let last_n = change.state.head.as_ref().map_or(0, |head| head.n);
     if *n <= last_n {
-        return Err(Refusal::Range("the head's number"));
+        return Err(Refusal::Range("the head record's number"));
     }
-    let record = change.state.sectors.get(sector).ok_or(Refusal::Unknown("the system sector"))?;
+    let record = change.state.sectors.get(sector).ok_or(Refusal::Unknown("the zone metadata sector"))?;
     if !record.system || !record.is_sealed() {
-        return Err(Refusal::State("the system sector"));
+        return Err(Refusal::State("the zone metadata sector"));
     }
     if record.checkpoint != *checkpoint {
-        return Err(Refusal::Differs("the system sector's checkpoint"));
+        return Err(Refusal::Differs("the checkpoint of the zone metadata sector"));
     }
     let handovers = change.state.head.take().map(|head| head.handovers).unwrap_or_default();
     change.state.head = Some(Head {

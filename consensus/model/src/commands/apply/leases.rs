@@ -19,7 +19,7 @@ pub fn claim(change: &mut StateChange<'_>, incarnation: u64, work: &[Work]) -> A
     may_claim(change, incarnation)?;
     let distinct: BTreeSet<&Work> = work.iter().collect();
     if work.is_empty() || work.len() > CLAIM_MAX || distinct.len() != work.len() {
-        return Err(Refusal::Range("the work asked for"));
+        return Err(Refusal::Range("the requested work"));
     }
     if change.state.leases.len() >= LEASES_MAX {
         return Err(Refusal::Range("the number of leases"));
@@ -59,7 +59,7 @@ fn may_claim(change: &StateChange<'_>, incarnation: u64) -> ApplyResult {
         return Err(Refusal::State("the node"));
     }
     if node.incarnation != incarnation && !planted(Bug::OldStartClaims) {
-        return Err(Refusal::Differs("the number of the node's start"));
+        return Err(Refusal::Differs("the node's start counter"));
     }
     Ok(())
 }

@@ -43,12 +43,13 @@ pub(super) fn finish(change: &mut StateChange<'_>, id: LayerId, replaces: &[Laye
     let Layer { checkpoint, source, .. } = *layer;
     let chain = &running_task(change, checkpoint, source)?.layers;
     if layer.full || layer.parts.is_empty() || chain.contains(&id) || replaces.is_empty() {
-        return Err(Refusal::Differs("a chain"));
+        return Err(Refusal::Differs("a layer chain"));
     }
-    let at = chain.windows(replaces.len()).position(|layers| layers == replaces).ok_or(Refusal::Differs("a chain"))?;
+    let at =
+        chain.windows(replaces.len()).position(|layers| layers == replaces).ok_or(Refusal::Differs("a layer chain"))?;
     // The first layer stays.
     if at == 0 {
-        return Err(Refusal::Differs("a chain"));
+        return Err(Refusal::Differs("a layer chain"));
     }
     let tasks = &mut change.state.checkpoints.get_mut(&checkpoint).ok_or(Refusal::Unknown("the checkpoint"))?.tasks;
     for task in tasks.iter_mut().filter(|task| task.source == source) {

@@ -19,7 +19,7 @@ pub fn add(change: &mut StateChange<'_>, id: NodeId, name: &str, public_key: &st
         return Err(Refusal::Exists("the node"));
     }
     if change.state.nodes.values().any(|n| n.name == name) {
-        return Err(Refusal::Exists("a node of this name"));
+        return Err(Refusal::Exists("a node with this name"));
     }
     if change.state.nodes.len() >= NODES_MAX {
         return Err(Refusal::Range("the number of nodes"));
@@ -69,7 +69,7 @@ pub fn start(change: &mut StateChange<'_>, incarnation: u64, version: &str) -> A
     let id = change.node;
     let node = change.state.nodes.get_mut(&id).ok_or(Refusal::Unknown("the node"))?;
     if incarnation <= node.incarnation {
-        return Err(Refusal::Differs("the number of the node's start: does it run on an old copy of its disk? It"));
+        return Err(Refusal::Differs("the node may be running on an old copy of its disk: its start counter"));
     }
     node.incarnation = incarnation;
     node.version = version.to_owned();
@@ -87,7 +87,7 @@ pub fn set(change: &mut StateChange<'_>, id: NodeId, name: Option<&str>, standin
     if let Some(name) = name {
         name_ok(name)?;
         if change.state.nodes.values().any(|n| n.id != id && n.name == name) {
-            return Err(Refusal::Exists("a node of this name"));
+            return Err(Refusal::Exists("a node with this name"));
         }
     }
     if let Some(node) = change.state.nodes.get_mut(&id) {
@@ -143,7 +143,7 @@ pub fn wipe(change: &mut StateChange<'_>, id: NodeId) -> ApplyResult {
 /// staged bytes of sectors that still lack copies.
 fn may_wipe(standing: MemberState, holds_work: bool) -> ApplyResult {
     match standing {
-        MemberState::Standby if holds_work => Err(Refusal::State("the node, which still holds work,")),
+        MemberState::Standby if holds_work => Err(Refusal::State("the node, which still has unfinished work,")),
         MemberState::Standby | MemberState::Faulty => Ok(()),
         MemberState::Member | MemberState::Draining | MemberState::Witness => {
             Err(Refusal::State("the node, which is not on standby,"))
@@ -156,7 +156,7 @@ pub fn wiped(change: &mut StateChange<'_>) -> ApplyResult {
     let id = change.node;
     match change.state.nodes.get_mut(&id) {
         Some(node) if node.wipe.is_some() => node.wipe = Some(WipeState::Done),
-        _ => return Err(Refusal::State("the node, which nobody asked for it,")),
+        _ => return Err(Refusal::State("the node, for which no wipe was requested,")),
     }
     change.rows.insert(StateRow::Node(id));
     leases::end_all(change, |lease| lease.node == id);
@@ -231,12 +231,12 @@ pub fn open_invite(
         return Err(Refusal::Exists("the invite"));
     }
     if expires_ms <= change.now || expires_ms - change.now > INVITE_MS_MAX {
-        return Err(Refusal::Range("the end of the invite"));
+        return Err(Refusal::Range("the invite's expiry time"));
     }
     if let Some(name) = name {
         name_ok(name)?;
         if change.state.nodes.values().any(|n| n.name == name) {
-            return Err(Refusal::Exists("a node of this name"));
+            return Err(Refusal::Exists("a node with this name"));
         }
     }
     let live = change.state.invites.values().filter(|i| i.expires_ms > change.now).count();
@@ -278,10 +278,10 @@ pub fn use_invite(
         if used_by == node && has_same_key {
             return Ok(());
         }
-        return Err(Refusal::State("the invite, which was used before,"));
+        return Err(Refusal::State("the invite, which was already used,"));
     }
     if invite.expires_ms <= change.now {
-        return Err(Refusal::Range("the time: the invite has expired, and it"));
+        return Err(Refusal::Range("the invite has expired: the current time"));
     }
     let free_name = (2..).map(|i| format!("node-{i}")).find(|n| change.state.nodes.values().all(|x| x.name != *n));
     let name = invite.name.or(free_name).unwrap_or_else(|| node.to_string());

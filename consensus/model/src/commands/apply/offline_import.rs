@@ -90,7 +90,7 @@ fn check(state: &State, parcel: &OfflineImportBatch) -> ApplyResult {
     let longest_list = parcel.sectors.len().max(parcel.leftovers.len()).max(parcel.found.len());
     // An adoption may store two checkpoints.
     if longest_list > ADOPT_MAX || state.next_seq.checked_add(2).is_none() {
-        return Err(Refusal::Range("the size of an adoption"));
+        return Err(Refusal::Range("the size of an offline backup import"));
     }
     if parcel.sectors.iter().any(|sector| !sector.is_sealed() || sector.system || sector.copies_wanted == 0) {
         return Err(Refusal::State("the sector"));
@@ -142,7 +142,7 @@ fn check_chains(state: &State, parcel: &OfflineImportBatch, backup: &ImportedBac
             let layer = state.layers.get(id).or_else(|| backup.layers.iter().find(|layer| layer.id == *id));
             let layer = layer.ok_or(Refusal::Unknown("a layer"))?;
             if layer.source != source {
-                return Err(Refusal::Differs("a chain"));
+                return Err(Refusal::Differs("a layer chain"));
             }
             let mut needed = layer.parts.iter().map(|part| &part.sector).chain(layer.refs.iter().flatten());
             if !needed.all(is_available) {

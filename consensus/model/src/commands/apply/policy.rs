@@ -19,16 +19,16 @@ pub fn put_schedule(change: &mut StateChange<'_>, name: &str, schedule: &Schedul
     name_ok(name)?;
     for text in std::iter::once(&schedule.cron).chain(&schedule.time_zone) {
         if text.is_empty() || !is_plain_text(text, CRON_LEN_MAX) {
-            return Err(Refusal::Range("the cron line or the time zone"));
+            return Err(Refusal::Range("the cron expression or the time zone"));
         }
     }
     if let Some(window) = schedule.window
         && !window.is_valid()
     {
-        return Err(Refusal::Range("the window"));
+        return Err(Refusal::Range("the time window"));
     }
     if schedule.checkpoint_kind == CheckpointKind::Synthetic {
-        return Err(Refusal::Range("the kind of the checkpoint"));
+        return Err(Refusal::Range("the checkpoint type"));
     }
     if schedule.idle_wait_min > 7 * 24 * 60 {
         return Err(Refusal::Range("the time to wait"));
@@ -66,7 +66,7 @@ pub fn set_conditions(change: &mut StateChange<'_>, conditions: Conditions) -> A
 
 pub fn set_audits(change: &mut StateChange<'_>, audits: AuditPolicy) -> ApplyResult {
     if !audits.is_valid() {
-        return Err(Refusal::Range("how often copies are looked at"));
+        return Err(Refusal::Range("the audit interval for copies"));
     }
     change.state.policy.audits = audits;
     change.rows.insert(StateRow::Policy);
@@ -78,7 +78,7 @@ pub fn set_limits(change: &mut StateChange<'_>, limits: &[WorkLimit]) -> ApplyRe
         return Err(Refusal::Range("the number of limits"));
     }
     if limits.iter().any(|l| !l.window.is_valid()) {
-        return Err(Refusal::Range("the window"));
+        return Err(Refusal::Range("the time window"));
     }
     for limit in limits {
         let has_bad_percent = limit.cpu_percent.is_some_and(|percent| !(1..=100).contains(&percent));

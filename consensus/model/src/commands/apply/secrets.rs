@@ -60,7 +60,7 @@ pub fn set_owner_file(change: &mut StateChange<'_>, before: Digest, new: Digest)
     // A change that came first does not count if the same node made it and was interrupted, or if its node is gone.
     let is_by_other_node = zone.owner_file_by.is_some_and(|by| by != node && nodes.contains_key(&by));
     if is_overtaken && is_by_other_node {
-        return Err(Refusal::Differs("the file of the owner's keys that this one is to replace"));
+        return Err(Refusal::Differs("the owner key file to be replaced"));
     }
     zone.owner_file_by = Some(node);
     // The newest file comes last, and each is listed once.
@@ -75,7 +75,7 @@ pub fn set_owner_file(change: &mut StateChange<'_>, before: Digest, new: Digest)
 /// The zone, if the sender is one of the nodes that keep its secrets.
 fn keepers_zone<'a>(change: &'a StateChange<'_>) -> Result<&'a ZoneRecord, Refusal> {
     if !keepers(change.state).contains(&change.node) {
-        return Err(Refusal::State("a node that keeps no data"));
+        return Err(Refusal::State("a node that stores no data"));
     }
     change.state.zone.as_ref().ok_or(Refusal::NoZone)
 }

@@ -51,7 +51,7 @@ pub fn open(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     }
     if let Some(form) = *form {
         if !*system {
-            return Err(Refusal::State("the system sector"));
+            return Err(Refusal::State("the zone metadata sector"));
         }
         changes::open(change, *sector, form, *copies_wanted)?;
     }
@@ -433,7 +433,7 @@ pub fn audited(change: &mut StateChange<'_>, results: &[AuditedCopy]) -> ApplyRe
             | AuditResult::Silent { why } => is_plain_text(why.english(), ISSUE_LEN_MAX),
         };
         if !is_valid {
-            return Err(Refusal::Range("what is wrong with a copy"));
+            return Err(Refusal::Range("the description of a copy's problem"));
         }
     }
     let silence_ms = u64::from(change.state.policy.audits.silence_s) * 1000;

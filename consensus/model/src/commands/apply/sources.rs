@@ -48,10 +48,10 @@ fn check(change: &StateChange<'_>, source: &Source) -> ApplyResult {
         return Err(Refusal::Range("the number of copies"));
     }
     if change.state.blocker_of(source).is_some() {
-        return Err(Refusal::Exists("a source of this path"));
+        return Err(Refusal::Exists("a source with this path"));
     }
     if source.nodes.len() > NODES_MAX || source.nodes.iter().any(|id| change.state.device_name(*id).is_none()) {
-        return Err(Refusal::Unknown("a node that is to read the source"));
+        return Err(Refusal::Unknown("a node assigned to read the source"));
     }
     if source.targets.iter().any(|id| !change.state.targets.contains_key(id)) {
         return Err(Refusal::Unknown("the target"));

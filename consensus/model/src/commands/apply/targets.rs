@@ -26,7 +26,7 @@ pub fn add(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         credentials_ok(credentials)?;
     }
     if change.state.targets.values().any(|t| t.id == *target || t.name == *name || t.url == *url) {
-        return Err(Refusal::Exists("a target of this name or URL"));
+        return Err(Refusal::Exists("a target with this name or URL"));
     }
     let new = TargetRecord::new(*target, *alias, name.clone(), url.clone(), change.now);
     let record = TargetRecord { domain: domain.clone(), credentials: credentials.clone(), ..new };
@@ -53,7 +53,7 @@ pub fn edit(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     }
     let mut others = change.state.targets.values().filter(|t| t.id != *target);
     if others.any(|t| Some(&t.name) == name.as_ref() || Some(&t.url) == url.as_ref()) {
-        return Err(Refusal::Exists("a target of this name or URL"));
+        return Err(Refusal::Exists("a target with this name or URL"));
     }
     let record = change.state.targets.get_mut(target).ok_or(Refusal::Unknown("the target"))?;
     if let Some(name) = name {
@@ -105,7 +105,7 @@ pub fn set_terms(change: &mut StateChange<'_>, target: TargetId, terms: &TargetT
 
 pub fn set_swap(change: &mut StateChange<'_>, target: TargetId, swap_s: Option<u32>) -> ApplyResult {
     if swap_s == Some(0) {
-        return Err(Refusal::Range("the time between two swaps"));
+        return Err(Refusal::Range("the interval between disk swaps"));
     }
     change.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?.swap_s = swap_s;
     change.rows.insert(StateRow::Target(target));
@@ -120,7 +120,7 @@ pub fn remove(change: &mut StateChange<'_>, target: TargetId, lose: bool) -> App
         return Err(Refusal::Range("the number of targets"));
     }
     if !lose && has_only_copy(change.state, target) {
-        return Err(Refusal::State("the only copy of something: it"));
+        return Err(Refusal::State("the target holds the only copy of some data, so it"));
     }
     if change.state.sources.values().any(|s| change.state.is_last_of(&s.targets, target)) {
         return Err(Refusal::State("the target"));
@@ -176,9 +176,9 @@ pub fn published(
     hash: Digest,
     shown: Option<&RestorableBackups>,
 ) -> ApplyResult {
-    let head = change.state.head.as_ref().ok_or(Refusal::Unknown("the head"))?;
+    let head = change.state.head.as_ref().ok_or(Refusal::Unknown("the head record"))?;
     if n > head.n {
-        return Err(Refusal::Range("the head's number"));
+        return Err(Refusal::Range("the head record's number"));
     }
     let record = change.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?;
     record.pointer = Some(HeadPointer { n, hash });
@@ -196,11 +196,11 @@ pub fn published(
 /// target has got another head since it was checked.
 pub fn misshown(change: &mut StateChange<'_>, target: TargetId, wrote: Digest, what: &Text) -> ApplyResult {
     if !is_plain_text(what.english(), ISSUE_LEN_MAX) {
-        return Err(Refusal::Range("what the target shows"));
+        return Err(Refusal::Range("the description of what was found on the target"));
     }
     let record = change.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?;
     if record.pointer.map(|pointer| pointer.hash) != Some(wrote) {
-        return Err(Refusal::Differs("the head that was written there"));
+        return Err(Refusal::Differs("the head record written to the target"));
     }
     record.pointer = None;
     record.misshown = Some(WrongHead { at_ms: change.now, what: what.to_owned() });

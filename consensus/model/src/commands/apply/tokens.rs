@@ -23,7 +23,7 @@ pub fn put(
         return Err(Refusal::Range("the number of scopes"));
     }
     if expires_ms <= change.now || expires_ms - change.now > TOKEN_MS_MAX {
-        return Err(Refusal::Range("the end of the token"));
+        return Err(Refusal::Range("the token's expiry time"));
     }
     if change.state.tokens.values().filter(|t| t.expires_ms > change.now).count() >= TOKENS_MAX {
         return Err(Refusal::Range("the number of tokens"));

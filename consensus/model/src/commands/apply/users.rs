@@ -16,7 +16,7 @@ pub fn put(change: &mut StateChange<'_>, user: &User) -> ApplyResult {
         return Err(Refusal::Range(what));
     }
     if change.state.users.values().any(|u| u.name == user.name && u.id != user.id) {
-        return Err(Refusal::Exists("a user of this name"));
+        return Err(Refusal::Exists("a user with this name"));
     }
     let old = change.state.users.get(&user.id);
     if old.is_none() && change.state.users.len() >= USERS_MAX {
@@ -35,7 +35,7 @@ pub fn put(change: &mut StateChange<'_>, user: &User) -> ApplyResult {
         if let Some(other) = change.state.user_of(*id)
             && other.id != user.id
         {
-            return Err(Refusal::Exists("another user whose source it is"));
+            return Err(Refusal::Exists("another user who owns this source"));
         }
         match change.state.sources.get(id) {
             Some(source) => check_rights(change, user, source)?,

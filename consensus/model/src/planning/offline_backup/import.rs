@@ -49,11 +49,11 @@ pub struct ImportedBackup {
 #[messages]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Foreign {
-    #[error("its device does not belong to the zone")]
+    #[error("its node does not belong to the zone")]
     Device,
-    #[error("it has a source that its device does not read alone")]
+    #[error("it contains a source that does not belong to its node alone")]
     Source,
-    #[error("it is no side backup of this zone")]
+    #[error("it is not an offline backup of this zone")]
     Form,
 }
 

@@ -109,7 +109,7 @@ impl TryFrom<String> for ChangedRecord {
             Some(("copy", id)) => id.parse().ok().map(Self::Copy),
             _ => None,
         };
-        changed.ok_or_else(|| t!("the record {key} holds another one"))
+        changed.ok_or_else(|| t!("the record {key} contains a different record"))
     }
 }
 
@@ -155,7 +155,9 @@ impl RecordChanges {
 /// check.
 pub(crate) fn open(change: &mut StateChange<'_>, sector: SectorId, form: SystemForm, copies_wanted: u8) -> ApplyResult {
     match form {
-        SystemForm::Whole { revision } if revision >= change.index => return Err(Refusal::State("the system sector")),
+        SystemForm::Whole { revision } if revision >= change.index => {
+            return Err(Refusal::State("the zone metadata sector"));
+        }
         SystemForm::Whole { revision } => {
             let new = Bases { since: change.index - 1, keys: KeysInUse::of(change.state), sectors: BTreeMap::new() };
             let bases = change.state.changes.bases.get_or_insert(new);
@@ -166,9 +168,9 @@ pub(crate) fn open(change: &mut StateChange<'_>, sector: SectorId, form: SystemF
             change.rows.insert(StateRow::Bases);
         }
         SystemForm::Difference { base } => {
-            let whole = change.state.sectors.get_mut(&base).ok_or(Refusal::Unknown("the system sector"))?;
+            let whole = change.state.sectors.get_mut(&base).ok_or(Refusal::Unknown("the zone metadata sector"))?;
             if !whole.system || !whole.is_sealed() || whole.base.is_some() {
-                return Err(Refusal::State("the system sector"));
+                return Err(Refusal::State("the zone metadata sector"));
             }
             // Targets may have come or gone since.
             whole.copies_wanted = copies_wanted;

@@ -78,7 +78,7 @@ pub async fn begin(
 pub async fn stop(api: &web::Data<Api>, by: Caller, named: &str) -> Result<(), Problem> {
     let state = api.now();
     let found = state.checkpoints.values().find(|c| c.id.to_string() == named || c.seq.to_string() == named);
-    let c = found.ok_or_else(|| Problem::not_found(&t!("no backup has this id or number")))?;
+    let c = found.ok_or_else(|| Problem::not_found(&t!("no checkpoint has this id or number")))?;
     let which = StopSelection::Checkpoint { id: c.id, seq: c.seq };
     operate(api, by, |cx| backups::stop(cx, which)).await.map(drop)
 }

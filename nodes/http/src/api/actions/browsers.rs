@@ -89,7 +89,7 @@ pub async fn sign_in(
         );
         let api = api.clone();
         let noted = web::block(move || keep(&api, ActivityEvent::SignIn { browser: visitor.label() }));
-        noted.await.map_err(|_| Problem::internal("the daemon stops"))?;
+        noted.await.map_err(|_| Problem::internal("the daemon is shutting down"))?;
     }
     Ok(cookie)
 }
@@ -156,8 +156,10 @@ async fn hashing<T: Send + 'static>(
     static TURN: Mutex<()> = Mutex::const_new(());
     let turn = TURN.lock().await;
     // The turn goes with the work, which outlasts a request whose client has left.
-    let done = web::block(move || (work(), drop(turn)).0).await.map_err(|_| Problem::internal("the daemon stops"))?;
-    done.map_err(|e| Problem::internal(t!("the password cannot be hashed: {e}")))
+    let done = web::block(move || (work(), drop(turn)).0)
+        .await
+        .map_err(|_| Problem::internal("the daemon is shutting down"))?;
+    done.map_err(|e| Problem::internal(t!("cannot hash the password: {e}")))
 }
 
 /// How a request's cookies stand. `is_use`: a person asks, and not a page by itself.
@@ -227,11 +229,12 @@ pub async fn set_password(
 
 pub(super) async fn save(api: &Api) -> Result<(), Problem> {
     let console_auth = api.console_auth.clone();
-    let saved = web::block(move || console_auth.save()).await.map_err(|_| Problem::internal("the daemon stops"))?;
+    let saved =
+        web::block(move || console_auth.save()).await.map_err(|_| Problem::internal("the daemon is shutting down"))?;
     saved.map_err(|e| {
-        let failure = Failure::new(table::SIGN_INS_UNWRITABLE, "the change holds only until the daemon stops")
+        let failure = Failure::new(table::SIGN_INS_UNWRITABLE, "the change lasts only until the daemon stops")
             .why(api.outside(&Text::of(&e)))
-            .help("is the home's disk full? Make room, then do it again");
+            .help("the disk with the state directory may be full. Free some space, then try again");
         Problem::from(failure)
     })
 }

@@ -111,7 +111,8 @@ pub async fn begin(api: &Data<Api>, address: String, name: Option<String>) -> Re
 /// The same for the QR code in a square of grey pixels.
 pub async fn begin_with_picture(api: &Data<Api>, grey: Zeroizing<Vec<u8>>) -> Result<String, Problem> {
     let text = aside(move || crate::qr::read(&grey, PICTURE_SIDE)).await?;
-    begin(api, text.ok_or_else(|| Problem::value("/picture", "no QR code can be read in it"))?, None).await
+    begin(api, text.ok_or_else(|| Problem::value("/picture", "no readable QR code was found in the image"))?, None)
+        .await
 }
 
 /// Looks at the place of a draft again: its disk may have come or gone.
@@ -158,7 +159,7 @@ pub async fn add(api: &Data<Api>, id: &str, answers: DraftAnswers) -> Result<(),
             let taken = taken.and_then(|()| draft.new.label(&api.now(), Some(answers.name), Some(answers.domain)));
             taken.map_err(|failure| Problem::of_failure(api, failure))?;
             if consent(&draft.doubts).is_some_and(|needed| needed != answers.consent) {
-                return Err(Problem::value("/consent", "the doubts about the folder are not confirmed"));
+                return Err(Problem::value("/consent", "the warnings about the folder have not been confirmed"));
             }
             let is_elsewhere = draft.new.domain().is_some_and(|domain| !is_site_domain(domain));
             if is_elsewhere && matches!(draft.new.url(), Url::File(_)) && !answers.is_kept_away {

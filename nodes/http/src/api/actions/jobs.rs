@@ -42,7 +42,7 @@ struct SourceJob {
 
 impl JobKind for SourceJob {
     type Output = JobResult;
-    const BUSY: &str = "other jobs or private copies are running";
+    const BUSY: &str = "other jobs or test instances are running";
     /// Time to drop a database that is half loaded.
     const END_WAIT: Duration = Duration::from_secs(120);
 
@@ -92,7 +92,9 @@ fn view(api: &Api, job: &Job<SourceJob>) -> JobView {
 
 fn find(api: &Api, id: &str) -> Result<Arc<Job<SourceJob>>, Problem> {
     let found = api.jobs.lock().find(|job| job.id == id);
-    found.ok_or_else(|| Problem::not_found(&t!("no job has this id; a daemon keeps its last 32, until it stops")))
+    found.ok_or_else(|| {
+        Problem::not_found(&t!("no job has this id; the daemon keeps only the last 32 jobs, and none after a restart"))
+    })
 }
 
 pub fn all(api: &Api) -> Vec<JobView> {
@@ -146,7 +148,7 @@ pub async fn begin(api: &Data<Api>, by: Caller, source: &str, action: JobAction)
         return Ok(same.clone());
     }
     if of_source.iter().any(|view| view.state == JobState::Running) {
-        return Err(Problem::conflict("another job works on this source"));
+        return Err(Problem::conflict("another job is running on this source"));
     }
     let first = JobView { source: source.id.to_string(), name: show_path(&source.path), ..JobView::of(action) };
     let new = SourceJob { source: source.clone(), view: first.into(), watch: WorkloadProgress::default() };

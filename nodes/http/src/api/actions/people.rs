@@ -38,7 +38,7 @@ pub enum PersonFault {
 }
 
 pub fn no_person() -> Problem {
-    Problem::not_found(&t!("this device knows no such person"))
+    Problem::not_found(&t!("no such person exists on this node"))
 }
 
 /// A member gets all that is in their folders. That must not bring them another member's folder unasked.

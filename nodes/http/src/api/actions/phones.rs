@@ -26,7 +26,7 @@ pub struct PhonePass {
 pub async fn let_in(api: &Api, person: Option<String>) -> Result<PhonePass, Problem> {
     let auth = &api.console_auth;
     if person.as_ref().is_some_and(|id| auth.browsers().person(id).is_none()) {
-        return Err(Problem::not_found(&t!("this device knows no such person")));
+        return Err(Problem::not_found(&t!("no such person exists on this node")));
     }
     let mut places = auth.places.subscribe();
     if places.borrow().as_ref().is_none_or(|places| places.tls.is_none()) {
@@ -38,7 +38,9 @@ pub async fn let_in(api: &Api, person: Option<String>) -> Result<PhonePass, Prob
     let Some((url, fingerprint)) = places.and_then(|places| Some((places.tls_url()?, places.fingerprint))) else {
         auth.browsers().let_phones_in(false);
         save(api).await?;
-        return Err(Problem::conflict("the console cannot be opened to the network: the daemon's log says why"));
+        return Err(Problem::conflict(
+            "cannot make the console available on the network: see the daemon's log for the cause",
+        ));
     };
     Ok(PhonePass { link: link(&url, &auth.codes().make_for(person, now_ms())), url, fingerprint })
 }

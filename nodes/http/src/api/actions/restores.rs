@@ -63,7 +63,7 @@ pub async fn put_back(
     let state = api.now();
     let names = stored_names(paths)?;
     let (checkpoint, when) = chosen(&state, on).map(|(c, when)| (c.id, when))?;
-    let nowhere = || Problem::value("/paths", "these files have no place on one device of the zone");
+    let nowhere = || Problem::value("/paths", "these files do not belong to a single node of the zone");
     let are_own = names.iter().all(|name| share.holds(&state, api.node.id(), name));
     if !are_own {
         return Err(nowhere());
@@ -90,9 +90,7 @@ pub async fn again(api: &Data<Api>, id: RestoreId, before: &str, caller: Caller)
 pub fn is_foreign(node: &RunningNode, caller: Caller) -> Result<bool, Problem> {
     let is_own =
         node.parts.as_ref().map(|parts| caller.is_of_this_device(parts.consent(&node.cluster.view()))).transpose();
-    is_own
-        .map(|is_own| is_own == Some(false))
-        .map_err(|_| Problem::internal("the list of allowed sources cannot be read"))
+    is_own.map(|is_own| is_own == Some(false)).map_err(|_| Problem::internal("cannot read the list of allowed sources"))
 }
 
 async fn once(
@@ -102,7 +100,7 @@ async fn once(
 ) -> Result<RestoreView, Problem> {
     let node = api.node.clone();
     let taken = web::block(move || node.restores.get(id).map_or_else(|| take(&node), Ok)).await;
-    Ok(RestoreView::of(api, &taken.map_err(|_| Problem::internal("the daemon stops"))??))
+    Ok(RestoreView::of(api, &taken.map_err(|_| Problem::internal("the daemon is shutting down"))??))
 }
 
 /// Stops a restore, waiting or running. The files that it wrote stay.
@@ -110,6 +108,6 @@ pub async fn stop(api: &Data<Api>, text: &str) -> Result<RestoreView, Problem> {
     let id = job(api, text)?.id;
     match ask_zone(api, move |node| Ok(node.restores.stop(id))).await? {
         true => one(api, text),
-        false => Err(Problem::conflict("this restore has ended")),
+        false => Err(Problem::conflict("this restore has already ended")),
     }
 }

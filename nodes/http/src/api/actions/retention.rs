@@ -37,7 +37,7 @@ pub enum KeepingChange {
 
 pub async fn decide(api: &Data<Api>, backup: &str, fate: KeepingChange) -> Result<(), Problem> {
     let known = Some(id(backup)?).filter(|id| api.now().checkpoints.contains_key(id));
-    let ids = [known.ok_or_else(|| Problem::not_found(&t!("the zone no longer keeps this backup")))?];
+    let ids = [known.ok_or_else(|| Problem::not_found(&t!("this checkpoint is no longer kept")))?];
     operate(api, Caller::Browser, move |cx| {
         let edit = |add: Option<String>, remove: Option<String>| {
             let tags = TagChange::Edit { add: add.into_iter().collect(), remove: remove.into_iter().collect() };
@@ -62,7 +62,7 @@ pub async fn that_was_me(api: &Data<Api>, by: Caller, source: &str, until_seq: u
     let state = api.now();
     let source = shared_source(&state, &SourceShare::All, source)?.id;
     if until_seq == 0 || state.newest().is_none_or(|newest| newest.seq < until_seq) {
-        return Err(Problem::value("/checkpoint", "no backup has this number"));
+        return Err(Problem::value("/checkpoint", "no checkpoint has this number"));
     }
     if state.alarms().iter().any(|alarm| alarm.source == source && alarm.is_open() && alarm.seq <= until_seq) {
         operate(api, by, move |cx| zoneward_ops::retention::that_was_me(cx, source, until_seq, None).map(drop)).await?;

@@ -84,7 +84,7 @@ pub async fn put(
         kind: Some(new.kind.into()),
         important_first: new.important_first,
         drills: Some(new.drill.is_some()),
-        drill_node: Some(drill_node.map_err(|_| Problem::value("/drill/node", "no device has this id"))?),
+        drill_node: Some(drill_node.map_err(|_| Problem::value("/drill/node", "no node has this id"))?),
         idle_wait_min: Some(new.idle_wait_minutes),
         paused: Some(new.paused),
         seen: Some(seen),

@@ -233,14 +233,14 @@ pub async fn allow(api: &web::Data<Api>, by: Caller, id: &str, basis: ChangeBasi
 }
 
 /// The warning of a source that the answering node is to read, and may not.
-const NOT_ALLOWED: &str = "it is not read until somebody allows it on this device: zoneward source allow PATH";
+const NOT_ALLOWED: &str = "this source is not backed up until it is allowed on this node: zoneward source allow PATH";
 
 /// The field `warnings` of a source that was added or changed.
 fn warnings(cx: &OpContext, outcome: OpOutcome<ChangedSource>) -> Result<Vec<Text>, Failure> {
     let OpOutcome { value: change, mut warnings } = outcome;
     warnings.extend(change.notes.into_iter().filter_map(|note| match note {
         SourceNote::HoldsTarget(target) => {
-            Some(t!("it holds files of the target {target}: the zone's backups are left out"))
+            Some(t!("the source contains files of target {target}: the zone's own backup data is skipped"))
         }
         SourceNote::Workload(text) | SourceNote::Choice(text) => Some(text),
         // Warnings stay with the source, and these notes name nothing to repair.
@@ -282,7 +282,7 @@ pub fn path_of(text: &[u8], pointer: &str) -> Result<PathBuf, Problem> {
 }
 
 fn node_ids(texts: &[String]) -> Result<Vec<NodeId>, Problem> {
-    ids(texts, "nodes", "no device has this id")
+    ids(texts, "nodes", "no node has this id")
 }
 
 fn target_ids(texts: &[String]) -> Result<Vec<TargetId>, Problem> {

@@ -115,7 +115,11 @@ fn view(api: &Api, job: &Job<RunningTest>) -> TargetCheck {
 
 pub fn check(api: &Api, id: &str) -> Result<TargetCheck, Problem> {
     let found = api.jobs.lock().find(|job| job.id == id).map(|job| view(api, &job));
-    found.ok_or_else(|| Problem::not_found(&t!("no test has this id; a daemon keeps its last 32, until it stops")))
+    found.ok_or_else(|| {
+        Problem::not_found(&t!(
+            "no test has this id; the daemon keeps only the last 32 tests, and none after a restart"
+        ))
+    })
 }
 
 /// The newest test of one of the zone's targets on this node.

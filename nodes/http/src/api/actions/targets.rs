@@ -91,7 +91,7 @@ pub async fn candidate(api: &Data<Api>, new: NewTarget) -> Result<TargetCandidat
     let text = text.trim();
     // The daemon has no current folder. The text is not quoted: it may be a secret in the wrong field.
     if !is_code(text) && !text.starts_with('/') && !text.contains("://") {
-        return Err(Problem::value("/address", "an absolute path, a URL or a code zwt1-… is expected"));
+        return Err(Problem::value("/address", "expected an absolute path, a URL or a target code (zwt1-…)"));
     }
     let address = TargetAddress::parse(text).map_err(|failure| Problem::of_failure(api, failure))?;
     let checked = operate(api, Caller::Token(None), move |cx| {
@@ -111,7 +111,7 @@ fn without_reason_for_overlap(failure: Failure) -> Failure {
 
 /// The fault of a form that puts a target elsewhere although it was found in this house, and does not confirm that.
 pub fn found_here() -> Problem {
-    Problem::value("/place", "the target was found in this house")
+    Problem::value("/place", "the target was detected on site, at the same location as the nodes")
 }
 
 /// A target's id and settings, if they are the ones that were seen.
@@ -148,7 +148,7 @@ pub async fn change(
         credentials,
     } = patch;
     if quota.as_deref().is_some_and(quotas::lacks_unit) {
-        return Err(Problem::value("/quota", "a size needs its unit, as in 500GiB"));
+        return Err(Problem::value("/quota", "the size needs a unit, for example 500GiB"));
     }
     let change = TargetChange {
         seen: Some(seen),

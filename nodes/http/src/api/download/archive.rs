@@ -70,7 +70,10 @@ pub async fn archive((api, share): DownloadAccess<'_>, request: ArchiveRequest<'
     let part = request.part.map(|number| Part { number, size });
     let may_change = on.1 == RestoreTime::Newest || request.on.is_none_or(|on| on == "latest");
     if may_change && request.part.is_some_and(|number| number > 1) {
-        return Err(Problem::value("on", "parts need the number of a backup or a time, so that they fit together"));
+        return Err(Problem::value(
+            "on",
+            "a download in parts requires a checkpoint number or a time, so that all parts match",
+        ));
     }
     let share = share.clone();
     send(api, name.clone(), part, request.lang, move |api, alarms| open(api, &share, on, &name, alarms)).await
@@ -85,7 +88,7 @@ pub async fn good_versions((api, share): DownloadAccess<'_>, source: &str, lang:
     let open = move |api: &Api, _: &DownloadAlarms| {
         let found = examine(api, &share, &source, &api.node.stop)?;
         if found.ruin.files.is_empty() {
-            return Err(Problem::not_found(&t!("no ruined file was found")));
+            return Err(Problem::not_found(&t!("no encrypted or damaged files were found")));
         }
         found.view(&api.node.stop).map_err(|e| unread(api, e))
     };
@@ -93,7 +96,7 @@ pub async fn good_versions((api, share): DownloadAccess<'_>, source: &str, lang:
 }
 
 fn no_folder() -> Problem {
-    Problem::value("of", "only a folder comes as an archive")
+    Problem::value("of", "only a folder can be downloaded as an archive")
 }
 
 /// The stored name of the top folder in an archive of this folder.
@@ -212,7 +215,7 @@ fn write(
         }
     }
     if !is_begun {
-        let no_part = Problem::not_found(&t!("the folder has no part of this number"));
+        let no_part = Problem::not_found(&t!("the archive has no part with this number"));
         return Err(Stop::Refused(if wanted.number == 1 { missing() } else { no_part }));
     }
     archive.write_batch()?;

@@ -139,7 +139,7 @@ async fn check(req: &mut ServiceRequest, api: &Api, for_page: bool) -> Result<Op
     }
     if req.conn_data::<PortOpener>() == Some(&PortOpener::Console) {
         return Err(Problem::not_found(&t!(
-            "this port serves only the console: zoneward up --tls serves the REST API too"
+            "this port serves only the console. To serve the REST API too, use: zoneward up --tls"
         )));
     }
     // A path that is not in the table never reaches the router, so the two cannot read it differently.

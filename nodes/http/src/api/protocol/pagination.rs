@@ -56,7 +56,7 @@ impl PageParams {
         let parse = |c: &String| {
             c.parse::<K>().map_err(|_| {
                 Problem::malformed("cursor is not valid")
-                    .at("cursor", "take it from the field next of the previous page")
+                    .at("cursor", "use the value of the field next from the previous page")
             })
         };
         let after = self.cursor.as_ref().map(parse).transpose()?;

@@ -89,7 +89,7 @@ impl Problem {
 
     /// The request cannot be understood.
     pub fn malformed(why: impl Into<Text>) -> Self {
-        Self::from(Failure::new(table::BAD_REQUEST, "the request cannot be understood").why(why))
+        Self::from(Failure::new(table::BAD_REQUEST, "the request is malformed").why(why))
     }
 
     pub fn unauthorized(why: &'static str) -> Self {
@@ -129,13 +129,14 @@ impl Problem {
 
     pub fn too_large(max: usize) -> Self {
         Self::from(
-            Failure::new(table::BODY_TOO_LONG, "the body is too long").why(t!("at most {max} bytes are accepted")),
+            Failure::new(table::BODY_TOO_LONG, "the request body is too large")
+                .why(t!("at most {max} bytes are accepted")),
         )
     }
 
     pub fn late(seconds: u64) -> Self {
         let failure = Failure::new(table::BODY_TOO_LATE, "the body did not arrive in time")
-            .why(t!("all of it must arrive within {seconds} s"))
+            .why(t!("the complete body must arrive within {seconds} s"))
             .help("check Content-Length, and send the request again");
         Self::from(failure)
     }
@@ -162,9 +163,9 @@ impl Problem {
 
     pub fn too_many(why: &Text, seconds: u64) -> Self {
         Self::from(
-            Failure::new(table::TOO_MANY_REQUESTS, "too many at once")
+            Failure::new(table::TOO_MANY_REQUESTS, "too many requests")
                 .why(why)
-                .help("wait as long as Retry-After says"),
+                .help("wait for the time given in the Retry-After header"),
         )
         .retry_after(seconds)
     }
@@ -178,16 +179,19 @@ impl Problem {
 
     pub fn host() -> Self {
         Self::from(
-            Failure::new(table::WRONG_HOST, "this is not the host that was asked for")
-                .why("Host must be localhost or an address: a name that others own may lead a browser here")
-                .help("a proxy in front sets Host to localhost, or zoneward up --host NAME allows the name"),
+            Failure::new(table::WRONG_HOST, "the request is addressed to an unknown host")
+                .why(
+                    "the Host header must be localhost or an IP address, because a domain that someone else \
+                     controls could direct a browser here",
+                )
+                .help("have your reverse proxy set Host to localhost, or allow the name: zoneward up --host NAME"),
         )
     }
 
     pub fn behind(min: u64) -> Self {
         Self::from(
-            Failure::new(table::NODE_BEHIND, "this device does not have that revision yet")
-                .why(t!("revision {min} was asked for")),
+            Failure::new(table::NODE_BEHIND, "this node does not have that revision yet")
+                .why(t!("revision {min} was requested")),
         )
         .retry_after(1)
     }
@@ -201,13 +205,13 @@ impl Problem {
     pub fn owner(why: &Text, command: &Text) -> Self {
         let failure = Failure::new(table::OWNER_NEEDED, "only the owner may do this")
             .why(why)
-            .help(t!("on a device: {command}; the owner's key never goes over HTTP"));
+            .help(t!("run on a node: {command}; the owner's key is never sent over HTTP"));
         Self::from(failure)
     }
 
     /// Something of the server's own failed.
     pub fn internal(why: impl Into<Text>) -> Self {
-        Self::from(Failure::new(table::API_INTERNAL, "the device could not answer").why(why))
+        Self::from(Failure::new(table::API_INTERNAL, "the node could not handle the request").why(why))
     }
 
     /// The failure of an operation.
@@ -261,7 +265,7 @@ impl Problem {
                 RefusalCode::Member => Self::from(
                     Failure::new(
                         table::NOT_A_MEMBER,
-                        "a witness or a removed device changes nothing: ask another device",
+                        "a witness or a removed node cannot make changes: send the request to another node",
                     )
                     .why(text),
                 ),
@@ -274,9 +278,9 @@ impl Problem {
             CommandError::NoMajority { sent, .. } => {
                 Self::unavailable(zoneward_ops::errors::convert::no_majority(text, *sent))
             }
-            CommandError::Unknown => {
-                Self::unavailable(Failure::new(table::OUTCOME_UNKNOWN, "the zone's majority gave no answer").why(text))
-            }
+            CommandError::Unknown => Self::unavailable(
+                Failure::new(table::OUTCOME_UNKNOWN, "no response from a quorum of the zone's nodes").why(text),
+            ),
             CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => Self::unavailable(
                 Failure::new(table::COMMAND_NOT_DELIVERED, "the command could not be delivered to the zone").why(text),
             ),
@@ -284,7 +288,7 @@ impl Problem {
     }
 
     fn refused(text: Text) -> Self {
-        Self::from(Failure::new(table::CHANGE_REFUSED, "the zone refuses the change").why(text))
+        Self::from(Failure::new(table::CHANGE_REFUSED, "the zone rejected the change").why(text))
     }
 
     fn unavailable(failure: Failure) -> Self {
@@ -302,7 +306,7 @@ impl Problem {
             StatusCode::UNSUPPORTED_MEDIA_TYPE => Self::media_type(),
             s if s.is_client_error() => Self { status: s, ..Self::malformed(Text::of(e)) },
             // Internal errors are not shown to clients.
-            _ => Self::internal("its own log says more"),
+            _ => Self::internal("see the node's log for details"),
         }
     }
 

@@ -52,7 +52,7 @@ impl Rates {
         let rested = now.saturating_duration_since(bucket.at).as_secs_f64();
         *bucket = Bucket { tokens: (bucket.tokens + rested * f64::from(PER_SECOND)).min(full), at: now };
         if bucket.tokens < 1.0 {
-            return Err(Problem::too_many(&t!("the token asks faster than 50 times a second"), 1));
+            return Err(Problem::too_many(&t!("the token exceeds the limit of 50 requests per second"), 1));
         }
         bucket.tokens -= 1.0;
         let reset = (full - bucket.tokens) / f64::from(PER_SECOND);
@@ -88,7 +88,7 @@ impl Failures {
     pub async fn slow(&self, why: Problem) -> Problem {
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
-            return Problem::too_many(&t!("many logins fail"), WAIT.1.as_secs());
+            return Problem::too_many(&t!("too many failed logins"), WAIT.1.as_secs());
         }
         let waiting = Waiting(&self.waiting);
         tokio::time::sleep(self.count(Instant::now())).await;

@@ -69,11 +69,11 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<MissedPort
     }
     let text = choice.unwrap_or(LISTEN);
     let address: SocketAddr = text.parse().map_err(|_| {
-        Failure::new(table::BAD_API_ADDRESS, t!("{text:?} is not an address for the API"))
+        Failure::new(table::BAD_API_ADDRESS, t!("{text:?} is not a valid address for the API"))
             .help("an IP address and a port, as in 127.0.0.1:7440, or off")
     })?;
     if !address.ip().is_loopback() {
-        return Err(Failure::new(table::API_NOT_LOCAL, t!("the API does not listen on {address}"))
+        return Err(Failure::new(table::API_NOT_LOCAL, t!("the API cannot listen on {address}"))
             .why("without TLS, tokens would cross the network unencrypted")
             .help("use 127.0.0.1 or [::1]; from elsewhere reach it with --tls ADDR, through SSH (ssh -L 7440:127.0.0.1:7440) or a TLS proxy on this device"));
     }
@@ -86,7 +86,7 @@ pub fn bind_tls(choice: Option<&str>) -> Result<(Option<Listener>, Option<Missed
         return Ok((None, None));
     };
     let address: SocketAddr = text.parse().map_err(|_| {
-        Failure::new(table::BAD_API_ADDRESS, t!("{text:?} is not an address for --tls"))
+        Failure::new(table::BAD_API_ADDRESS, t!("{text:?} is not a valid address for --tls"))
             .help("an IP address and a port, as in 0.0.0.0:7446, or off")
     })?;
     Ok(take("tls", address))

@@ -194,7 +194,7 @@ async fn read_past<T: Send + 'static>(
         catch_up(&api, &state);
         api.past.read(look)
     });
-    read.await.map_err(|_| Problem::internal("the daemon stops"))
+    read.await.map_err(|_| Problem::internal("the daemon is shutting down"))
 }
 
 pub fn restoring(api: &Data<Api>) -> Vec<RestoreView> {
@@ -363,7 +363,7 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<BackupDetails, Problem>
     let reports = api.reports().await?;
     let state = api.now();
     let c = state.find_checkpoint(id).ok().or_else(|| state.checkpoints.get(&id.parse().ok()?));
-    let c = c.ok_or_else(|| Problem::not_found(&t!("the zone no longer keeps this backup")))?;
+    let c = c.ok_or_else(|| Problem::not_found(&t!("this checkpoint is no longer kept")))?;
     let checkpoint = CheckpointView::of(api, &state, c, true).await?;
     let figures = || progress(api, &state, &reports, c, &steps::of(api, &state, &reports));
     let named = c.refused.iter().filter_map(|r| state.source_ever(r.source));

@@ -37,7 +37,7 @@ pub struct DatabasesView {
 }
 
 pub fn no_database() -> Problem {
-    Problem::value("/action", "this source is no database server")
+    Problem::value("/action", "this source is not a database server")
 }
 
 /// The state of a database server that `on` means; the newest one without it.
@@ -47,7 +47,10 @@ pub fn state_of(state: &State, source: &Source, on: Option<&str>) -> Result<(Che
     }
     let (checkpoint, when) = chosen(state, on.or(Some("latest")))?;
     if when.at_ms().is_none() && checkpoint.content_of(source.id).is_none() {
-        return Err(Problem::value("on", t!("backup {} holds no {}", checkpoint.seq, show_path(&source.path))));
+        return Err(Problem::value(
+            "on",
+            t!("checkpoint {} does not contain {}", checkpoint.seq, show_path(&source.path)),
+        ));
     }
     Ok((checkpoint.id, when))
 }

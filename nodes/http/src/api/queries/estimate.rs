@@ -68,7 +68,7 @@ impl JobKind for Count {
     type Output = Estimate;
     /// This includes stopped counts that a disk has not let go yet.
     const RUNNING_MAX: usize = 8;
-    const BUSY: &str = "other folders are still being counted";
+    const BUSY: &str = "other folders are still being scanned";
     const KEPT_MAX: usize = 3;
     const KEPT: Duration = UNASKED_MAX;
 

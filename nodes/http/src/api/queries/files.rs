@@ -213,7 +213,7 @@ pub fn stored_name(pointer: &str, text: &str) -> Result<Vec<u8>, Problem> {
     let mut parts = name.split(|b| *b == b'/');
     let is_whole = !name.is_empty() && parts.next().is_some_and(|first| first.is_empty() || first.ends_with(b":"));
     if !is_whole || name.contains(&0) || parts.any(|part| part == b"." || part == b"..") {
-        return Err(Problem::value(pointer, "an absolute path without . and .."));
+        return Err(Problem::value(pointer, "expected an absolute path without . and .."));
     }
     Ok(name)
 }
@@ -221,7 +221,7 @@ pub fn stored_name(pointer: &str, text: &str) -> Result<Vec<u8>, Problem> {
 /// The stored names of the paths of one restore.
 pub fn stored_names(paths: &[String]) -> Result<Vec<Vec<u8>>, Problem> {
     if !(1..=PATHS_MAX).contains(&paths.len()) {
-        return Err(Problem::value("/paths", t!("1 … {PATHS_MAX} paths")));
+        return Err(Problem::value("/paths", t!("expected 1 to {PATHS_MAX} paths")));
     }
     paths.iter().map(|path| stored_name("/paths", path)).collect()
 }
@@ -280,11 +280,11 @@ fn all_held(
         if InnerPath::below_image(name).is_some() {
             return Ok(Err(Problem::value(
                 "/paths",
-                "a file in an image can be downloaded, or restored with zoneward restore",
+                "a file inside a disk image can only be downloaded, or restored with zoneward restore",
             )));
         }
         if name != b"/" && history.lacks(on, name)? {
-            return Ok(Err(Problem::value("/paths", t!("backup {seq} holds no {}", show_path(name)))));
+            return Ok(Err(Problem::value("/paths", t!("checkpoint {seq} does not contain {}", show_path(name)))));
         }
     }
     Ok(Ok(()))
@@ -298,7 +298,9 @@ fn frame(state: &State, manner: &BrowseOptions) -> Result<(FilesView, Option<(Ch
     let (named, when) = manner.on.as_deref().map(|on| chosen(state, Some(on))).transpose()?.unzip();
     // Deleted files are found by comparing checkpoints.
     let when = match when.unwrap_or_default() {
-        RestoreTime::At(_) if manner.deleted => return Err(Problem::value("deleted", "it does not go with a time")),
+        RestoreTime::At(_) if manner.deleted => {
+            return Err(Problem::value("deleted", "cannot be combined with a time"));
+        }
         _ if manner.deleted => RestoreTime::Checkpoint,
         when => when,
     };
@@ -386,7 +388,7 @@ pub async fn folder(
     let at = stored_name("at", at)?;
     let after = cursor.map(|cursor| stored_name("cursor", cursor)).transpose()?;
     if after.as_ref().is_some_and(|after| *after == at || !is_within(after, &at)) {
-        return Err(Problem::value("cursor", "take it from the field next of the previous page"));
+        return Err(Problem::value("cursor", "use the value of the field next from the previous page"));
     }
     let (view, on) = frame(&api.now(), manner)?;
     let Some((on, when)) = on else { return Ok(view) };

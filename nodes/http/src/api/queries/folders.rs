@@ -77,7 +77,7 @@ pub(super) fn place(api: &Api, text: &str) -> Result<PathBuf, Problem> {
     let path = path_of(on_this_device(text).as_os_str().as_bytes(), "at")?;
     refuse_silent(&path, &|_| true, true, &api.node.stop).map_err(|e| bad(chain(&ZoneError::from(e))))?;
     match fs::canonicalize(&path).map_err(|e| bad(Text::of(&e)))?.starts_with(real(&api.home)) {
-        true => Err(bad(t!("it is the home of a zone, or lies in it"))),
+        true => Err(bad(t!("it is the state directory of a zone, or is inside one"))),
         false => Ok(path),
     }
 }

@@ -231,12 +231,11 @@ pub async fn on_device(
         Ok(PutBackReply::NoSuchJob) => Err(no_restore()),
         Ok(PutBackReply::Refused(why)) => Err(Problem::conflict(api.outside(&why))),
         Ok(PutBackReply::NotAllowed) => Err(refused(
-            t!("{name} lets no other device put files back on it"),
-            t!(
-                "do it in the console on {name}. There the owner can also allow it for good, on that device's page in Setup"
-            ),
+            t!("{name} does not allow restores that are started from other nodes"),
+            t!("start the restore in the console on {name}. The owner can also allow this permanently there, on \
+                 that node's page in Setup"),
         )),
-        Err(why) => Err(refused(why, t!("see that {name} is on and runs this release, then try again"))),
+        Err(why) => Err(refused(why, t!("make sure that {name} is online and runs this release, then try again"))),
     }
 }
 
@@ -257,7 +256,7 @@ fn narrowed(api: &Api, share: &SourceShare, device: NodeId, job: RestoreJob) -> 
 }
 
 fn no_restore() -> Problem {
-    Problem::not_found(&t!("this device has no such restore"))
+    Problem::not_found(&t!("no such restore exists on this node"))
 }
 
 pub fn job(api: &Api, text: &str) -> Result<RestoreJob, Problem> {

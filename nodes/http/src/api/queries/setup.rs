@@ -64,7 +64,7 @@ impl Setup {
     }
 
     pub fn node(&self, id: &str) -> Result<&NodeView, Problem> {
-        self.nodes.iter().find(|n| n.id == id).ok_or_else(|| Problem::not_found(&t!("no device has this id")))
+        self.nodes.iter().find(|n| n.id == id).ok_or_else(|| Problem::not_found(&t!("no node has this id")))
     }
 }
 
@@ -167,5 +167,5 @@ pub fn known_target<'a>(state: &'a State, text: &str) -> Result<&'a TargetRecord
 }
 
 pub fn known_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Problem> {
-    state.nodes.get(&id(text)?).ok_or_else(|| Problem::not_found(&t!("no device has this id")))
+    state.nodes.get(&id(text)?).ok_or_else(|| Problem::not_found(&t!("no node has this id")))
 }

@@ -26,7 +26,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
         EarlierRequest::Same => {}
         EarlierRequest::Nothing => state = backups::begin(&api, of_token(&api, &req), made, &body).await?,
     }
-    let c = state.checkpoints.get(&made).ok_or_else(|| Problem::internal("the backup is gone"))?;
+    let c = state.checkpoints.get(&made).ok_or_else(|| Problem::internal("the checkpoint no longer exists"))?;
     let checkpoint = CheckpointView::of(&api, &state, c, true).await?;
     let view = CheckpointView { with: Some(backups::companions(&state, made)), ..checkpoint };
     let location = Some(format!("/api/v1/checkpoints/{made}"));

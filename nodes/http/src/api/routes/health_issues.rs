@@ -38,7 +38,7 @@ pub async fn find(api: web::Data<Api>, state: Arc<State>, reports: NodeReports) 
         let all = zoneward_ops::health::issues::troubles(sight);
         FoundIssues { brief: brief(sight, &all), troubles: all, levels, outlooks: here.outlooks }
     });
-    found.await.map_err(|_| Problem::internal("the daemon stops"))
+    found.await.map_err(|_| Problem::internal("the daemon is shutting down"))
 }
 
 /// Takes the place of the state directory out of facts.

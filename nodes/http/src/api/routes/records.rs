@@ -11,7 +11,7 @@ use crate::api::views::{CheckpointView, NodeView, SectorView, SourceView, Stored
 use crate::api::{Api, HttpResult, Problem};
 
 pub fn id<K: std::str::FromStr>(text: &str) -> Result<K, Problem> {
-    text.parse().map_err(|_| Problem::not_found(&t!("this is not an id")))
+    text.parse().map_err(|_| Problem::not_found(&t!("this is not a valid id")))
 }
 
 /// The zone and its figures.
@@ -46,7 +46,7 @@ pub async fn node(
 ) -> HttpResult {
     let state = api.view(q.min_revision).await?;
     let reports = api.reports().await?;
-    let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::not_found(&t!("no device has this id")))?;
+    let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::not_found(&t!("no node has this id")))?;
     reply::seen(&req, state.revision, Some(&settings::of_node(n)), &NodeView::of(&api, n, &reports))
 }
 
@@ -141,7 +141,7 @@ pub fn find_checkpoint<'a>(state: &'a State, text: &str) -> Result<&'a Checkpoin
         (Ok(seq), _) => state.checkpoints.values().find(|c| c.seq == seq),
         _ => None,
     };
-    found.ok_or_else(|| Problem::not_found(&t!("no backup has this name")))
+    found.ok_or_else(|| Problem::not_found(&t!("no checkpoint has this name")))
 }
 
 /// Which sectors.

@@ -198,11 +198,11 @@ fn names_of(state: &State, me: NodeId, sources: &[&Source], text: &[u8]) -> Resu
     let (device, path) = device_and_path(state, text);
     let is_absolute = path.starts_with(b"/") || SourceName::parse(path).has_scheme();
     if !is_absolute || path.contains(&0) || path.split(|b| *b == b'/').any(|c| c == b"." || c == b"..") {
-        return Err(t!("an absolute path without . and .."));
+        return Err(t!("expected an absolute path without . and .."));
     }
     let end = path.iter().rposition(|b| *b != b'/').unwrap_or(0);
     let names = state.names_of(me, sources, device, &path[..=end]);
-    names.map_err(|several| t!("several devices have it: name one of {}", listed(&several.0)))
+    names.map_err(|several| t!("this path exists on several nodes: specify one of {}", listed(&several.0)))
 }
 
 /// The restores of the answering node; of those that ended the last 64.

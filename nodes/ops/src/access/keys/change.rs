@@ -34,10 +34,13 @@ pub fn demand_targets(zone: &Zone) -> Result<(), Failure> {
     let may_wait = |id| has_one && record(id).is_some_and(|target| target.is_swapped());
     let Some(away) = zone.not_at_hand().find(|away| !may_wait(away.target)) else { return Ok(()) };
     let mut help =
-        t!("keys are changed on all targets at once: bring it back and try again, on the device that has it");
+        t!("keys must be changed on all targets at once: reconnect the target and try again on the node it is \
+             attached to");
     if has_one && record(away.target).is_some_and(|target| target.is_disk()) {
         let name = typed(&away.name);
-        let in_turns = t!("If it is used in turns, say so first: zoneward target set {name} --swap-every 7d");
+        let in_turns = t!(
+            "If it is one of several disks that you rotate, set that first: zoneward target set {name} --swap-every 7d"
+        );
         help = Text::join([help, in_turns], ". ");
     }
     Err(Failure::new(table::NO_USABLE_TARGET, t!("target {} cannot be reached", away.name))
@@ -89,17 +92,20 @@ fn replace(zone: &mut Zone, keys: &OwnerKeys, file: &OwnerKeyFile) -> Result<(),
     let recorded = zone.propose_as_owner(keys.signing_key(), Command::SetOwnerFile { before, now });
     recorded.map_err(|e| if e.is_refusal() { just_changed() } else { Failure::from(e) })?;
     fsx::write_durably(&path, &file.to_bytes(), 0o600).map_err(|e| {
-        Failure::new(table::KEY_FILE_UNWRITABLE, t!("{} cannot be written; the old one is still there", path.display()))
+        Failure::new(table::KEY_FILE_UNWRITABLE, t!("cannot write {}; the old file is unchanged", path.display()))
             .why(Text::of(&e))
-            .help("the old passphrase and kit still work; make room or fix the permissions, then run it again")
+            .help(
+                "the old passphrase and recovery kit still work; free some space or fix the permissions, then try \
+                 again",
+            )
     })?;
     let forms = [file.to_bytes(), file.without_passphrase().to_bytes()];
     replaced.retain(|bytes| !forms.contains(bytes));
     let retired = sealed_key::retire(&zone.home, &replaced).map_err(Into::into);
     retired.and_then(|()| put_owner_key(zone, file, with_passphrase)).map_err(|e| {
         Failure::from(e).help(
-            "the keys are changed here, but a target still holds the old ones. Keep the old kit and passphrase until \
-             the next backup has put the new ones there (zoneward check names the target)",
+            "the keys were changed on this node, but a target still has the old ones. Keep the old recovery kit and \
+             passphrase until the next backup has stored the new keys there (zoneward check shows which target)",
         )
     })
 }
@@ -114,12 +120,15 @@ pub fn set_passphrase(zone: &mut Zone, u: &mut UnlockedKeys, new: &str) -> Resul
 /// Makes a new key. It is not stored before [`new_words`].
 pub fn rotate(keys: &mut OwnerKeys, size: RsaSize) -> Result<(), Failure> {
     if rotations_left(keys) == 0 {
-        return Err(Failure::new(table::KEY_NOT_MADE, "no new key could be made")
-            .why("the key file has no room for a further old key")
-            .help("if the key is known to others, begin a new zone. For new words alone: zoneward key show-recovery"));
+        return Err(Failure::new(table::KEY_NOT_MADE, "cannot generate a new key")
+            .why("the key file cannot hold any more retired keys")
+            .help(
+                "if the key is compromised, create a new zone. To replace only the recovery words: zoneward key \
+                 show-recovery",
+            ));
     }
     let rotated = keys.rotate(size);
-    rotated.map_err(|e| Failure::new(table::KEY_NOT_MADE, "no new key could be made").why(Text::of(&e)))?;
+    rotated.map_err(|e| Failure::new(table::KEY_NOT_MADE, "cannot generate a new key").why(Text::of(&e)))?;
     Ok(())
 }
 

@@ -31,9 +31,9 @@ pub fn refuse_foreign(path: &Path, zone: Option<ZoneId>) -> Result<(), Failure> 
         Ok(_) if zone.is_some_and(is_own) => return Ok(()),
         Ok(_) => t!("the file exists and is not a recovery kit of this zone"),
     };
-    Err(Failure::new(table::KIT_WOULD_OVERWRITE, t!("the recovery kit is not written over {}", path.display()))
+    Err(Failure::new(table::KIT_WOULD_OVERWRITE, t!("refusing to overwrite {} with the recovery kit", path.display()))
         .why(why)
-        .help("name another file with --kit; nothing was changed"))
+        .help("choose another file with --kit; nothing was changed"))
 }
 
 /// A kit that waits for the key file that its words open.
@@ -66,8 +66,8 @@ fn record(home: &Home) -> HomeFile<Pending> {
 }
 
 fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
-    let what = t!("the recovery kit {} cannot be written", path.display());
-    move |e| Failure::new(table::KIT_UNWRITABLE, what).why(Text::of(&e)).help("name another file with --kit")
+    let what = t!("cannot write the recovery kit {}", path.display());
+    move |e| Failure::new(table::KIT_UNWRITABLE, what).why(Text::of(&e)).help("choose another file with --kit")
 }
 
 /// Writes a kit beside the place that it is to have. [`settle`] puts it there, once the key file is the new one.

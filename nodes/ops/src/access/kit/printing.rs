@@ -18,9 +18,12 @@ use crate::text::units;
 pub fn kit_is_apart(kit: &Path, targets: &[Url]) -> Result<(), Failure> {
     match target_around(kit, targets) {
         None => Ok(()),
-        Some(target) => Err(Failure::new(table::KIT_IN_TARGET, t!("the kit {} would lie in a target", kit.display()))
-            .why(t!("whoever holds {} could then read every backup on it", target.display()))
-            .help("name another file with --kit")),
+        Some(target) => Err(Failure::new(
+            table::KIT_IN_TARGET,
+            t!("the recovery kit {} would be stored inside a target", kit.display()),
+        )
+        .why(t!("anyone with access to {} could then read every backup on it", target.display()))
+        .help("choose another file with --kit")),
     }
 }
 
@@ -33,9 +36,9 @@ pub fn write_kit(zone: &Zone, words: &Words, path: &Path) -> Result<(), Failure>
     let html = kit_for(zone, words, &file, path)?;
     kits::note(zone.home.dir(), path)?;
     fsx::write_durably(path, html.as_bytes(), 0o600).map_err(|e| {
-        Failure::new(table::KIT_UNWRITABLE, t!("the recovery kit {} cannot be written", path.display()))
+        Failure::new(table::KIT_UNWRITABLE, t!("cannot write the recovery kit {}", path.display()))
             .why(Text::of(&e))
-            .help("name another file with --kit")
+            .help("choose another file with --kit")
     })?;
     credentials::note(zone)
 }
@@ -54,7 +57,7 @@ pub fn kit_for(
     path: &Path,
 ) -> Result<zeroize::Zeroizing<String>, Failure> {
     let Some(z) = zone.state().zone.as_ref() else {
-        return Err(Failure::new(table::ZONE_UNFINISHED, "the home holds no zone"));
+        return Err(Failure::new(table::ZONE_UNFINISHED, "the state directory does not contain a zone"));
     };
     let targets: Vec<String> = zone.state().targets.values().map(|t| t.url.clone()).collect();
     let urls: Vec<Url> = targets.iter().filter_map(|t| t.parse().ok()).collect();
@@ -82,4 +85,5 @@ pub fn printed_keys(file: &OwnerKeyFile, words: &Words) -> Result<Vec<zeroize::Z
 }
 
 /// Where else the owner's sealed keys lie.
-pub const OTHER_KEY_FILE: &str = "each target has a copy, owner-key.json. Copy it here: at least the 24 words open it";
+pub const OTHER_KEY_FILE: &str =
+    "each target has a copy named owner-key.json. Copy it here: it can be unlocked at least with the 24 recovery words";

@@ -11,9 +11,10 @@ use zoneward_zone::home::files::{HOME_LOCK, STATE};
 use crate::errors::{Failure, typed};
 
 /// How a zone comes back whose state directory cannot be used any more.
-pub const ANEW: &str = "keep this home as it is. If other devices of the zone are left, join again with an empty home: \
-                        zoneward node invite there. Only if none is left, recover the zone into another home, from a \
-                        target and the recovery kit: zoneward --home DIR recover --target URL";
+pub const ANEW: &str = "leave this state directory unchanged. If the zone has other nodes, join again with an empty \
+     state directory, after running this on one of them: zoneward node invite. Only if no other node remains, \
+     recover the zone into a new state directory from a target and the recovery kit: zoneward --home DIR recover \
+     --target URL";
 
 /// The folder to be given back: the state directory that a path is in, or the folder around it.
 fn folder(path: &Path) -> &Path {
@@ -29,17 +30,18 @@ pub fn with_help(failure: Failure, path: &Path, e: &io::Error) -> Failure {
     let help = match e.raw_os_error().map(Errno::from_raw_os_error) {
         Some(Errno::ACCESS | Errno::PERM) if !geteuid().is_root() => {
             let roots = [path, dir].iter().any(|p| p.symlink_metadata().is_ok_and(|m| m.uid() != geteuid().as_raw()));
-            let since = if roots { "it belongs to another user, as after a command with sudo. " } else { "" };
+            let since =
+                if roots { "it belongs to another user, perhaps because a command was run with sudo. " } else { "" };
             t!("{since:t}If this zone is yours: sudo chown -R \"$(id -u):$(id -g)\" {shown}")
         }
         Some(Errno::NOSPC | Errno::DQUOT) => {
-            t!("make room on the disk of {shown}, then run it again; df -h shows how full it is")
+            t!("free up space on the disk that holds {shown}, then try again; df -h shows how full it is")
         }
         Some(Errno::ROFS) => {
-            t!("its disk is read-only, perhaps after a disk error (dmesg says more). zoneward ls and zoneward \
-                              restore still work; for other commands, mount it for writing")
+            t!("its disk is read-only, perhaps after a disk error (see dmesg). zoneward ls and zoneward restore \
+                 still work; for other commands, remount it read-write")
         }
-        Some(Errno::IO) => return failure.help_elsewhere(t!("its disk may be failing (dmesg says more): {ANEW:t}")),
+        Some(Errno::IO) => return failure.help_elsewhere(t!("its disk may be failing (see dmesg): {ANEW:t}")),
         _ => t!("fix the cause, then run it again"),
     };
     failure.help(help)

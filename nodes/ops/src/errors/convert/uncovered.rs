@@ -16,20 +16,22 @@ pub(super) fn not_covered(
 ) -> Failure {
     let [before, after] = near.map(|ms| ms.map(exact));
     let why = match (&before, &after) {
-        (Some(before), Some(after)) => t!("there is a gap from {before} to {after}"),
-        (Some(before), None) => t!("it is covered only until {before}"),
-        (None, Some(after)) => t!("it is covered only from {after}"),
-        (None, None) => t!("no moment of it is recorded"),
+        (Some(before), Some(after)) => t!("there are no recovery points between {before} and {after}"),
+        (Some(before), None) => t!("its recovery points end at {before}"),
+        (None, Some(after)) => t!("its recovery points begin at {after}"),
+        (None, None) => t!("it has no recovery points"),
     };
     let ways = [
-        before.map(|time| t!("the nearest time before: --at {time}")),
-        after.map(|time| t!("the nearest time after: --at {time}")),
+        before.map(|time| t!("nearest earlier time: --at {time}")),
+        after.map(|time| t!("nearest later time: --at {time}")),
         Some(match seq {
-            Some(seq) => t!("for the last backup before, write {seq} in place of latest, without --at"),
-            None => t!("zoneward checkpoints lists the backups"),
+            Some(seq) => {
+                t!("to use the last checkpoint before that time, specify {seq} instead of latest, without --at")
+            }
+            None => t!("zoneward checkpoints lists the checkpoints"),
         }),
     ];
-    Failure::new(table::NOT_COVERED, t!("{path} is not covered at {}", exact(at_ms)))
+    Failure::new(table::NOT_COVERED, t!("{path} has no recovery point for {}", exact(at_ms)))
         .why(doubts.iter().take(3).fold(why, |all, doubt| t!("{all}; {}", doubt_text(doubt))))
         .help(Text::join(ways.into_iter().flatten(), "; "))
 }

@@ -1,35 +1,24 @@
 //! The reliability and availability levels with their findings, as text and as JSON.
 
 use zoneward_base::message::Text;
-use zoneward_model::health::safety_rating::{Level, NextStep, RatingCause};
+use zoneward_model::health::safety_rating::{Level, RatingCause};
 
 use super::HealthIssueKind;
-use crate::i18n::{RatingKind, RatingText, alternatives, next, next_commands, rung};
+use crate::i18n::{RatingKind, RatingText, next, next_commands, rung};
 
 /// A finding in words.
 pub fn cause(cause: &RatingCause) -> Text {
     HealthIssueKind::Level(cause.clone()).text("", 0)
 }
 
-/// The advice, with the commands to type.
-fn advice(what: &NextStep) -> Text {
-    let between = if alternatives::of_next(what).is_some() { ", or else " } else { ", then " };
-    next(what) + ": " + Text::join(next_commands::commands(what), between)
-}
-
-/// A level as lines for a person: number and consequence, why, what to do, what else there is.
-pub fn lines(ladder: RatingKind, level: &Level) -> Vec<Text> {
+/// A rating's number, name and consequence.
+pub fn title(ladder: RatingKind, level: &Level) -> Text {
     let number = level.number;
     let RatingText { name, consequence } = rung(ladder, number);
-    let title = match ladder {
-        RatingKind::Reliability => t!("reliability {number} of 7  {name}: {consequence}"),
-        RatingKind::Availability => t!("availability {number} of 7  {name}: {consequence}"),
-    };
-    let mut out = vec![title, t!("  why   {}", cause(&level.reason)), t!("  do    {}", advice(&level.reason.next()))];
-    for f in &level.also {
-        out.push(t!("  also  {} → {}", cause(&f.cause), advice(&f.cause.next())));
+    match ladder {
+        RatingKind::Reliability => t!("safety rating {number} of 7 (1 is best)  {name}: {consequence}"),
+        RatingKind::Availability => t!("availability rating {number} of 7  {name}: {consequence}"),
     }
-    out
 }
 
 /// A level as JSON; English, as all JSON.

@@ -11,17 +11,17 @@ use crate::text::escape::one_line;
 pub fn headline(headline: Headline) -> Text {
     Text::from(match headline {
         Headline::Empty => "Nothing is backed up yet",
-        Headline::NoSources => "Nothing is backed up any more",
-        Headline::Stopped => "No backup can be taken now",
+        Headline::NoSources => "Nothing is being backed up any more",
+        Headline::Stopped => "Backups cannot run right now",
         Headline::Unreadable => "Some backups cannot be restored now",
         Headline::Attention => "Your backups need attention",
         Headline::Level(..=1) => "Your files are safe",
-        Headline::Level(2) => "A fire in the house would lose some files",
-        Headline::Level(3) => "One broken device would lose files",
-        Headline::Level(4) => "One broken disk would lose files, none of them important",
-        Headline::Level(5) => "One broken disk would lose important files",
+        Headline::Level(2) => "A disaster at your site, such as a fire, would lose some files",
+        Headline::Level(3) => "If one node fails, files will be lost",
+        Headline::Level(4) => "If one disk fails, files will be lost, but no important ones",
+        Headline::Level(5) => "If one disk fails, important files will be lost",
         Headline::Level(6) => "Some files are lost. The rest can be saved",
-        Headline::Level(7..) => "Zoneward cannot repair this zone by itself",
+        Headline::Level(7..) => "Zoneward cannot repair this zone automatically",
     })
 }
 
@@ -49,7 +49,7 @@ pub fn without_commands(issue: &HealthIssue) -> Text {
 
 /// The advice for a problem that has [`HealthIssue::hindered_by`].
 pub fn hindered() -> Text {
-    t!("the next backup mends this, but another trouble hinders it")
+    t!("fix the problem that blocks backups, then run a backup")
 }
 
 /// What follows from the problem that was just told, until it is repaired.
@@ -84,21 +84,21 @@ pub fn well(area: HealthIssueArea, subject: &Subject) -> Text {
     let name = subject.name();
     match area {
         HealthIssueArea::Zone => "no copy is known to be missing or damaged".into(),
-        HealthIssueArea::Service => "a service starts at boot, and backups are scheduled".into(),
-        HealthIssueArea::Devices => "all devices are heard".into(),
-        HealthIssueArea::Clock => "the clocks of the devices agree".into(),
+        HealthIssueArea::Service => "the service starts at boot, and backups are scheduled".into(),
+        HealthIssueArea::Devices => "all nodes are reachable".into(),
+        HealthIssueArea::Clock => "the clocks of all nodes agree".into(),
         HealthIssueArea::Target => t!("target {name} passed its test"),
-        HealthIssueArea::Source => t!("{name} has a backup"),
-        HealthIssueArea::Store => t!("the store's copies are checked, with Garage {TESTED}"),
-        HealthIssueArea::Home => "the home is private, and has room on a local disk".into(),
-        HealthIssueArea::Notices => "somebody is told of troubles".into(),
-        HealthIssueArea::Kit => "the recovery kit is not in the home".into(),
+        HealthIssueArea::Source => t!("{name} has been backed up"),
+        HealthIssueArea::Store => t!("the store's copies are verified, with Garage {TESTED}"),
+        HealthIssueArea::Home => "the state directory is private, and is on a local disk with enough free space".into(),
+        HealthIssueArea::Notices => "notifications are set up".into(),
+        HealthIssueArea::Kit => "the recovery kit is not in the state directory".into(),
     }
 }
 
 /// The number of things that need attention.
 pub fn summary(open: usize) -> Text {
-    if open == 0 { t!("nothing needs attention") } else { t!("{open} to look at") }
+    if open == 0 { t!("nothing needs attention") } else { t!("{open} to review") }
 }
 
 /// The heading of the things to do.
@@ -108,7 +108,7 @@ pub fn to_do() -> Text {
 
 /// The heading of the list of what is not back yet.
 pub fn not_back() -> Text {
-    t!("not back yet:")
+    t!("not yet restored:")
 }
 
 /// That list for a terminal: each row with its command, and the two commands that work on all rows.
@@ -123,9 +123,12 @@ pub fn pending_item_lines(rows: &[HealthIssue], me: &str) -> Vec<Text> {
             && row.device.as_deref().is_none_or(|it| it == me)
     };
     if rows.iter().filter(is_own).count() > 1 {
-        lines.push(t!("  {:t}", "for all that this device can do by itself: zoneward recover --rest"));
+        lines.push(t!(
+            "  {:t}",
+            "to restore everything that this node can restore automatically: zoneward recover --rest"
+        ));
     }
-    lines.push(t!("  {:t}", "to take a row off this list: zoneward recover --give-up NAME"));
+    lines.push(t!("  {:t}", "to remove an item from this list: zoneward recover --give-up NAME"));
     if rows.is_empty() { Vec::new() } else { lines }
 }
 

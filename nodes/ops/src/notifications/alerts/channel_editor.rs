@@ -21,14 +21,14 @@ const NAME_LEN_MAX: usize = 40;
 const KEYWORD_LEN_MAX: usize = 40;
 
 pub fn bad(why: impl Into<Text>) -> Failure {
-    Failure::new(table::BAD_CHANNEL, "the channel cannot be added like this")
+    Failure::new(table::BAD_CHANNEL, "cannot add the notification channel with these settings")
         .why(why)
         .help("docs/notices.md shows each kind of channel; nothing was changed")
 }
 
 pub fn secret(text: String) -> Result<String, Failure> {
     match text.is_empty() || text.chars().any(char::is_control) {
-        true => Err(bad("the password or token is empty, or holds a control character")),
+        true => Err(bad("the password or token is empty, or contains a control character")),
         false => Ok(text),
     }
 }
@@ -36,7 +36,7 @@ pub fn secret(text: String) -> Result<String, Failure> {
 pub fn check_keyword(word: &str) -> Result<(), Failure> {
     match (1..=KEYWORD_LEN_MAX).contains(&word.chars().count()) && !word.contains(char::is_control) {
         true => Ok(()),
-        false => Err(bad(t!("a keyword has 1 to {KEYWORD_LEN_MAX} characters, on one line"))),
+        false => Err(bad(t!("a keyword must have 1 to {KEYWORD_LEN_MAX} characters, on one line"))),
     }
 }
 
@@ -44,7 +44,7 @@ pub fn check_keyword(word: &str) -> Result<(), Failure> {
 pub fn bot_token(typed: &str) -> Result<String, Failure> {
     let token = typed.trim().trim_start_matches("bot");
     if !token.contains(':') || !token.chars().all(|c| c.is_ascii_alphanumeric() || ":-_".contains(c)) {
-        return Err(bad("a bot's token is a number, a colon, and letters, digits, - or _"));
+        return Err(bad("a bot token consists of a number, a colon, and then letters, digits, - or _"));
     }
     Ok(token.to_owned())
 }
@@ -53,17 +53,19 @@ fn after_failed_test(way: &ChannelKind) -> Text {
     let robot =
         if let ChannelKind::Webhook(web) = way { web.parsed().ok().as_ref().and_then(ChatService::of) } else { None };
     match (way, robot) {
-        (_, Some(service)) => t!("this robot takes only its own form: zoneward notify add {} --help", service.kind()),
+        (_, Some(service)) => {
+            t!("this bot accepts only its own message format: zoneward notify add {} --help", service.kind())
+        }
         (ChannelKind::Command { .. }, _) => {
-            t!("run the program by hand: it must end with exit code 0. --no-test skips the test")
+            t!("run the program manually: it must exit with code 0. --no-test skips the test")
         }
         (ChannelKind::Chat(chat), _) if matches!(chat.service, ChatService::DingTalk | ChatService::Feishu) => {
-            t!(
-                "check the URL and this device's clock. If the robot asks for a signature or a keyword, give --secret-file or --keyword"
-            )
+            t!("check the URL and this node's clock. If the bot requires a signature or a keyword, use \
+                 --secret-file or --keyword")
         }
         _ => {
-            t!("check the address and the password. --ca-file names your own certificate, and --no-test skips the test")
+            t!("check the address and the password. --ca-file specifies your own certificate, and --no-test skips \
+                 the test")
         }
     }
 }
@@ -71,7 +73,7 @@ fn after_failed_test(way: &ChannelKind) -> Text {
 pub fn named(book: &DeliveryState, name: &str) -> Result<Vec<(String, Channel)>, Failure> {
     let all: Vec<_> = book.live().filter(|(_, c)| c.name == name).map(|(id, c)| (id.to_owned(), c.clone())).collect();
     if all.is_empty() {
-        return Err(Failure::new(table::NO_SUCH_CHANNEL, t!("no channel is called {name:?}"))
+        return Err(Failure::new(table::NO_SUCH_CHANNEL, t!("there is no notification channel named {name:?}"))
             .help("zoneward notify ls lists them"));
     }
     Ok(all)
@@ -83,7 +85,7 @@ fn enter(book: &mut DeliveryState, channel: &mut Channel, name: Option<&str>) ->
     let same = book.live().filter(|(_, c)| Some(c.name.as_str()) == name || c.leads_where(channel));
     let replaced: Vec<_> = same.map(|(id, c)| (id.to_owned(), c.name.clone())).collect();
     if book.live().count() - replaced.len() >= CHANNELS_MAX {
-        return Err(bad(t!("a zone has at most {CHANNELS_MAX} channels")));
+        return Err(bad(t!("a zone can have at most {CHANNELS_MAX} notification channels")));
     }
     let kind = channel.way.kind();
     let mut usual = std::iter::once(kind.to_owned()).chain((2..).map(|n| format!("{kind}-{n}")));
@@ -100,10 +102,11 @@ fn enter(book: &mut DeliveryState, channel: &mut Channel, name: Option<&str>) ->
 /// Fails on a device whose state the others no longer take.
 pub fn must_keep_data(sender: NoticeSender<'_>) -> Result<(), Failure> {
     match sender {
-        NoticeSender::Node { state, me } if !keepers(state).contains(&me) => {
-            Err(Failure::new(table::BAD_CHANNEL, "a device that is on standby or marked faulty cannot change channels")
-                .help("type it on another device"))
-        }
+        NoticeSender::Node { state, me } if !keepers(state).contains(&me) => Err(Failure::new(
+            table::BAD_CHANNEL,
+            "a node that is on standby or marked faulty cannot change notification channels",
+        )
+        .help("run the command on another node")),
         _ => Ok(()),
     }
 }
@@ -132,7 +135,8 @@ impl ChannelEditor<'_> {
         let well = alerts::test_is_well(book, channel, now_ms());
         if !well && matches!(channel.way, ChannelKind::Ping(_)) {
             (self.say)(&t!(
-                "a trouble is open, or the daily ping was missed. So the test tells the monitor of a failure"
+                "there is an unresolved problem, or the daily ping was missed, so the test reports a failure to the \
+                 monitor"
             ));
         }
         let message = Message { well, ..alerts::test_message(self.sender, channel.lang(), now_ms()) };
@@ -150,7 +154,7 @@ impl ChannelEditor<'_> {
         must_keep_data(self.sender)?;
         let is_plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
         if name.is_some_and(|n| !(1..=NAME_LEN_MAX).contains(&n.chars().count()) || !n.chars().all(is_plain)) {
-            return Err(bad(t!("a name has 1 to {NAME_LEN_MAX} letters, digits, dots, - or _")));
+            return Err(bad(t!("a name must have 1 to {NAME_LEN_MAX} letters, digits, dots, - or _")));
         }
         let language = lang.code().to_owned();
         let mut channel = Channel { name: String::new(), language, device: self.sender.id(), added_ms: now_ms(), way };
@@ -161,7 +165,7 @@ impl ChannelEditor<'_> {
     /// Sends a test through a channel that is not added yet. Returns the server's answer.
     pub fn try_out(&self, book: &DeliveryState, channel: &Channel) -> Result<String, Failure> {
         self.send_test(book, channel).map_err(|e| {
-            Failure::new(table::NOTICE_UNDELIVERED, "the test did not arrive, so the channel was not added")
+            Failure::new(table::NOTICE_UNDELIVERED, "the test message was not delivered, so the channel was not added")
                 .why(e.why)
                 .help(after_failed_test(&channel.way))
         })
@@ -174,7 +178,7 @@ impl ChannelEditor<'_> {
         let mut trial = book.clone();
         let mut channel = self.rehearse(&mut trial, way, name, lang)?;
         if let ChannelKind::Command { words } = &channel.way {
-            let home = self.shelf.home().ok_or_else(|| bad("a target server runs no commands"))?;
+            let home = self.shelf.home().ok_or_else(|| bad("a target server cannot run commands"))?;
             allowed::allow_for_notices(home, words)?;
         }
         let answer = if tests { Some(self.try_out(&book, &channel)?) } else { None };
@@ -209,7 +213,7 @@ impl ChannelEditor<'_> {
             for message in changes::last_messages(&book, id, channel, self.sender) {
                 if let Err(Undelivered { why, .. }) = send(&channel.way, self.shelf.home(), &message, self.stop) {
                     tracing::warn!(channel = channel.name, error = %why, "a notice did not arrive");
-                    (self.say)(&t!("a notice did not arrive through {}: {why}", channel.name));
+                    (self.say)(&t!("could not deliver a notification through {}: {why}", channel.name));
                     break;
                 }
             }

@@ -181,7 +181,7 @@ pub fn failure_message(sender: NoticeSender<'_>, lang: Lang, now_ms: u64, code: 
 }
 
 pub fn test_message(sender: NoticeSender<'_>, lang: Lang, now_ms: u64) -> Message {
-    let text = translated(lang, "This channel works. You will hear here when the backups need attention.");
+    let text = translated(lang, "This channel works. You will be notified here when the backups need attention.");
     Message {
         urgency: MessageUrgency::Usual,
         ..NotificationHeader { sender, lang, now_ms }.message("test", t!("test"), vec![text], vec![])

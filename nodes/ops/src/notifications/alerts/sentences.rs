@@ -13,32 +13,34 @@ pub const DETAILS: &str = "see zoneward status";
 
 pub fn summary(new: usize, still: usize, resolved: usize) -> Text {
     let parts = [
-        (new, plural(new as u64, "new trouble", "new troubles")),
-        (still, t!("{still} still open")),
+        (new, plural(new as u64, "new problem", "new problems")),
+        (still, t!("{still} unresolved")),
         (resolved, t!("{resolved} resolved")),
     ];
     let parts = parts.into_iter().filter(|(n, _)| *n > 0).map(|(_, part)| part);
-    parts.reduce(|clause, next| t!("{clause}, {next}")).unwrap_or_else(|| t!("all is well"))
+    parts.reduce(|clause, next| t!("{clause}, {next}")).unwrap_or_else(|| t!("no problems"))
 }
 
 pub fn change(kind: ChangeKind, names: &str) -> Text {
     use ChangeKind as K;
     match kind {
-        K::Forgotten => t!("backups were forgotten without the passphrase: {names}"),
-        K::Untagged => t!("tags were changed, so that backups may be deleted sooner: {names}"),
-        K::RulesShortened => t!("rules that keep fewer backups were set without the passphrase"),
-        K::MomentsShortened => t!("the time for which moments are kept was shortened without the passphrase"),
-        K::ShortenedByOwner => t!("rules that keep less were set with the passphrase"),
-        K::RuinClaimed => t!("files look ruined, and their alarm was ended without the passphrase: {names}"),
+        K::Forgotten => t!("deleted without the passphrase: checkpoint {names}"),
+        K::Untagged => t!("tags were changed, which may lead to earlier deletion: checkpoint {names}"),
+        K::RulesShortened => t!("a retention policy that keeps fewer checkpoints was set without the passphrase"),
+        K::MomentsShortened => t!("the retention period of recovery points was shortened without the passphrase"),
+        K::ShortenedByOwner => t!("a retention policy that keeps less was set with the passphrase"),
+        K::RuinClaimed => {
+            t!("files look encrypted or damaged, and their alarm was cleared without the passphrase: {names}")
+        }
         K::TargetRemoved => t!("a target was removed: {names}"),
         K::TargetStopped => t!("a target was paused, or is being emptied: {names}"),
-        K::TargetMoved => t!("a target has another address now: {names}"),
+        K::TargetMoved => t!("the address of a target was changed: {names}"),
         K::SourceRemoved => t!("a source is no longer backed up: {names}"),
-        K::SourceNarrowed => t!("a source leaves more files out now: {names}"),
+        K::SourceNarrowed => t!("a source now excludes more files: {names}"),
         K::ScheduleStopped => t!("a schedule was paused or removed: {names}"),
-        K::ScheduleChanged => t!("a schedule has other times, or fewer sources: {names}"),
-        K::ChannelRemoved => t!("a channel was removed, and gets no more notices: {names}"),
-        K::ChannelReplaced => t!("a channel has another address or login now: {names}"),
+        K::ScheduleChanged => t!("a schedule now has different times, or fewer sources: {names}"),
+        K::ChannelRemoved => t!("a channel was removed, and gets no more notifications: {names}"),
+        K::ChannelReplaced => t!("the address or credentials of a notification channel were changed: {names}"),
     }
 }
 
@@ -48,12 +50,12 @@ pub fn change_advice(kind: ChangeKind, grace_s: u32) -> Text {
     match kind {
         K::Untagged | K::RulesShortened | K::MomentsShortened | K::RuinClaimed => undo_within(WAIT_MS),
         K::Forgotten => undo_within(u64::from(grace_s) * 1000),
-        _ => t!("if that was not you, somebody else controls this device"),
+        _ => t!("if that was not you, somebody else controls this node"),
     }
 }
 
 pub fn still(age_ms: u64, what: &Text) -> Text {
-    t!("Still, day {}: {what}", age_ms / DAY_MS + 1)
+    t!("Unresolved, day {}: {what}", age_ms / DAY_MS + 1)
 }
 
 pub fn resolved(ms: u64, what: &Text) -> Text {
@@ -71,11 +73,11 @@ pub fn device(name: &str, sources: u64, age_ms: Option<u64>) -> Text {
 
 /// An account of a target server in the proof of life.
 pub fn account(name: &str, age_ms: u64) -> Text {
-    t!("account {name}: silent for {}", age(age_ms))
+    t!("account {name}: no new data for {}", age(age_ms))
 }
 
 pub fn stored(checkpoints: u64, len: u64, targets: u64) -> Text {
-    let backups = plural(checkpoints, "backup", "backups");
+    let backups = plural(checkpoints, "checkpoint", "checkpoints");
     let targets = plural(targets, "target", "targets");
     t!("{backups}, {size} on {targets}", size = bytes(len))
 }

@@ -48,14 +48,14 @@ impl WebAnswer {
         let status = self.status;
         match self.is_page() {
             _ if status.is_redirection() => {
-                t!("the server answers {status}, and redirections are not followed: give the final URL")
+                t!("the server returned {status}, and redirects are not followed: use the final URL")
             }
-            true if status.is_success() => t!("the server answers with a web page: check the URL"),
+            true if status.is_success() => t!("the server returned a web page: check the URL"),
             _ if status.is_success() => {
-                t!("the server answers {status}, but did not take the message: {}", self.body)
+                t!("the server returned {status}, but did not accept the message: {}", self.body)
             }
-            _ if self.body.trim().is_empty() => t!("the server answers {status}"),
-            _ => t!("the server answers {status}: {}", self.body),
+            _ if self.body.trim().is_empty() => t!("the server returned {status}"),
+            _ => t!("the server returned {status}: {}", self.body),
         }
     }
 

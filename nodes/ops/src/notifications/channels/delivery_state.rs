@@ -327,9 +327,9 @@ pub struct DeliveryStateError {
 
 impl From<DeliveryStateError> for Failure {
     fn from(e: DeliveryStateError) -> Self {
-        Failure::new(table::CHANNELS_UNUSABLE, "the list of channels cannot be used").why(chain(&e)).help(
-            "check the disk. If the file is damaged, delete it: another device brings the channels back, or you add \
-             them again",
+        Failure::new(table::CHANNELS_UNUSABLE, "the list of notification channels cannot be used").why(chain(&e)).help(
+            "check the disk. If the file is damaged, delete it: the channels are then synced from another node, or \
+             you can add them again",
         )
     }
 }

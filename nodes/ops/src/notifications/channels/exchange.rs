@@ -87,10 +87,10 @@ impl RpcHandler for Books {
         let later = |text: &Text| CallRefusal::new(CallRetry::Later, text);
         Box::pin(async move {
             let (node, desk) =
-                self.0.upgrade().zip(self.1.upgrade()).ok_or_else(|| later(&t!("this device is stopping")))?;
+                self.0.upgrade().zip(self.1.upgrade()).ok_or_else(|| later(&t!("this node is shutting down")))?;
             let shelf = match shelf(&node) {
                 Some(shelf) if keepers(&node.cluster.view()).contains(&from) => shelf,
-                _ => return Err(later(&t!("only devices that keep the zone's data know its channels"))),
+                _ => return Err(later(&t!("only nodes that store the zone's data know its notification channels"))),
             };
             let theirs =
                 serde_json::from_slice(&body).map_err(|_| later(&t!("the list of channels cannot be read")))?;

@@ -45,7 +45,7 @@ pub struct Mail {
 }
 
 fn address(text: &str) -> Result<Address, Text> {
-    text.parse().map_err(|_| t!("{text:?} is not a mail address"))
+    text.parse().map_err(|_| t!("{text:?} is not an email address"))
 }
 
 impl Mail {
@@ -69,7 +69,7 @@ impl Mail {
         let has_other_parts = text.contains(['/', '@', '?', '#']);
         let url = if has_other_parts { None } else { reqwest::Url::parse(&format!("smtp://{text}")).ok() };
         let parts = url.as_ref().and_then(|url| Some((url.host_str()?, url.port())));
-        let (host, port) = parts.ok_or("the server is not a name or an address with an optional port")?;
+        let (host, port) = parts.ok_or("the server must be a host name or an address, with an optional port")?;
         let tls = tls.unwrap_or(if port == Some(465) { MailTls::Implicit } else { MailTls::Starttls });
         let usual = match tls {
             MailTls::Implicit => 465,
@@ -87,7 +87,7 @@ impl Mail {
         match self.tls {
             MailTls::None if self.login.is_some() => Err(t!("a password is never sent without TLS")),
             MailTls::None if !is_loopback(&self.host) => {
-                Err(t!("mail without TLS goes only to a server on this device"))
+                Err(t!("email without TLS can be sent only to a server on this node"))
             }
             _ => Ok(()),
         }
@@ -119,7 +119,7 @@ impl Mail {
                 Ok(format!("{} {}", answer.code(), answer.first_line().unwrap_or_default()))
             }
             (Some(_), refused) => Err(Undelivered {
-                why: t!("only the other readers got it: {}", Text::join(refused.iter(), "; ")),
+                why: t!("only the other recipients received it: {}", Text::join(refused.iter(), "; ")),
                 in_part: true,
             }),
             (None, refused) => Err(Text::join(refused.iter(), "; ").into()),
@@ -128,7 +128,7 @@ impl Mail {
 
     fn cause(&self, e: &SmtpError) -> Text {
         match e.status() {
-            Some(code) if u16::from(code) == 535 => t!("the server refuses the user or the password: {e}"),
+            Some(code) if u16::from(code) == 535 => t!("the server rejected the user name or the password: {e}"),
             _ => {
                 how_to_certify(&chain(e), &self.host).unwrap_or_else(|| t!("{}:{}: {}", self.host, self.port, chain(e)))
             }
@@ -170,7 +170,7 @@ impl Mail {
         let mut refused = Vec::new();
         for to in readers {
             match server.command(Rcpt::new(to.clone(), Vec::new())) {
-                Err(e) if e.status().is_some() => refused.push(t!("the server refuses the address {to}: {e}")),
+                Err(e) if e.status().is_some() => refused.push(t!("the server rejected the address {to}: {e}")),
                 answer => _ = answer?,
             }
         }

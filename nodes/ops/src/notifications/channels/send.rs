@@ -84,7 +84,7 @@ fn within_limit(
         match done.recv_timeout(Duration::from_millis(50)) {
             Ok(answer) => return answer,
             Err(RecvTimeoutError::Timeout) if begun.elapsed() < LIMIT => {}
-            Err(_) => return Err(t!("the server gave no answer within {} s", LIMIT.as_secs()).into()),
+            Err(_) => return Err(t!("the server did not respond within {} s", LIMIT.as_secs()).into()),
         }
     }
     Err(t!("interrupted").into())
@@ -95,7 +95,7 @@ fn command(words: &[String], home: Option<&Path>, message: &Message, stop: &Atom
         home.map_or(Ok(false), |home| allowed::is_allowed_for_notices(home, words)).map_err(|e| chain(&e))?;
     let (program, args) = match words.split_first() {
         Some(split) if is_allowed => split,
-        _ => return Err(t!("the command is not allowed on this device: add the channel here again")),
+        _ => return Err(t!("the command is not allowed on this node: add the channel again on this node")),
     };
     // A file instead of a pipe, so that a program that does not read it blocks nobody.
     let input = || -> io::Result<File> {

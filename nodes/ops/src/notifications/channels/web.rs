@@ -30,16 +30,16 @@ pub struct WebEndpoint {
 
 pub fn certificates(pem: &str) -> Result<Vec<Certificate>, Text> {
     let all = Certificate::from_pem_bundle(pem.as_bytes()).ok().filter(|all| !all.is_empty());
-    all.ok_or_else(|| t!("it holds no certificate in PEM"))
+    all.ok_or_else(|| t!("it contains no certificate in PEM format"))
 }
 
 impl WebEndpoint {
     /// The URL, if it can be used. An error does not repeat it.
     pub fn parsed(&self) -> Result<Url, Text> {
         let url = Url::parse(&self.url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let url = url.ok_or("the URL does not begin with https:// or http:// and a server")?;
+        let url = url.ok_or("the URL must begin with https:// or http:// and a host name")?;
         if !url.username().is_empty() || url.password().is_some() {
-            return Err(t!("the URL holds a user or a password"));
+            return Err(t!("the URL contains a user name or a password"));
         }
         Ok(url)
     }

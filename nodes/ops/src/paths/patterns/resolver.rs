@@ -111,7 +111,7 @@ impl PatternResolver {
         for (typed, led) in taken.into_iter().filter(|(_, led)| unfit.contains(led)) {
             let shown = one_line(&typed);
             if let Some(here) = self.from_here(&typed) {
-                notes.meant.push(t!("{shown} leads through a link, and is kept as {}", one_line(&here)));
+                notes.meant.push(t!("{shown} goes through a symbolic link, and is saved as {}", one_line(&here)));
                 put(all, &led, &here);
             } else if let Some(right) = self.right(&typed, &led, &place) {
                 notes.meant.push(t!("the pattern {shown} would match only if written as {}", one_line(&right)));
@@ -146,7 +146,7 @@ impl PatternNotes {
     /// The messages to print. A dry run itself names the patterns that match nothing.
     pub fn texts(&self, is_try: bool) -> Vec<Text> {
         let unfit = (!self.unfit.is_empty() && !is_try).then(|| self.unfit.join(", "));
-        let unfit = unfit.map(|all| t!("nothing matches these patterns now: {all}"));
+        let unfit = unfit.map(|all| t!("these patterns currently match nothing: {all}"));
         self.meant.iter().cloned().chain(unfit).collect()
     }
 }

@@ -171,7 +171,7 @@ impl Said {
             _ => return Err(FORMS.into()),
         };
         dates.retain(|date| self.weekday.is_none_or(|weekday| weekday == date.weekday().to_monday_one_offset()));
-        if dates.is_empty() { Err(t!("that date falls on another day of the week")) } else { Ok(dates) }
+        if dates.is_empty() { Err(t!("that date falls on a different day of the week")) } else { Ok(dates) }
     }
 }
 
@@ -223,5 +223,5 @@ fn named_zone(name: &str, date: Date, here: &TimeZone) -> Result<TimeZone, Text>
     let known = ends.map(|at| here.to_offset_info(at)).find(|info| info.abbreviation().eq_ignore_ascii_case(name));
     known
         .map(|info| TimeZone::fixed(info.offset()))
-        .ok_or_else(|| t!("{} is not the time zone here: write an offset, as in +08:00", name.to_uppercase()))
+        .ok_or_else(|| t!("{} is not the local time zone: write an offset, such as +08:00", name.to_uppercase()))
 }

@@ -13,11 +13,13 @@ use crate::text::escape::on_one_line;
 pub fn inherit(found: &mut FoundState) -> Vec<Text> {
     let Some(stored) = found.notices.take() else { return Vec::new() };
     let Ok(old) = serde_json::from_slice::<DeliveryState>(&stored) else {
-        return vec![t!("the zone's channels for notices cannot be read. Add them again: zoneward notify add --help")];
+        return vec![t!("cannot read the zone's notification channels. Add them again: zoneward notify add --help")];
     };
     let (book, left) = old.after_loss(now_ms());
     found.notices = serde_json::to_vec(&book).ok().map(Zeroizing::new);
-    let back = book.live().map(|(_, c)| t!("channel {} is back, and leads to {}", c.name, c.way.destination()));
-    let left = left.iter().map(|c| t!("channel {} ran a command on a lost device: add it again", c.name));
+    let back = book
+        .live()
+        .map(|(_, c)| t!("restored notification channel {}, which sends to {}", c.name, c.way.destination()));
+    let left = left.iter().map(|c| t!("notification channel {} ran a command on a lost node: add it again", c.name));
     back.chain(left).map(|line| on_one_line(&line)).collect()
 }

@@ -13,6 +13,9 @@ use crate::health::issues::Subject;
 use crate::paths::stored_names::listed;
 use crate::text::escape::one_line;
 
+pub const STOP_OLD_NODES: &str =
+    "do not use any node of the old zone that still runs: it would go on writing to the same targets";
+
 /// The lost device whose place this one takes. `None` means all of them, which works only if no sources clash.
 /// A person is asked if several devices had sources, unless the files only go into a folder and none clash.
 pub fn replaced(
@@ -22,11 +25,12 @@ pub fn replaced(
     person: &dyn RecoveryUi,
 ) -> Result<Option<NodeId>, Failure> {
     let choices: Vec<Text> = state.devices().into_iter().map(|id| t!("--as {}", typed(&state.label(id)))).collect();
-    let help = t!("say whose place this device takes: {}. Nothing was changed", Text::join(choices.iter(), ", or "));
+    let help =
+        t!("specify which node this computer replaces: {}. Nothing was changed", Text::join(choices.iter(), ", or "));
     if let Some(name) = named {
         return match state.device_called(name) {
             Some(device) => Ok(Some(device)),
-            None => Err(Failure::new(table::DEVICE_NEEDED, t!("the zone had no device {name:?}")).help(help)),
+            None => Err(Failure::new(table::DEVICE_NEEDED, t!("the zone had no node named {name:?}")).help(help)),
         };
     }
     let clashing = state.sources.values().filter(|s| state.sources.values().any(|other| s.clashes(other)));
@@ -34,13 +38,13 @@ pub fn replaced(
     let can_replace_all = names.is_empty();
     let choice_matters = in_place || !can_replace_all;
     if person.is_asked() && readers(state).len() > 1 && choice_matters {
-        let unanswered = || Failure::new(table::DEVICE_NEEDED, "no device was chosen").help(help);
+        let unanswered = || Failure::new(table::DEVICE_NEEDED, "no node was selected").help(help);
         return person.choose_device(state, can_replace_all).ok_or_else(unanswered);
     }
     if can_replace_all {
         return Ok(None);
     }
-    Err(Failure::new(table::DEVICE_NEEDED, "several devices had the same path").why(listed(&names)).help(help))
+    Err(Failure::new(table::DEVICE_NEEDED, "several nodes had the same path").why(listed(&names)).help(help))
 }
 
 /// The devices that read a source, sorted by name.
@@ -55,7 +59,7 @@ pub fn readers(state: &State) -> Vec<NodeId> {
 pub fn tell_steps(person: &dyn RecoveryUi, zone: &Zone) {
     let list = pending::list(zone);
     if list.is_empty() && zone.state().sources.keys().all(|id| zone.state().alarm_of(*id).is_none()) {
-        person.say(&t!("the zone works as before from now on, with this device alone"));
+        person.say(&t!("the zone is working normally again, with this node as its only node"));
     }
     pending::tell(person, zone, &list);
     let state = zone.state();
@@ -64,7 +68,8 @@ pub fn tell_steps(person: &dyn RecoveryUi, zone: &Zone) {
             let name = one_line(&target.name);
             let path = crate::i18n::next_commands::path(&state.full_name(source));
             person.say(&t!(
-                "before you remove {name}, give this source other targets: zoneward source set {path} --target NAME"
+                "before you remove {name}, assign other targets to this source: zoneward source set {path} --target \
+                 NAME"
             ));
         }
     }

@@ -69,8 +69,8 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
         own.use_owner_keys(keys(&own)?);
     }
     if in_place && !person.wants_old_places() {
-        return Err(Failure::new(table::DESTINATION_NEEDED, "no place for the files was given")
-            .help("--to DIR, --in-place, or --state-only to look first"));
+        return Err(Failure::new(table::DESTINATION_NEEDED, "no destination for the files was specified")
+            .help("--to DIR, --in-place, or --state-only to browse the backups first"));
     }
     let is_newest = own.state().newest().is_some_and(|newest| newest.seq == checkpoint.seq);
     let is_all = request.only.is_empty() && is_newest;
@@ -94,10 +94,10 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
     };
     let selection = FileSelection::of_paths(zone, id, request.only)?;
     if let Some(path) = missing(zone, id, &selection)? {
-        let what = t!("backup {} holds no {}", checkpoint.seq, show_path(&path));
+        let what = t!("checkpoint {} does not contain {}", checkpoint.seq, show_path(&path));
         return Err(Failure::new(table::NO_SUCH_PATH, what).help(
-            "zoneward ls CP PATH and zoneward find PATTERN list the stored paths. The zone's state is here and stays: \
-             to go on, run zoneward recover again without --target",
+            "zoneward ls CP PATH and zoneward find PATTERN list the stored paths. The zone metadata is restored and \
+             will be kept: to continue, run zoneward recover again without --target",
         ));
     }
     let mut wholly_wanted = Vec::new();
@@ -128,10 +128,10 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
         sources.retain(|source| !is_held_back(&records, own.node(), source.id));
     }
     if own.state().policy.limits.iter().any(|limit| limit.download_bytes_s.is_some()) {
-        person.warn(
-            &t!("the zone's download limit slows this recovery. To lift it, stop the recovery, type zoneward schedule limit \
-             --clear, and run zoneward recover again without --target"),
-        );
+        person.warn(&t!(
+            "the zone's download limit is slowing this recovery. To remove it, stop the recovery, run zoneward \
+                 schedule limit --clear, and run zoneward recover again without --target"
+        ));
     }
     let mut to_undo = ransomware::announce(person, &own, checkpoint.id, view.as_ref(), &sources)?;
     let course = RecoveryProgress::of(zone, &plan, &to_undo);
@@ -144,11 +144,12 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
     crate::health::check::tell_repaired(&own, zoneward_targets::ParityWork::Look, person);
     match recovered.doubt {
         Some(StaleStateReason::Older) => {
-            person.warn(&t!("these files are from an older state: the newest one could not be read"))
+            person.warn(&t!("these files were restored using older zone metadata: the newest could not be read"))
         }
         Some(StaleStateReason::NoHead) => {
             person.warn(&t!(
-                "this may not be the newest state. No valid head names it, and newer data may lie elsewhere"
+                "this may not be the newest zone metadata. No valid head record refers to it, and newer data may be \
+                 stored elsewhere"
             ));
         }
         None => {}
@@ -160,7 +161,9 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
         tell_next(person, request, is_all, is_short, code);
         for source in &to_undo {
             let name = crate::i18n::next_commands::path(&source.path);
-            person.warn(&t!("the ruin is not undone yet. After the recovery: zoneward undo {name}"));
+            person.warn(&t!(
+                "the encrypted or damaged files are not repaired yet. After the recovery: zoneward undo {name}"
+            ));
         }
         drop(own);
         return Ok(person.begin(code)?.max(least_code));
@@ -210,23 +213,28 @@ impl Reporter for SilentReporter {
 fn tell_next(reporter: &dyn RecoveryUi, request: &FileRecovery<'_>, is_all: bool, is_short: bool, code: i32) {
     match (code, is_all) {
         (exit::OK, true) => {
-            if is_short {
-                reporter.say(&t!("apart from what the warnings name, the files are back, below the folder you named; the zone stays read-only until they are in their places"));
-            } else {
-                reporter.say(&t!("all files are back, below the folder you named; the zone stays read-only until they are in their places"));
-            }
-            reporter.say(&t!("next: move them there, then zoneward recover --finish"));
+            reporter.say(&match is_short {
+                true => t!("the files are restored to the folder you named, except for those in the warnings"),
+                false => t!("all files are restored to the folder you named"),
+            });
+            reporter.say(&t!(
+                "if this was a test, you are done: the original zone is unchanged, and you can delete this state directory"
+            ));
+            reporter.say(&t!(
+                "if the zone is really lost, move the files to their original paths. Backups resume after: zoneward \
+                 recover --finish"
+            ));
         }
         (exit::OK, false) if request.only.is_empty() => reporter.say(&t!(
-            "an older backup is back. If no target has a newer one: put the files in their places, then zoneward \
-             recover --finish"
+            "an older checkpoint was restored. If no target has a newer one: move the files to their original paths, \
+             then zoneward recover --finish"
         )),
         (exit::OK, false) => {
-            reporter.say(&t!("a part is back; for the rest, run zoneward recover again, without --only"))
+            reporter.say(&t!("part of the data was restored; for the rest, run zoneward recover again, without --only"))
         }
         _ => reporter.say(&t!(
-            "not everything came back: run it again when more targets can be reached. If there are no more: zoneward \
-             recover --finish"
+            "not everything was restored: run the recovery again when more targets are reachable. If there are no \
+             other targets: zoneward recover --finish"
         )),
     }
 }

@@ -36,8 +36,8 @@ const ASKED_MAX: usize = 16;
 /// Fingerprints that a message shows.
 const SHOWN_MAX: usize = 4;
 /// The help where a passphrase was given for a key file that has none.
-const WORDS_ONLY: &str =
-    "give the 24 words of the recovery kit. The passphrase needs the owner-key.json of a device: --key FILE";
+const WORDS_ONLY: &str = "enter the 24 recovery words from the recovery kit. To use the passphrase, you need owner-key.json from a node: \
+     --key FILE";
 
 /// The owner's zone, and its keys.
 pub struct ChosenZone {
@@ -153,9 +153,10 @@ fn choose_by(
     // Each try may take up to 1 GiB of memory, and a target can show any number of files.
     let is_costly = |zone: &&ZoneOn| zone.keyfile().is_some_and(|file| file.has_passphrase());
     if words.is_none() && zones.iter().filter(is_costly).count() > TRIED_MAX {
-        let text = t!("the target holds more than {TRIED_MAX} zones that a passphrase might open");
-        return Err(Failure::new(table::SEVERAL_ZONES, text)
-            .help("name yours: --zone NAME, the beginning of its folder in zones/; or give the 24 words"));
+        let text = t!("the target holds more than {TRIED_MAX} zones that a passphrase might unlock");
+        return Err(Failure::new(table::SEVERAL_ZONES, text).help(
+            "specify your zone: --zone NAME, a prefix of its folder name in zones/; or enter the 24 recovery words",
+        ));
     }
     let mut tried = Tried::default();
     let mut opened = tried.open_zones(&mut opener, zones, false);
@@ -172,9 +173,9 @@ fn choose_by(
             }
             if let Some(found) = found {
                 reporter.warn(&t!(
-                    "the owner's sealed key on the target was replaced by another one. The target still keeps the \
-                     earlier key, and that one opened. If you did not replace it, somebody has a token of this \
-                     target: give the zone a new token"
+                    "the encrypted owner key on the target was replaced by another one. The target still has the \
+                     earlier key, which was unlocked successfully. If you did not replace it, someone else has a \
+                     token for this target: give the zone a new token"
                 ));
                 opened.push((zone.alias, found));
             }
@@ -186,8 +187,8 @@ fn choose_by(
             tell(reporter, &one);
             Ok(ChosenZone { alias, file: one.file, keys: one.keys, fresh: false })
         }
-        Some(_) => Err(Failure::new(table::SEVERAL_ZONES, t!("the target holds {many} zones that these keys open"))
-            .help("name one: --zone NAME, the beginning of its folder in zones/")),
+        Some(_) => Err(Failure::new(table::SEVERAL_ZONES, t!("the target holds {many} zones that these keys unlock"))
+            .help("specify one: --zone NAME, a prefix of its folder name in zones/")),
         None => {
             let passphrase = if words.is_none() { Some(secret) } else { None };
             Err(none_opened(&target.describe(), &tried, passphrase))
@@ -222,41 +223,44 @@ fn choose_by_file(
 /// Warns of a key file that opened only after a repair.
 fn tell(reporter: &dyn Reporter, opened: &OpenedKeyFile) {
     if opened.mended {
-        reporter.warn(&t!("one bit of the owner's sealed key was wrong and was corrected: its disk may be failing"));
+        reporter.warn(&t!("corrected a single-bit error in the encrypted owner key: its disk may be failing"));
     }
     if opened.words_in_doubt {
-        reporter.warn(&t!("the 24 words may not open this home's key file: zoneward key show-recovery makes new ones"));
+        reporter.warn(&t!("the 24 recovery words may not unlock the key file in this state directory: zoneward key \
+             show-recovery creates new ones"));
     }
 }
 
 /// The error when no key opens. It never calls the words wrong, because the files may be damaged.
 fn none_opened(on: &str, tried: &Tried, passphrase: Option<&str>) -> Failure {
-    let files = plural(tried.files.len() as u64, "sealed key", "sealed keys");
+    let files = plural(tried.files.len() as u64, "key file", "key files");
     if tried.names.is_empty() {
         let why = match tried.files.len() {
-            0 => t!("its owner-key.json and owner-key.2.json are gone, or the target belongs to no zone"),
-            _ => t!("{files} there cannot be read, and more than one bit is wrong"),
+            0 => t!("its owner-key.json and owner-key.2.json are missing, or the target does not belong to any zone"),
+            _ => t!("{files} on it cannot be read, and the damage is more than a single bit"),
         };
-        return Failure::new(table::NO_KEY_ON_TARGET, t!("the target {on} holds no owner's sealed key of such a zone"))
+        return Failure::new(table::NO_KEY_ON_TARGET, t!("the target {on} has no encrypted owner key for such a zone"))
             .why(why)
-            .help("give the third sheet of the recovery kit or a key file with --key FILE, or another --target");
+            .help(
+                "provide the third sheet of the recovery kit or a key file with --key FILE, or try another --target",
+            );
     }
-    let what = if passphrase.is_some() { "this passphrase opens" } else { "these 24 words open" };
+    let what = if passphrase.is_some() { "this passphrase unlocks" } else { "these 24 recovery words unlock" };
     let names: Vec<String> = tried.names.iter().take(SHOWN_MAX).map(grouped).collect();
-    let mut why = t!("owner key fingerprints there: {}", Text::join(names.iter(), "; "));
-    let mut help = "compare with the fingerprint on the recovery kit. If it differs, this is another zone's target, \
-                    or it was away when the keys were changed: then use the kit from before. If it is the same, look \
-                    for a typing mistake. If there is none, the file is damaged: use another target, or the kit's third \
-                    sheet (--key FILE)";
+    let mut why = t!("owner key fingerprints on the target: {}", Text::join(names.iter(), "; "));
+    let mut help = "compare with the fingerprint on the recovery kit. If it differs, the target belongs to another \
+         zone, or it was offline when the keys were changed: in that case use the previous kit. If it matches, check \
+         for a typo. If there is no typo, the file is damaged: use another target, or the kit's third sheet (--key \
+         FILE)";
     if let Some(text) = passphrase {
         if let Some(e) = fault_of_words(text) {
             why = t!("{e}; {why}");
         } else if tried.without_passphrase {
-            why = t!("the key on the target is sealed under the 24 words only; {why}");
+            why = t!("the key on the target can be unlocked only with the 24 recovery words; {why}");
             help = WORDS_ONLY;
         }
     }
-    let what = t!("{what:t} no sealed key on the target {on}: {files} tried");
+    let what = t!("{what:t} none of the keys on the target {on}: tried {files}");
     Failure::new(table::WRONG_PASSPHRASE, what).why(why).help(help)
 }
 
@@ -277,10 +281,10 @@ fn open_file(
         return match opener.open(&bytes) {
             Ok(opened) => Ok((opened, false)),
             Err(e) if e.is_wrong_secret() => {
-                let what = t!("{} does not open with this passphrase or these words", path.display());
+                let what = t!("cannot unlock {} with this passphrase or these recovery words", path.display());
                 let help = match e {
                     KeyFileError::NoPassphrase => WORDS_ONLY,
-                    _ => "compare the fingerprint with that on the recovery kit, and look for a typing mistake",
+                    _ => "compare the fingerprint with the one on the recovery kit, and check for a typo",
                 };
                 Err(Failure::new(table::WRONG_PASSPHRASE, what).why(Text::of(&e)).help(help))
             }
@@ -288,13 +292,13 @@ fn open_file(
         };
     }
     let words = words.ok_or_else(|| {
-        Failure::new(table::WRONG_PASSPHRASE, "a printed key needs the 24 words")
-            .help("type the 24 words of the same recovery kit, in order")
+        Failure::new(table::WRONG_PASSPHRASE, "a printed key can be unlocked only with the 24 recovery words")
+            .help("enter the 24 words from the same recovery kit, in order")
     })?;
     let text = std::str::from_utf8(&bytes).map_err(|_| fail(t!("it is not text")))?;
     let keys = printed::read(text, words).map_err(|e| match e {
         printed::PrintedError::WrongWords => Failure::new(table::WRONG_PASSPHRASE, Text::of(&e))
-            .help("words and third sheet must come from the same kit, made on the same day"),
+            .help("the recovery words and the third sheet must come from the same kit, created on the same day"),
         e => fail(Text::of(&e)),
     })?;
     let file = OwnerKeyFile::seal(&keys, words, None).map_err(|e| fail(Text::of(&e)))?;
@@ -314,15 +318,16 @@ fn whose(target: &Arc<dyn Target>, zones: &[ZoneOn], keys: &OwnerKeys) -> Result
     }
     match own.as_slice() {
         [one] => Ok(*one),
-        [] => {
-            Err(Failure::new(table::NO_KEY_ON_TARGET, t!("the target {} holds no zone of this key", target.describe()))
-                .why(t!("no sector there is sealed for {}", grouped(&keys.public().fingerprint())))
-                .help("give another --target"))
-        }
+        [] => Err(Failure::new(
+            table::NO_KEY_ON_TARGET,
+            t!("the target {} holds no zone for this key", target.describe()),
+        )
+        .why(t!("no sector on it is encrypted for {}", grouped(&keys.public().fingerprint())))
+        .help("try another --target")),
         many => {
-            let text = t!("the target holds {} zones that these keys open", many.len());
+            let text = t!("the target holds {} zones that these keys unlock", many.len());
             Err(Failure::new(table::SEVERAL_ZONES, text)
-                .help("name one: --zone NAME, the beginning of its folder in zones/"))
+                .help("specify one: --zone NAME, a prefix of its folder name in zones/"))
         }
     }
 }

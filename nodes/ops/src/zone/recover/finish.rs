@@ -43,7 +43,7 @@ struct Differences {
 /// Ends a recovery. [`super::tell_steps`] names what comes next.
 pub fn end(home: &Path, heir: &dyn ReplacementUi) -> Result<(), Failure> {
     let Some(recovery) = pending(home)? else {
-        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
+        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this state directory"));
     };
     let mut zone = heir.open()?;
     let records = DeviceRecords::read(home);
@@ -65,7 +65,7 @@ pub fn end(home: &Path, heir: &dyn ReplacementUi) -> Result<(), Failure> {
         }
     }
     // Without the note, a backup asks about missing files once more.
-    dropped("note that sources are back", note_back(&zone, &back));
+    dropped("record that sources were restored", note_back(&zone, &back));
     Ok(finish(home)?)
 }
 
@@ -76,18 +76,18 @@ fn is_back(zone: &Zone, source: &Source, recovery: &PendingRecovery, reporter: &
         return Ok(true);
     }
     let name = one_line(&show_path(&source.path));
-    reporter.say(&t!("comparing {name} with its newest backup …"));
+    reporter.say(&t!("comparing {name} with its newest checkpoint …"));
     let found = match compare(zone, &[source_path(source)]) {
         Ok(found) => found,
         Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
         Err(failure) => Differences { obstacle: Some(failure.what), ..Differences::default() },
     };
     if let Some(why) = &found.obstacle {
-        reporter.warn(&t!("{name} may be an older copy, because it cannot be compared with its backup: {why}"));
+        reporter.warn(&t!("{name} could not be compared with its checkpoint, so it may be an older copy: {why}"));
     }
     if let Some(first) = &found.first {
         reporter.warn(&t!(
-            "{name} differs from its newest backup. Missing files: {}. Changed files: {}. The first is {}",
+            "{name} differs from its newest checkpoint. Missing files: {}. Changed files: {}. The first is {}",
             count(found.missing),
             count(found.changed),
             one_line(&show_path(first))
@@ -98,7 +98,7 @@ fn is_back(zone: &Zone, source: &Source, recovery: &PendingRecovery, reporter: &
         if source.write_only {
             command += " --with-owner-key";
         }
-        reporter.warn(&t!("if it is an older copy, type now: {command}"));
+        reporter.warn(&t!("if it is an older copy, run this now: {command}"));
     }
     Ok(counts_as_back(&found, recovery.restored.get(&source.id).copied(), newest.seq))
 }

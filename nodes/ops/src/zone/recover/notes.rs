@@ -12,54 +12,58 @@ use crate::errors::{Failure, table};
 use crate::text::units::local_time;
 
 /// The question that follows [`SearchNote::Mandated`].
-pub const WAS_IT_YOU: &str = "Did one of you remove a device? [y/N]";
+pub const WAS_IT_YOU: &str = "Did you or someone you trust remove a node? [y/N]";
 
 pub fn note(note: &SearchNote) -> Text {
     match note {
         SearchNote::NoHead { target } => {
-            t!("target {target} shows no valid head. This is the newest system data among its sectors, \
-             and newer data may lie elsewhere")
+            t!("target {target} has no valid head record. Using the newest zone metadata found in its sectors; \
+                 newer data may be stored elsewhere")
         }
-        SearchNote::HeadAway { target, why } => t!(
-            "target {target} does not let its head be read ({why}). This is the newest system data among its sectors, \
-             and newer data may lie elsewhere"
-        ),
+        SearchNote::HeadAway { target, why } => {
+            t!("cannot read the head record on target {target} ({why}). Using the newest zone metadata found in its \
+             sectors; newer data may be stored elsewhere")
+        }
         SearchNote::Unreadable { target, n, time_ms } => t!(
-            "the newest system data that target {target} names ({n}, of {}) cannot be read there. Another target's \
-             copy is used if there is one. Otherwise older data is used, and the next backup needs --allow-older-home",
+            "the newest zone metadata that target {target} refers to ({n}, from {}) cannot be read there. Another \
+             target's copy is used if there is one. Otherwise older metadata is used, and the next backup needs \
+             --allow-older-home",
             local_time(*time_ms)
         ),
         SearchNote::Older { target, n, time_ms } => {
-            t!("target {target} shows an older state ({n}, of {}): it is behind, or rolled back", local_time(*time_ms))
+            t!(
+                "target {target} has older zone metadata ({n}, from {}): it is out of date, or was rolled back",
+                local_time(*time_ms)
+            )
         }
         SearchNote::Overruled { target, n, time_ms } => t!(
-            "target {target} shows a state ({n}, of {}) signed by devices that no longer speak for the zone: it is \
-             ignored",
+            "target {target} has zone metadata ({n}, from {}) signed by nodes that are no longer authorised to sign \
+             for the zone: it is ignored",
             local_time(*time_ms)
         ),
         SearchNote::Unvouched { n } => t!(
-            "head {n} is signed by a device of the zone, but nothing shows that most of its voters agreed: compare it \
-             with the head code that you kept"
+            "head record {n} is signed by a node of the zone, but there is no proof that a quorum agreed: compare it \
+             with the head code that you saved"
         ),
         SearchNote::Mandated { voters } => t!(
-            "the zone's votes went to {} in a removal that the owner never confirmed. If none of you removed a device, \
-             a thief did: then do not trust this state",
+            "a node removal that the owner never confirmed changed the voting nodes to {}. If neither you nor \
+             someone you trust removed a node, a thief did: in that case do not trust this zone metadata",
             Text::join(voters.iter(), ", ")
         ),
         SearchNote::Away { target, why } => {
-            t!("target {target} cannot be asked, and may know of newer data: {why}")
+            t!("target {target} cannot be reached, and may have newer data: {why}")
         }
         SearchNote::Wasteful { target } => t!(
-            "target {target} lists sectors that cannot be read, and was not looked through to its end: copies there \
-             may wrongly count as lost"
+            "target {target} lists sectors that cannot be read, and was not scanned completely: copies on it may be \
+             wrongly reported as lost"
         ),
         SearchNote::Unsearched { target } => {
-            t!("target {target} has too many sectors to look through all of them for a state that overrules this one")
+            t!("target {target} has too many sectors to scan them all for zone metadata that supersedes this version")
         }
         SearchNote::SideUnread { why } => {
-            t!("a silent device may have made backups that the zone does not know: {why}")
+            t!("a node may have made offline backups that are unknown to the zone: {why}")
         }
-        SearchNote::Silent { target } => t!("target {target} shows no valid data of this zone"),
+        SearchNote::Silent { target } => t!("target {target} has no valid data for this zone"),
     }
 }
 
@@ -67,9 +71,9 @@ pub fn side_note(OfflineBackup { device, time_ms, refused }: &OfflineBackup) -> 
     let time = local_time(*time_ms);
     match refused {
         None => {
-            t!("{device} made a backup without the other devices on {time}. If a thief had it then: --no-side")
+            t!("{device} made an offline backup on {time}. If the node had been stolen by then, use: --no-side")
         }
-        Some(why) => t!("a backup that {device} made without the other devices on {time} is left out: {why}"),
+        Some(why) => t!("skipped an offline backup that {device} made on {time}: {why}"),
     }
 }
 
@@ -79,36 +83,39 @@ pub fn failed(e: RecoverError) -> Failure {
         RecoverError::Zone(e) => e.into(),
         RecoverError::Target(e) => ZoneError::Target(e).into(),
         RecoverError::NothingFound => {
-            Failure::new(table::SYSTEM_DATA_UNREADABLE, "no system data of this zone was found")
+            Failure::new(table::SYSTEM_DATA_UNREADABLE, "no metadata for this zone was found")
                 .why(why)
                 .help("try another target; docs/rescue/README.md shows how to read the remaining sectors")
         }
         RecoverError::Unreadable { .. } | RecoverError::State(_) => Failure::new(
             table::SYSTEM_DATA_UNREADABLE,
-            "the newest system data cannot be read",
+            "cannot read the newest zone metadata",
         )
         .why(why)
         .help(
-            "make another target of the zone reachable, or name it with --target; --only-this-target leaves others out. If no other is left, --salvage with --to DIR gives the files that are whole",
+            "connect another target of the zone, or specify it with --target; --only-this-target ignores the others. \
+             If no other target is left, --salvage with --to DIR restores the files that are intact",
         ),
         RecoverError::WrongMarker { right, .. } => {
-            Failure::new(table::SYSTEM_DATA_UNREADABLE, "the target's marker is wrong")
+            Failure::new(table::SYSTEM_DATA_UNREADABLE, "the target's marker file is wrong")
                 .why(why)
                 .help(write_marker(right))
         }
-        RecoverError::Unvouched { .. } => {
-            Failure::new(table::NEWER_HEAD_UNSIGNED, "a target shows a newer head that the zone's voters did not sign")
-                .why(why)
-                .help(
-                    "a stolen device may have forged it, or the voters changed while most of them were lost. Compare \
-                     the head code that you kept; name the target that you trust with --target, and add \
-                     --only-this-target",
-                )
-        }
-        RecoverError::Forked { .. } => {
-            Failure::new(table::HISTORIES_DIFFER, "the zone has two histories: you must choose which one counts")
-                .why(why)
-                .help("name the target that you trust with --target, and add --only-this-target")
-        }
+        RecoverError::Unvouched { .. } => Failure::new(
+            table::NEWER_HEAD_UNSIGNED,
+            "a target has a newer head record that the zone's voting nodes did not sign",
+        )
+        .why(why)
+        .help(
+            "it may have been forged on a stolen node, or the voting nodes were changed while most of them \
+                     were lost. Compare it with the head code that you saved; specify the target that you trust with \
+                     --target, and add --only-this-target",
+        ),
+        RecoverError::Forked { .. } => Failure::new(
+            table::HISTORIES_DIFFER,
+            "the zone has two histories that have diverged: you must choose which one to use",
+        )
+        .why(why)
+        .help("specify the target that you trust with --target, and add --only-this-target"),
     }
 }

@@ -112,7 +112,7 @@ pub fn tell(reporter: &dyn Reporter, zone: &Zone, list: &[HealthIssue]) {
 fn named(zone: &Zone, names: &[String]) -> Result<Vec<PendingItem>, Failure> {
     let mut all = not_back_rows(zone);
     if let Some(name) = names.iter().find(|name| !all.iter().any(|row| is_called(row, name))) {
-        return Err(Failure::new(table::NOT_ON_THE_LIST, t!("{name} is not on the list of what is not back yet"))
+        return Err(Failure::new(table::NOT_ON_THE_LIST, t!("{name} is not on the list of items not yet restored"))
             .help("zoneward status shows that list"));
     }
     if !names.is_empty() {
@@ -164,7 +164,7 @@ impl RemainingRows {
             let commands = crate::health::issues::sentences::commands(&issue, &zone.state().label(zone.node()));
             return Err(Failure::new(
                 table::NOT_ON_THE_LIST,
-                t!("{} comes back by another command", show_path(&row.name)),
+                t!("{} must be restored with a different command", show_path(&row.name)),
             )
             .help(Text::join(commands.iter(), "; ")));
         }
@@ -266,6 +266,6 @@ pub fn give_up(zone: &Zone, names: &[String]) -> Result<Vec<PendingItem>, Failur
 /// Takes the row of a stream, a bucket or a workload off the list, after a restore of all of it.
 pub fn note_restored(home: &std::path::Path, source: Option<SourceId>) {
     if let Some(id) = source {
-        zoneward_zone::util::log::dropped("note that a source is back", pending_items::note_content(home, id));
+        zoneward_zone::util::log::dropped("record that a source was restored", pending_items::note_content(home, id));
     }
 }

@@ -38,7 +38,7 @@ pub fn predict(reporter: &dyn Reporter, state: &State, checkpoint: &Checkpoint) 
             reporter.warn(finding);
         }
         if let Some(good) = alarms::last_good(state, &alarm) {
-            reporter.warn(&t!("for its last good backup, recover with --checkpoint {}", good.seq));
+            reporter.warn(&t!("to get its last intact checkpoint, recover with --checkpoint {}", good.seq));
             if alarm.is_of_corruption() {
                 ruined.push(next_commands::path(&state.name_on(device, source)));
             }
@@ -68,9 +68,9 @@ pub fn predict_moments(reporter: &dyn Reporter, seen: LostZone) -> Result<(), Fa
     for ruin in history.corrupted_moments(&zone)? {
         let Some(source) = state.source_ever(ruin.source) else { continue };
         reporter.warn(&alarms::moments_warning(&state.full_name(source), &ruin));
-        reporter.warn(&t!("for its last good backup, recover with --checkpoint {}", ruin.good.seq));
+        reporter.warn(&t!("to get its last intact checkpoint, recover with --checkpoint {}", ruin.good.seq));
         let name = next_commands::path(&source.path);
-        reporter.warn(&t!("or keep all later work, and type after the recovery: zoneward undo {name}"));
+        reporter.warn(&t!("or keep all later changes, and run this after the recovery: zoneward undo {name}"));
     }
     for why in history.doubts() {
         reporter.warn(&doubt_text(&why));

@@ -22,7 +22,7 @@ use crate::text::units::{local_time, plural, show_path};
 pub(super) fn head_code(typed: Option<&str>) -> Result<Option<HeadCode>, Failure> {
     typed.map(HeadCode::parse).transpose().map_err(|e| {
         Failure::new(table::BAD_HEAD_CODE, Text::of(&e))
-            .help("leave --head out if the code is lost: then the newest state that any target shows is taken")
+            .help("omit --head if the code is lost: the newest zone metadata on any target is then used")
     })
 }
 
@@ -45,11 +45,13 @@ pub(super) fn judge(
     let only_warns = search.only_this_target || is_list;
     let is_mandated = found.notes.iter().any(|note| matches!(note, SearchNote::Mandated { .. }));
     if is_mandated && !only_warns && !person.removed_a_device() {
-        return Err(forgeable().help("nothing was recovered. Name another target, which may show the true state"));
+        return Err(
+            forgeable().help("nothing was recovered. Specify another target, which may have the genuine zone metadata")
+        );
     }
     let Some(signer) = &found.lone_signer else { return Ok(()) };
     let time = local_time(found.time_ms);
-    let why = t!("{signer} sealed this state on {time}, and nothing shows that most of the zone's voters agreed");
+    let why = t!("{signer} signed this zone metadata on {time}, but there is no proof that a quorum agreed");
     if only_warns {
         person.warn(&why);
         return Ok(());
@@ -60,34 +62,36 @@ pub(super) fn judge(
     };
     Err(forgeable()
         .why(why)
-        .help(t!("nothing was recovered. Name another target, or, if date and device are right, add {option}")))
+        .help(t!("nothing was recovered. Specify another target, or, if the date and node are correct, add {option}")))
 }
 
 fn forgeable() -> Failure {
-    Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
+    Failure::new(table::STATE_UNBACKED, "the zone metadata that was found could have been forged on a stolen node")
 }
 
 /// Refuses a head that is older than the one the user knows, or of another history.
 fn compare(known: &HeadCode, found: &FoundState) -> Result<(), Failure> {
-    let help = "nothing was recovered. Name another target, or leave --head out to use this state anyway";
+    let help = "nothing was recovered. Specify another target, or omit --head to use this zone metadata anyway";
     let Some(code) = found.head_code() else {
         return Err(Failure::new(
             table::TARGETS_BEHIND,
-            "no target shows a head that can be compared with the one you know",
+            "no target has a head record that can be compared with your head code",
         )
-        .why(t!("you know of head {}", known.n))
+        .why(t!("your code is for head record {}", known.n))
         .help(help));
     };
     if code.n < known.n {
-        let text = t!("the targets show head {}, and you know of a newer one: {}", code.n, known.n);
-        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were rolled back").help(help));
+        let text = t!("the targets have head record {}, but your code is for a newer one: {}", code.n, known.n);
+        return Err(Failure::new(table::TARGETS_BEHIND, text)
+            .why("they are out of date, or were rolled back")
+            .help(help));
     }
     if code.n == known.n && code != *known {
         return Err(Failure::new(
             table::HISTORIES_DIFFER,
-            t!("the targets show another head {} than the one you know", code.n),
+            t!("head record {} on the targets does not match your head code", code.n),
         )
-        .why("the code was mistyped, or somebody wrote another history of this zone")
+        .why("the code was mistyped, or someone wrote a different history for this zone")
         .help(help));
     }
     Ok(())
@@ -98,7 +102,7 @@ pub(super) fn tell_gap(reporter: &dyn Reporter, state: &State, checkpoint: &Chec
     let Some(IncompleteCheckpoint { sectors, whole, sources }) = gap(state, checkpoint, at_hand) else { return };
     let seq = checkpoint.seq;
     let sectors = plural(sectors as u64, "sector", "sectors");
-    reporter.warn(&t!("backup {seq} lacks {sectors} on the targets that can be reached"));
+    reporter.warn(&t!("checkpoint {seq} is missing {sectors} on the reachable targets"));
     for IncompleteSource { source, on, whole } in sources {
         let name = state.full_name(source);
         let shown = show_path(&name);
@@ -113,14 +117,16 @@ pub(super) fn tell_gap(reporter: &dyn Reporter, state: &State, checkpoint: &Chec
             let time = local_time(whole.content_ms());
             let typed = next_commands::path(&name);
             reporter.warn(&t!(
-                "backup {seq} of {time} has it whole: run zoneward recover with --checkpoint {seq} --only {typed}"
+                "it is complete in checkpoint {seq} of {time}: run zoneward recover with --checkpoint {seq} --only \
+                 {typed}"
             ));
         }
     }
     if let Some(whole) = whole {
         let seq = whole.seq;
         let time = local_time(whole.content_ms());
-        reporter.warn(&t!("backup {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));
+        reporter
+            .warn(&t!("checkpoint {seq} of {time} is complete there: run zoneward recover with --checkpoint {seq}"));
     }
 }
 
@@ -135,12 +141,14 @@ pub(super) fn tell_fallbacks(reporter: &dyn Reporter, state: &State, fallbacks: 
         match state.checkpoints.of(seq).find_map(|c| c.task(source.id)) {
             Some(task) => {
                 let time = local_time(task.as_of_ms);
-                reporter.warn(&t!("{shown} comes from backup {seq} of {time}: later ones had not reached the target"));
+                reporter
+                    .warn(&t!("{shown} comes from checkpoint {seq} of {time}: later ones had not reached the target"));
             }
-            None => reporter.warn(&t!("{shown} is left out: no whole backup of it had reached the target")),
+            None => reporter.warn(&t!("{shown} is skipped: no complete backup of it had reached the target")),
         }
         let key = if source.write_only { " --with-owner-key" } else { "" };
         let command = t!("zoneward restore {newest} {} --to DIR{key}", next_commands::path(&name));
-        reporter.warn(&t!("for its newest files, as far as they have arrived or another target has them: {command}"));
+        reporter
+            .warn(&t!("to restore those of its newest files that were uploaded or are on another target: {command}"));
     }
 }

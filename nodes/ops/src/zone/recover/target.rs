@@ -23,14 +23,14 @@ pub fn existing(reporter: &dyn Reporter, place: TargetAccess) -> Result<TargetAc
         [] if folder.join("zones").is_dir() => Ok(place),
         [] => {
             let folder = folder.display();
-            Err(Failure::new(table::TARGET_UNPLUGGED, t!("no target of Zoneward lies in {folder}"))
+            Err(Failure::new(table::TARGET_UNPLUGGED, t!("no Zoneward target was found in {folder}"))
                 .why("there is no zoneward-target.json in this folder or in its subfolders")
-                .help("is the right disk mounted? Name the folder that holds zoneward-target.json and zones/"))
+                .help("is the right disk mounted? Specify the folder that contains zoneward-target.json and zones/"))
         }
         several => {
             let all: Vec<String> = several.iter().map(|t| t.display().to_string()).collect();
-            Err(Failure::new(table::BAD_TARGET_URL, t!("{} targets lie in {}", all.len(), folder.display()))
-                .help(t!("name the one you mean: {}", Text::join(all.iter(), ", "))))
+            Err(Failure::new(table::BAD_TARGET_URL, t!("found {} targets in {}", all.len(), folder.display()))
+                .help(t!("specify the one you want: {}", Text::join(all.iter(), ", "))))
         }
     }
 }
@@ -38,7 +38,7 @@ pub fn existing(reporter: &dyn Reporter, place: TargetAccess) -> Result<TargetAc
 /// The advice to give a target the marker with this id.
 pub fn write_marker(id: TargetId) -> Text {
     t!(
-        "make this the only line of zoneward-target.json, beside zones/, and run the command again: {}",
+        "write this as the only line of zoneward-target.json, next to zones/, and run the command again: {}",
         marker_text(id).trim_end()
     )
 }
@@ -48,7 +48,7 @@ pub fn unopened(e: TargetError) -> Failure {
     let failure = crate::errors::convert::from_target(&e);
     match e {
         TargetError::Unplugged { .. } | TargetError::BadMarker { .. } => failure.help(t!(
-            "is this the right place? If it holds zones/ and only its marker is lost or damaged, {}",
+            "is this the right location? If it contains zones/ and only its marker file is lost or damaged, {}",
             write_marker(TargetId([0; 16]))
         )),
         _ => failure,

@@ -47,9 +47,9 @@ pub fn export(g: &GlobalArgs, out: Out, a: &UserExportArgs) -> Result<i32, Failu
     if let Url::File(folder) = &place.url
         && let Some(source) = zone.state().sources.values().find(|s| folder.starts_with(path_of(&s.path)))
     {
-        return Err(Failure::new(table::EXPORT_INTO_SOURCE, t!("nothing is exported to {}", folder.display()))
-            .why(t!("the next backup of {} would hold the export too", show_path(&source.path)))
-            .help("give another place; nothing was changed"));
+        return Err(Failure::new(table::EXPORT_INTO_SOURCE, t!("cannot export to {}", folder.display()))
+            .why(t!("the next backup of {} would include the export", show_path(&source.path)))
+            .help("choose another location; nothing was changed"));
     }
     let started = Instant::now();
     let sources: Vec<_> = user.sources.iter().filter_map(|id| zone.state().source_ever(*id)).collect();
@@ -84,8 +84,8 @@ fn checkpoint_of<'z>(zone: &'z Zone, user: &User, asked: Option<&str>) -> Result
     match found {
         Some(c) if !held(zone, user, c.id).is_empty() => Ok(c),
         Some(c) => Err(failed(UserError::Nothing { name: user.name.clone(), seq: c.seq })),
-        None => Err(Failure::new(table::NOTHING_TO_EXPORT, t!("no backup holds anything of the user {}", user.name))
-            .help("zoneward user ls shows their sources; zoneward backup stores them")),
+        None => Err(Failure::new(table::NOTHING_TO_EXPORT, t!("no checkpoint contains data of user {}", user.name))
+            .help("zoneward user ls shows their sources; zoneward backup backs them up")),
     }
 }
 
@@ -121,7 +121,7 @@ fn tell(
 ) -> i32 {
     let unread: u64 = done.sources.iter().map(|(_, t)| t.unread).sum();
     for path in &done.without_commands {
-        out.warn(t!("the commands around {} stay here: the export holds none", show_path(path)));
+        out.warn(t!("the commands that run before and after the backup of {} are not exported", show_path(path)));
     }
     let missing: Vec<String> = {
         let has = |id| done.sources.iter().any(|(s, _)| s.id == id);
@@ -129,11 +129,11 @@ fn tell(
         not.filter_map(|id| zone.state().source_ever(*id)).map(|s| show_path(&zone.state().full_name(s))).collect()
     };
     for path in &missing {
-        out.warn(t!("{path} is not in the export: backup {} does not hold it", checkpoint.seq));
+        out.warn(t!("{path} is not in the export: checkpoint {} does not contain it", checkpoint.seq));
     }
     if unread > 0 {
         let n = plural(unread, "path", "paths");
-        out.warn(t!("{n} could not be read for backup {}, and are not in the export", checkpoint.seq));
+        out.warn(t!("{n} could not be read for checkpoint {}, and are not in the export", checkpoint.seq));
     }
     let mut complete = missing.is_empty() && unread == 0;
     for (source, stats) in &done.sources {
@@ -154,7 +154,7 @@ fn tell(
         "missing": missing, "unread": unread, "files": files, "bytes": size, "sectors": done.sectors,
         "stored_bytes": done.stored_bytes, "complete": complete, "seconds": seconds,
     }));
-    let resumed = if done.resumed { ", going on with a run that was cut" } else { "" };
+    let resumed = if done.resumed { ", resuming an interrupted run" } else { "" };
     out.say(t!(
         "{}'s data as of {}: {}, {}, {} in {}{resumed:t}",
         wish.user.name,
@@ -164,7 +164,10 @@ fn tell(
         bytes(size),
         duration(seconds)
     ));
-    out.say(t!("It lies in {}; their 24 words open it, and no key of this zone does", wish.place.url));
+    out.say(t!(
+        "The export is in {}; the user's 24 recovery words unlock it, but no key of this zone does",
+        wish.place.url
+    ));
     out.say(t!(
         "in the other zone: zoneward user import {} -n",
         zoneward_ops::errors::typed(&wish.place.url.to_string())
@@ -175,7 +178,8 @@ fn tell(
 /// Translates an error of an export or import.
 pub(super) fn failed(e: UserError) -> Failure {
     if e.is_interrupt() {
-        return Failure::new(table::INTERRUPTED, "interrupted").help("run it again: it goes on where it was cut");
+        return Failure::new(table::INTERRUPTED, "interrupted")
+            .help("run it again: it resumes where it was interrupted");
     }
     let text = chain(&e);
     match e {
@@ -185,36 +189,36 @@ pub(super) fn failed(e: UserError) -> Failure {
         UserError::Zone(ZoneError::Pack(PackError::Content { source, .. })) => {
             let code = if source.damage { exit::DAMAGE } else { exit::TARGET };
             Failure::new(table::EXPORT_CONTENT_UNREADABLE.with_exit(code), text)
-                .help("an export must be complete: bring the target back, or take another backup: --checkpoint CP")
+                .help("an export must be complete: reconnect the target, or choose another checkpoint: --checkpoint CP")
         }
         UserError::Zone(e) => e.into(),
         UserError::Recover(e) => zoneward_ops::zone::recover::notes::failed(e),
         UserError::NoKey(name) => Failure::new(table::USER_HAS_NO_KEY, text).help(t!(
-            "zoneward user key {} --kit FILE makes one, and a kit for them to keep",
+            "zoneward user key {} --kit FILE creates one, and a recovery kit for them to keep",
             zoneward_ops::errors::typed(&name)
         )),
         UserError::Locked(name) => Failure::new(table::USER_LOCKED, text)
             .help(t!("zoneward user lock {} --undo", zoneward_ops::errors::typed(&name))),
         UserError::Nothing { .. } => Failure::new(table::NOTHING_TO_EXPORT, text)
-            .help("zoneward checkpoints --source PATH lists the backups of a source"),
-        UserError::OtherExport(_) => Failure::new(table::OTHER_EXPORT_BEGUN, text)
-            .help("give the same --checkpoint as before, or another place; the unfinished export there cannot be used"),
+            .help("zoneward checkpoints --source PATH lists the checkpoints of a source"),
+        UserError::OtherExport(_) => Failure::new(table::OTHER_EXPORT_BEGUN, text).help(
+            "use the same --checkpoint as before, or another location; the unfinished export there cannot be used",
+        ),
         UserError::Unpublished(_) => Failure::new(table::EXPORT_END_MISSING, text)
-            .help("run it again when the place accepts data: only the end is missing"),
+            .help("run it again when the location is writable: only the last step is missing"),
         UserError::NotAnExport(_) => {
-            Failure::new(table::NOT_AN_EXPORT, text).help("give the place that zoneward user export named")
+            Failure::new(table::NOT_AN_EXPORT, text).help("use the location that zoneward user export printed")
         }
         UserError::Note(_) => Failure::new(table::IMPORT_NOTE_UNUSABLE, text).help(
-            "nothing was changed now; unfinished sources lie beside their places, under names that begin with \
-             .zoneward-import-",
+            "this run changed nothing; unfinished sources are next to their destinations, under names that begin \
+             with .zoneward-import-",
         ),
         UserError::Incomplete(r) => incomplete(&r),
         UserError::Taken(_) => Failure::new(table::IMPORT_PATH_TAKEN, text).help(
             "nothing is overwritten: move it away and run this again; or --give-up, then import with --at SOURCE=PATH",
         ),
-        UserError::Room { .. } => {
-            Failure::new(table::IMPORT_NO_ROOM, text).help("make room and run this again; nothing was put in its place")
-        }
+        UserError::Room { .. } => Failure::new(table::IMPORT_NO_ROOM, text)
+            .help("free up space and run this again; nothing was moved to its destination"),
         UserError::Place { .. } => {
             Failure::new(table::IMPORT_MOVE_FAILED, text).help("fix the cause, then run it again")
         }
@@ -231,6 +235,6 @@ fn incomplete(r: &RestoreReport) -> Failure {
     let what = t!("{} of the export cannot be restored", plural(r.failed_count, "entry", "entries"));
     Failure::new(table::IMPORT_INCOMPLETE.with_exit(code), what).why(why.unwrap_or_default()).help(
         "run it again when the export can be read; --give-up cancels the import; zoneward recover --target restores \
-         the files that are still whole",
+         the files that are still intact",
     )
 }

@@ -52,12 +52,12 @@ pub fn import(g: &GlobalArgs, out: Out, a: &UserImportArgs) -> Result<i32, Failu
     let mut plan = match before {
         Some(plan) if a.dry_run => {
             show(out, &plan, &ImportFindings::default());
-            out.say("this import was begun already; without -n it goes on");
+            out.say("this import has already been started; run it without -n to resume");
             return Ok(0);
         }
         Some(plan) => {
             as_begun(a, &plan)?;
-            out.say("this import was begun already; going on with its original settings");
+            out.say("this import has already been started; resuming with its original settings");
             plan
         }
         None => match look(out, &zone, a, &from, &dir)? {
@@ -87,11 +87,12 @@ fn as_begun(a: &UserImportArgs, plan: &ImportPlan) -> Result<(), Failure> {
     }
     let begun: Vec<String> =
         plan.sources.iter().map(|s| format!("{} to {}", show_path(&s.was), shown(&s.place()))).collect();
-    Err(Failure::new(table::OTHER_IMPORT_BEGUN, "an import from there was begun with other places or another name")
-        .why(t!("as {}: {}", one_line(&plan.name), Text::join(begun.iter(), ", ")))
-        .help(
-            "without --at and --name it goes on with its original settings; --give-up cancels it. Nothing was changed",
-        ))
+    Err(Failure::new(
+        table::OTHER_IMPORT_BEGUN,
+        "an import from there has already been started with different destinations or a different name",
+    )
+    .why(t!("as {}: {}", one_line(&plan.name), Text::join(begun.iter(), ", ")))
+    .help("without --at and --name it resumes with its original settings; --give-up cancels it. Nothing was changed"))
 }
 
 enum Looked {
@@ -112,7 +113,7 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &TargetAccess, dir: &Pa
     let target = zoneward_targets::open(&from.url, None, from.credentials.as_ref()).map_err(ZoneError::from)?;
     let target: Arc<dyn Target> = Arc::from(target);
     let zones = zones_on(target.as_ref(), "").map_err(ZoneError::from)?;
-    let questions = ["24 words, or passphrase, of the user", "24 words of the user"];
+    let questions = ["the user's 24 recovery words, or passphrase", "the user's 24 recovery words"];
     let by_file = a.user_passphrase_file.as_deref();
     let variable = "ZONEWARD_USER_PASSPHRASE";
     let secret = passphrase::get_secret(takes_passphrase(&zones, a.key.as_deref()), by_file, variable, questions)?;
@@ -124,16 +125,19 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &TargetAccess, dir: &Pa
         .iter()
         .find(|n| matches!(n, SearchNote::NoHead { .. } | SearchNote::HeadAway { .. } | SearchNote::Unreadable { .. }))
     {
-        return Err(Failure::new(table::EXPORT_DAMAGED, "the export is damaged, or was cut before it was whole")
-            .why(zoneward_ops::zone::recover::notes::note(note))
-            .help("write it again: zoneward user export. To save the remaining files: zoneward recover --target"));
+        return Err(Failure::new(
+            table::EXPORT_DAMAGED,
+            "the export is damaged, or was interrupted before it was complete",
+        )
+        .why(zoneward_ops::zone::recover::notes::note(note))
+        .help("export it again: zoneward user export. To save the remaining files: zoneward recover --target"));
     }
     let offer = offer(&found.state).map_err(failed)?;
     let (plan, mut said) = plan_import(zone.state(), zone.node(), &offer, &asked);
     for coming in &plan.sources {
         destination::check(ReadingDevice::of(zone), &coming.place(), DestinationKind::Any)?;
         if target_around(&coming.place(), std::slice::from_ref(&from.url)).is_some() {
-            said.clashes.push(t!("{} lies in the export itself", shown(&coming.place())));
+            said.clashes.push(t!("{} is inside the export itself", shown(&coming.place())));
         }
     }
     show(out, &plan, &said);
@@ -158,7 +162,7 @@ fn at(text: &OsStr) -> Result<(Vec<u8>, PathBuf), Failure> {
     let raw = text.as_bytes();
     let wrong = || {
         Failure::new(table::BAD_COMMAND_LINE, t!("{} is not SOURCE=PATH", show_path(raw)))
-            .help("SOURCE is the path that zoneward user import -n shows, PATH where it goes here")
+            .help("SOURCE is the path that zoneward user import -n shows, and PATH is its destination on this node")
     };
     let cut = raw.windows(2).rposition(|w| w == b"=/").or_else(|| raw.iter().rposition(|b| *b == b'='));
     let (was, to) = raw.split_at(cut.ok_or_else(wrong)?);
@@ -179,7 +183,7 @@ fn refusal(plan: &ImportPlan, said: &ImportFindings, fewer: bool) -> Option<Fail
         return Some(
             Failure::new(table::IMPORT_BLOCKED, t!("{}'s data cannot be imported this way", plan.name))
                 .why(t!("{first}{and}"))
-                .help("fix these conflicts, or choose other places with --at SOURCE=PATH. Nothing was changed"),
+                .help("fix these conflicts, or choose other destinations with --at SOURCE=PATH. Nothing was changed"),
         );
     }
     if !said.fewer.is_empty() && !fewer {
@@ -189,7 +193,7 @@ fn refusal(plan: &ImportPlan, said: &ImportFindings, fewer: bool) -> Option<Fail
             if plan.new { "add" } else { "set" },
             zoneward_ops::errors::typed(&plan.name)
         );
-        let what = t!("{} would have fewer rights here than they had", plan.name);
+        let what = t!("{} would have fewer rights here than before", plan.name);
         return Some(Failure::new(table::USER_LACKS_RIGHTS, what).why(Text::join(said.fewer.iter(), "; ")).help(help));
     }
     None
@@ -212,7 +216,7 @@ fn show(out: Out, plan: &ImportPlan, said: &ImportFindings) {
     }));
     let quota = |q: Option<u64>| q.map_or_else(|| word("any"), bytes);
     let name = one_line(&plan.name);
-    out.say(t!("user {name}{:t}", if plan.new { ", new here" } else { "" }));
+    out.say(t!("user {name}{:t}", if plan.new { ", new in this zone" } else { "" }));
     let line = |what, had: String, gets: String| out.head(left(&word(what), 24) + &right(&had, 16) + &right(&gets, 16));
     line("", word("had"), word("gets here"));
     line("priority up to", plan.had.priority_max.to_string(), plan.granted.priority_max.to_string());
@@ -239,7 +243,7 @@ fn show(out: Out, plan: &ImportPlan, said: &ImportFindings) {
         out.say(t!("fewer rights: {}", on_one_line(n)));
     }
     for n in &said.clashes {
-        out.say(t!("in the way: {}", on_one_line(n)));
+        out.say(t!("conflict: {}", on_one_line(n)));
     }
 }
 
@@ -290,7 +294,7 @@ fn tell(out: Out, plan: &ImportPlan, r: &RestoreReport, seconds: f64) -> i32 {
         "withheld": r.limits.withheld(),
     }));
     out.say(t!(
-        "{} is here with {}: {}, {} in {}",
+        "imported {} with {}: {}, {} in {}",
         one_line(&plan.name),
         plural(plan.sources.len() as u64, "source", "sources"),
         plural(r.files, "file", "files"),
@@ -308,7 +312,7 @@ fn end(out: Out, dir: &Path, before: Option<ImportPlan>) -> Result<i32, Failure>
             table::IMPORT_NOTE_UNUSABLE.with_exit(exit::REFUSED),
             "there is no unfinished import from there",
         )
-        .help("there is nothing to give up; zoneward user import URL -n shows what an import would do"));
+        .help("there is nothing to cancel; zoneward user import URL -n shows what an import would do"));
     };
     let stay = give_up(dir, &plan).map_err(failed)?;
     let stay: Vec<String> = stay.iter().map(|p| shown(p)).collect();
@@ -316,8 +320,8 @@ fn end(out: Out, dir: &Path, before: Option<ImportPlan>) -> Result<i32, Failure>
         &serde_json::json!({"type": "summary", "schema": "zoneward.user-import/1", "given_up": true, "stay": stay}),
     );
     for p in &stay {
-        out.say(t!("{p} was in its place already, and stays"));
+        out.say(t!("{p} was already at its destination, and is kept"));
     }
-    out.say("the import is given up; files that were not in their place yet are deleted");
+    out.say("cancelled the import, and deleted the files that were not at their destination yet");
     Ok(0)
 }

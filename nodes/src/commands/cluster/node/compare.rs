@@ -70,12 +70,12 @@ impl InviteHost for WordComparison {
             out.head(zoneward_http::qr::terminal(code).unwrap_or_default());
         }
         out.say(match self.replaces {
-            true => t!("on the new device: zoneward join --restore {code:.16}…"),
-            false => t!("on the new device: zoneward join {code:.16}…"),
+            true => t!("on the new computer: zoneward join --restore {code:.16}…"),
+            false => t!("on the new computer: zoneward join {code:.16}…"),
         });
         out.say(t!(
-            "It lets one device in, within {} min. Keep this command running: it signs the new device with the owner's \
-             key. Ctrl-C cancels the invite.",
+            "The code lets one computer join within {} min. Keep this command running: it signs the new node with \
+             the owner's key. Ctrl-C cancels the invite.",
             self.minutes
         ));
     }
@@ -86,12 +86,12 @@ impl InviteHost for WordComparison {
             // A daemon of the first release knows no words, and does not wait for a person.
             let is_confirmed = !self.asks || words.is_none();
             if let Some(words) = words {
-                self.out.say(t!("a device at {} shows: {}", one_line(from), one_line(words)));
+                self.out.say(t!("a computer at {} shows: {}", one_line(from), one_line(words)));
             }
             if !is_confirmed {
                 // Earlier input was not meant as the answer.
                 let _ = tcflush(std::io::stdin(), QueueSelector::IFlush);
-                show(&format!("{} ", local("Does your new device show the same words? [y/N]")));
+                show(&format!("{} ", local("Does your new computer show the same words? [y/N]")));
             }
             self.visitor = Some(Visitor { node, from: from.into(), words: words.map(str::to_owned), is_confirmed });
         }
@@ -100,10 +100,14 @@ impl InviteHost for WordComparison {
             && let Some(answer) = typed_line()
         {
             if !is_yes(&answer) {
-                return Err(Failure::new(table::NOBODY_JOINED, "the device was not let in, and the invite has ended")
-                    .help(
-                        "if it was not yours, somebody else has seen the code. zoneward node invite makes a new one",
-                    ));
+                return Err(Failure::new(
+                    table::NOBODY_JOINED,
+                    "the computer was rejected, and the invite is no longer valid",
+                )
+                .help(
+                    "if that computer was not yours, somebody else has seen the code. zoneward node invite \
+                         creates a new one",
+                ));
             }
             visitor.is_confirmed = true;
         }
@@ -113,7 +117,7 @@ impl InviteHost for WordComparison {
     fn withdraw(&mut self) -> Result<(), Failure> {
         if self.visitor.take_if(|v| !v.is_confirmed).is_some() {
             show("\n");
-            self.out.say("that device has left; the code is still valid");
+            self.out.say("that computer has disconnected; the code is still valid");
         }
         Ok(())
     }
@@ -123,7 +127,7 @@ impl InviteHost for WordComparison {
         self.out.json(&serde_json::json!({
             "type": "summary", "schema": "zoneward.invite/1", "node": node, "name": name, "words": words.flatten(), "from": from,
         }));
-        self.out.say(t!("node {name} ({:.8}) belongs to the zone now", node.to_string()));
+        self.out.say(t!("node {name} ({:.8}) has joined the zone", node.to_string()));
     }
 }
 

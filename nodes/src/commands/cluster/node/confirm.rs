@@ -52,7 +52,7 @@ pub(super) fn confirm(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     out.json(&serde_json::json!({
         "schema": "zoneward.roster/1", "serial": serial, "nodes": devices, "removed": cut_off(&shown),
     }));
-    out.say("the list is signed: no device comes in, changes its role or is wiped without the owner");
+    out.say("signed the node list: no node can join, change its role or be wiped without the owner's approval");
     Ok(0)
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn tell_cut_off(out: Out, zone: &Zone) {
     let waiting = state.nodes.values().filter(|n| n.id != zone.node() && state.awaits_signature(n.id));
     let names: Vec<&str> = waiting.map(|n| &*n.name).collect();
     if !names.is_empty() {
-        out.warn(t!("this signature also lets these devices be wiped: {}", Text::join(names.iter(), ", ")));
+        out.warn(t!("this signature also allows these nodes to be wiped: {}", Text::join(names.iter(), ", ")));
     }
 }
 
@@ -105,7 +105,7 @@ pub(super) fn complete(
     if let Some(node) = needs_word(zone.state(), voters, zone.node()) {
         zone.vouch_anew(owner, node)?;
         if voters.len() == 1 {
-            g.out().say(t!("{} has the only vote, and signs the zone's state alone", zone.state().label(node)));
+            g.out().say(t!("{} is the only voting node, and signs the zone's state alone", zone.state().label(node)));
         }
         publish(g, zone);
     }
@@ -118,7 +118,7 @@ pub(super) fn complete(
 /// Writes the owner's new signature to the targets, unless a daemon does. `recover` knows nothing of it before.
 pub(crate) fn publish(g: &GlobalArgs, zone: &mut Zone) {
     for name in driver::of(g, zone).publish(zone) {
-        g.out().warn(t!("target {name} learns of this only with its next backup: zoneward backup"));
+        g.out().warn(t!("this change reaches target {name} only with the next backup to it: zoneward backup"));
     }
 }
 
@@ -160,7 +160,7 @@ pub(super) fn owner_if_there(g: &GlobalArgs, out: Out, zone: &Zone) -> Result<Op
     }
     tell_cut_off(out, zone);
     if !is_given {
-        out.say("the owner signs this change. To go on without that, press Enter");
+        out.say("this change needs the owner's signature. To continue without signing, press Enter");
     }
     match keys::unlock(g, zone) {
         Err(f) if f.is(table::PASSPHRASE_EMPTY) => Ok(None),

@@ -58,8 +58,10 @@ fn addresses(status: &NodeStatus) -> Vec<SocketAddr> {
 /// Whether a device that is still in the zone is to be removed first: it is marked as broken, or a person says so.
 fn is_given_up(out: Out, state: &State, status: &NodeStatus, name: &str) -> bool {
     state.nodes.values().find(|n| n.name == name && n.id != status.node).is_some_and(|n| {
-        let question =
-            t!("{} is not heard. Is it lost for good, and shall it be removed from the zone? [y/N]", one_line(name));
+        let question = t!(
+            "{} does not respond. Is it permanently lost, and should it be removed from the zone? [y/N]",
+            one_line(name)
+        );
         n.standing == MemberState::Faulty || (!is_heard(status, n.id) && is_watched(out) && agrees(&question))
     })
 }
@@ -90,19 +92,18 @@ pub fn invite(g: &GlobalArgs, out: Out, a: &InviteArgs, host: &mut dyn InviteHos
     let id = zone.state().zone.as_ref().map(|z| z.id).unwrap_or_default();
     let mut to = addresses(&status);
     if let Some(address) = &a.address {
-        to = address
-            .to_socket_addrs()
-            .map(Iterator::collect)
-            .map_err(|e| Failure::new(table::BAD_ADDRESS, t!("{address:?} is not an address")).why(Text::of(&e)))?;
+        to = address.to_socket_addrs().map(Iterator::collect).map_err(|e| {
+            Failure::new(table::BAD_ADDRESS, t!("{address:?} is not a valid address")).why(Text::of(&e))
+        })?;
         to.truncate(INVITE_ADDRESSES_MAX);
     } else if status.addresses.is_empty() && to.iter().all(|a| a.ip().is_loopback()) {
         out.warn(
-            "this device has no address on a network, so no other device can use the code: connect it, or give \
-             --address",
+            "this node has no network address, so no other computer can use the code: connect it to a network, or \
+             pass --address",
         );
     }
     let invite = InviteCode::new(id, zone_fingerprint(zone.owner().sign_public()), to, expires, role)
-        .map_err(|e| Failure::new(table::INVITE_FAILED, "no invite can be made").why(Text::of(&e)))?;
+        .map_err(|e| Failure::new(table::INVITE_FAILED, "cannot create an invite").why(Text::of(&e)))?;
     let text = invite.to_text();
     let new = NewInvite { invite: text.to_string(), name };
     client.send(Method::POST, "/local/invites", &new).map_err(client_failed)?;
@@ -178,15 +179,15 @@ fn attend(
                 }
             }
             Some(InviteProgress::Failed { why }) if now_ms() / 1000 >= expires => {
-                return Err(Failure::new(table::NOBODY_JOINED, "nobody joined").why(why));
+                return Err(Failure::new(table::NOBODY_JOINED, "no computer joined").why(why));
             }
             Some(InviteProgress::Signature { .. } | InviteProgress::Admission { .. }) => {}
             Some(InviteProgress::Joiner | InviteProgress::Failed { .. }) => host.withdraw()?,
             None => return Err(Failure::new(table::NOBODY_JOINED, "the invite was cancelled")),
         }
         if now_ms() / 1000 >= expires {
-            return Err(Failure::new(table::NOBODY_JOINED, "nobody joined in time")
-                .help("zoneward node invite makes a new code"));
+            return Err(Failure::new(table::NOBODY_JOINED, "no computer joined before the invite expired")
+                .help("zoneward node invite creates a new code"));
         }
         if stop.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(Failure::new(table::INTERRUPTED, "interrupted").why("the invite was cancelled"));

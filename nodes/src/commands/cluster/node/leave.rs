@@ -114,7 +114,7 @@ pub(super) fn take_out<U: Borrow<UnlockedKeys>>(
     if let Some(warning) = roster::remove(&mut zone, id, moments, owner.map(|key| key as _))? {
         out.warn(warning);
     }
-    out.say(t!("{node} does not belong to the zone any more: nobody listens to it"));
+    out.say(t!("{node} was removed from the zone: the other nodes now ignore it"));
     match owner {
         Some(owner) => complete(g, &mut zone, owner, Some(&client), &votes.after(&way))?,
         None if !super::confirm::cut_off(zone.state()).is_empty() => {
@@ -135,18 +135,19 @@ pub(super) fn show_rest(g: &GlobalArgs, zone: &Zone) -> i32 {
 }
 
 pub(super) fn tell_secrets(out: Out, state: &State) {
-    out.say("the zone makes a new secret now, which that device never had");
+    out.say("the zone is now generating a new secret, which the removed node does not have");
     let known: Vec<&str> = state.targets.values().filter(|t| t.credentials.is_some()).map(|t| &*t.name).collect();
     if !known.is_empty() {
         out.say(t!(
-            "it knew the credentials of {}: if somebody else has the device, change them on the target and",
+            "that node had the credentials of {}: if somebody else has the computer, change them on the target and",
             Text::join(known.iter(), ", ")
         ));
-        out.say("tell the zone: zoneward target credentials NAME --credentials-file FILE");
+        out.say("update them in the zone: zoneward target credentials NAME --credentials-file FILE");
     }
     if state.bucket_store().is_some_and(|store| !store.buckets.is_empty()) {
         out.say(
-            "it knew the keys of the store's buckets: zoneward store bucket key NAME --renew --credentials-file FILE",
+            "that node had the keys of the store's buckets. To renew them: zoneward store bucket key NAME --renew \
+             --credentials-file FILE",
         );
     }
 }
@@ -161,12 +162,12 @@ pub(super) fn replace(g: &GlobalArgs, out: Out, old: &str, new: &str, keep: bool
         None => node_by_name(zone.state(), old)?,
     };
     if old_id == new_id {
-        return Err(Failure::new(table::NO_SUCH_NODE.with_exit(exit::USAGE), "a device cannot replace itself"));
+        return Err(Failure::new(table::NO_SUCH_NODE.with_exit(exit::USAGE), "a node cannot replace itself"));
     }
     let standing = |id| zone.state().nodes.get(&id).map(|n| n.standing);
     if standing(new_id) != Some(MemberState::Member) {
-        return Err(Failure::new(table::SUCCESSOR_TAKES_NO_WORK, t!("{new} takes no work"))
-            .help(t!("let it take work: zoneward node drain {} --undo", typed(new))));
+        return Err(Failure::new(table::SUCCESSOR_TAKES_NO_WORK, t!("{new} does not accept work"))
+            .help(t!("to let it accept work: zoneward node drain {} --undo", typed(new))));
     }
     if keep {
         nodes::refuse_witness(zone.state(), old_id)?;
@@ -183,7 +184,7 @@ pub(super) fn replace(g: &GlobalArgs, out: Out, old: &str, new: &str, keep: bool
         nodes::set_standing(&context(g, &mut zone), old_id, MemberState::Standby)?;
         let word = typed(old);
         out.say(t!(
-            "{old} is on standby: it takes no work and keeps its data. To undo that: zoneward node standby {word} \
+            "{old} is on standby: it accepts no work and keeps its data. To undo that: zoneward node standby {word} \
              --undo. To wipe it: zoneward node wipe {word}"
         ));
         let status = need_daemon(g)?.status().map_err(client_failed)?;
@@ -207,12 +208,12 @@ pub(super) fn move_sources(g: &GlobalArgs, zone: &mut Zone, out: Out, old: NodeI
             && mapping.at(new).is_none()
         {
             let path = operate(g, zone, |cx| zoneward_ops::paths::dfs::map(cx, &name, Some(new), path.as_ref()))?;
-            out.say(t!("dfs://{name} lies at {path} on {label} too"));
+            out.say(t!("dfs://{name} is now also mapped to {path} on {label}"));
         }
     }
     for source in &sources {
         if source.is_live_on(old) && source.mirrors.folders.keys().any(|id| *id != old) {
-            out.say(t!("{} does not move, because it has a mirror that can take over", show_path(&source.path)));
+            out.say(t!("{} was not moved, because it has a mirror that can take over", show_path(&source.path)));
             continue;
         }
         // Nested sources move together, or stay together.
@@ -221,8 +222,8 @@ pub(super) fn move_sources(g: &GlobalArgs, zone: &mut Zone, out: Out, old: NodeI
             let name = show_path(&zone.state().full_name(source));
             let other = show_path(&other.path);
             out.warn(t!(
-                "{name} does not move, because {label} has {other} itself. Its backups stay. If nobody needs new \
-                 ones: zoneward source remove {}",
+                "{name} was not moved, because {label} already has {other}. Its checkpoints are kept. If you need no \
+                 new ones: zoneward source remove {}",
                 zoneward_ops::i18n::next_commands::path(&zone.state().full_name(source))
             ));
             continue;
@@ -232,7 +233,7 @@ pub(super) fn move_sources(g: &GlobalArgs, zone: &mut Zone, out: Out, old: NodeI
         }
         let before = source;
         let source = operate(g, zone, |cx| hand_over(cx, source.id, old, new))?;
-        out.say(t!("{} is read by {label} from now on", show_path(&source.path)));
+        out.say(t!("{label} backs up {} from now on", show_path(&source.path)));
         crate::commands::source::tell_readers(zone, out, &source, Some(before));
     }
     note_heir(zone.home.dir(), old, new)?;

@@ -96,7 +96,7 @@ fn holds_work_or_sectors(state: &State, id: NodeId) -> bool {
 /// The node's record, if it may be wiped and its name was typed again.
 fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Result<Node, Failure> {
     let known = state.nodes.get(&id).cloned();
-    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, t!("no device is called {node:?}")))?;
+    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, t!("there is no node named {node:?}")))?;
     if !matches!(known.standing, MemberState::Standby | MemberState::Faulty) {
         return Err(Failure::new(table::NOT_ON_STANDBY, t!("{node} is not on standby"))
             .help(t!("zoneward node replace {0} NEW --keep, or zoneward node standby {0}", typed(node))));
@@ -106,8 +106,8 @@ fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Re
         let sources = plural(only as u64, "source", "sources");
         return Err(Failure::new(table::WIPE_NOT_CONFIRMED, "nothing was wiped")
             .why(t!(
-                "{node} would delete its keys and all its data of the zone, and leave the zone. {sources} that only \
-                 this device reads would no longer be backed up. The files of sources and targets stay"
+                "{node} would delete its keys and all its zone data, and leave the zone. {sources} that only this \
+                 node reads would no longer be backed up. Files in sources and on targets are not deleted"
             ))
             .help(t!("zoneward node wipe {} --confirm {}", typed(node), typed(&known.name))));
     }
@@ -116,12 +116,15 @@ fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Re
 
 fn tell_end(out: Out, node: &str, done: bool, asked: bool) {
     out.say(match (done, asked) {
-        (true, _) => t!("{node} deleted the zone's secret and its data of the zone"),
+        (true, _) => t!("{node} deleted the zone's secret and its zone data"),
         (false, true) => {
-            t!("{node} was asked to wipe its home and is not heard any more: check its output. If the wipe was \
-             interrupted, zoneward up in that home finishes it. The keys that it still has open no later backup")
+            t!("{node} was asked to wipe its state directory and no longer responds: check its output. If the wipe \
+                 was interrupted, zoneward up with that state directory completes it. Any keys that it still has \
+                 cannot decrypt later checkpoints")
         }
-        (false, false) => t!("{node} is not heard: its data stays on it, but its keys open no later backup"),
+        (false, false) => {
+            t!("{node} does not respond: its data was not deleted, but its keys cannot decrypt later checkpoints")
+        }
     });
 }
 
@@ -145,8 +148,8 @@ fn cut_off(g: &GlobalArgs, out: Out, client: &DaemonClient, zone: &mut Zone, kno
         }
     }
     out.warn(t!(
-        "{node} is cut off, but not wiped yet. Leave it running: it wipes its home once the owner has signed, with \
-         zoneward node confirm. Or type this command on {node} itself"
+        "{node} is cut off from the zone, but not wiped yet. Leave it running: it wipes its state directory once the \
+         owner has signed, with zoneward node confirm. Or run this command on {node} itself"
     ));
     show(out, zone, client.status().ok().as_ref());
     Ok(0)
@@ -157,7 +160,7 @@ fn cut_off(g: &GlobalArgs, out: Out, client: &DaemonClient, zone: &mut Zone, kno
 fn wipe_here(out: Out, home: &Home) -> Result<i32, Failure> {
     wipe::begin(home)?;
     if !within(WIPE, || Ok(!is_being_wiped(home.dir())))? {
-        return Err(pending().help("if its daemon has ended, zoneward up finishes the wipe"));
+        return Err(pending().help("if its daemon has stopped, zoneward up finishes the wipe"));
     }
     let left = zoneward_sectors::fsx::list(home.dir()).unwrap_or_default();
     crate::commands::cluster::up::wiped(
@@ -187,8 +190,8 @@ pub(super) fn finish_all(out: Out, client: &DaemonClient, zone: &mut Zone, owner
         let is_done = answers(client, zone, id)? && wait_for_wipe(out, client, zone, &known)?;
         if !is_done {
             out.warn(t!(
-                "{node} is not heard, and wipes its home when it is back. If it will not come back: zoneward node \
-                 remove {}",
+                "{node} does not respond, and will wipe its state directory when it is back online. If it will not \
+                 come back: zoneward node remove {}",
                 typed(node)
             ));
             continue;
@@ -226,16 +229,16 @@ fn answers(client: &DaemonClient, zone: &mut Zone, id: NodeId) -> Result<bool, F
 fn wait_for_wipe(out: Out, client: &DaemonClient, zone: &mut Zone, known: &Node) -> Result<bool, Failure> {
     let id = known.id;
     let node = &known.name;
-    out.say(t!("{node} wipes its home …"));
+    out.say(t!("{node} is wiping its state directory …"));
     if !within(WIPE, || Ok(is_wiped(zone, id) || !is_heard(&client.status().map_err(client_failed)?, id)))? {
         return Err(pending()
-            .help("the wipe goes on by itself; run the same command again to wait for it and remove the device"));
+            .help("the wipe continues automatically; run the same command again to wait for it and remove the node"));
     }
     Ok(is_wiped(zone, id))
 }
 
 fn pending() -> Failure {
-    Failure::new(table::WIPE_PENDING, "the device has not yet reported that it is wiped")
+    Failure::new(table::WIPE_PENDING, "the node has not yet reported that the wipe is complete")
 }
 
 /// Waits until something is so. `false` if the time is over first, or the person interrupts.

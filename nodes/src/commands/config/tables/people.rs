@@ -73,7 +73,8 @@ fn parse_days(text: &str) -> Result<u16, Text> {
 }
 
 fn unusable(e: &(dyn std::error::Error + 'static)) -> Failure {
-    Failure::new(table::SIGN_INS_UNWRITABLE, "the people of the console cannot be read or saved").why(chain(e))
+    Failure::new(table::SIGN_INS_UNWRITABLE, "cannot read or save the list of people who can sign in to the console")
+        .why(chain(e))
 }
 
 pub fn stored(zone: &Zone) -> Result<Browsers, Failure> {
@@ -153,7 +154,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         profile.sources.insert(source(session, name)?.ok_or_else(gone)?);
     }
     if profile.sources.len() > SOURCES_MAX || (role != PersonRole::Member && !args.source.is_empty()) {
-        return Err(at_key("source", mistake(t!("only a member has folders, and at most {SOURCES_MAX}"))));
+        return Err(at_key("source", mistake(t!("only a member can have folders, and at most {SOURCES_MAX}"))));
     }
     if role != PersonRole::Member {
         profile.sources.clear();
@@ -190,10 +191,10 @@ fn first_password(session: &ConfigSession, args: &PersonEntry) -> Result<Passwor
 fn change(session: &mut ConfigSession, change: PersonChange) -> Result<(), Failure> {
     change.clone().apply(session.zone.state(), &mut session.people).map_err(|fault| match fault {
         PersonFault::Inside { folder, inner, outer } => {
-            at_key("source", mistake(t!("{folder} belongs to {inner}, and lies in a folder of {outer}")))
+            at_key("source", mistake(t!("{folder} belongs to {inner}, but is inside a folder of {outer}")))
         }
-        PersonFault::TooMany => mistake(t!("a console has room for {PEOPLE_MAX} people")),
-        _ => at_key("name", mistake(t!("a person's name has 1 to {NAME_LEN_MAX} characters, on one line"))),
+        PersonFault::TooMany => mistake(t!("a console supports at most {PEOPLE_MAX} people")),
+        _ => at_key("name", mistake(t!("a person's name must have 1 to {NAME_LEN_MAX} characters, on one line"))),
     })?;
     if !session.is_real() {
         return Ok(());

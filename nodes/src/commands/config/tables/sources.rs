@@ -187,7 +187,7 @@ fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, F
     for name in entry.texts("target") {
         let is_in_file = session.file.of(&targets::TABLE).any(|target| target.text("name") == Some(name.as_str()));
         if is_in_file && state.targets.values().all(|target| target.name != *name) {
-            return Ok(Some(t!("{name} is no target yet")));
+            return Ok(Some(t!("{name} is not a target yet")));
         }
     }
     let path = stored_path(session, entry.required("path")?)?;
@@ -285,7 +285,8 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         after.predict(ALLOWED, true);
     } else if session.is_offline() && !is_allowed(session, &source)? {
         session.g.out().warn(t!(
-            "{} is not allowed on this device, because the zone has a command or a place for it that the file lacks",
+            "{} is not allowed on this node, because the zone has a command or a location for it that is not in the \
+             file",
             after.name
         ));
     }

@@ -64,16 +64,16 @@ struct StoreEntry {
 
 #[derive(Args)]
 struct DiskEntry {
-    /// Empty folder. Use one for each real disk
+    /// Empty folder. Use one per physical disk
     #[arg(long)]
     path: PathBuf,
     /// Device with that folder
     #[arg(long)]
     node: Option<String>,
-    /// Room that the store may use, as in 2TiB
+    /// Space that the store may use, such as 2TiB
     #[arg(long, value_parser = parse_size)]
     size: u64,
-    /// Room that stays free on the disk [default: a hundredth of the size]
+    /// Space to keep free on the disk [default: 1 % of the size]
     #[arg(long, value_parser = parse_size)]
     reserve: Option<u64>,
 }
@@ -94,8 +94,9 @@ fn put_store(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigR
     match (session.state().bucket_store().map(|store| store.copies), copies) {
         (None, _) => session.operate(|cx| bucket_store::init(cx, copies.unwrap_or(3)))?,
         (Some(old), Some(new)) if old != new => {
-            let failure = Failure::new(table::STORE_REFUSED, "a file cannot change the copies of a store");
-            return Err(at_key("copies", failure.help(t!("this shows the steps: zoneward store set --copies {new}"))));
+            let failure =
+                Failure::new(table::STORE_REFUSED, "a settings file cannot change the store's number of copies");
+            return Err(at_key("copies", failure.help(t!("to see the steps: zoneward store set --copies {new}"))));
         }
         (Some(_), _) => {}
     }

@@ -58,8 +58,8 @@ fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, F
     // Otherwise a file for a device of another name would be skipped as a whole.
     if let Some(name) = entry.text("node").filter(|name| device(state, name).is_none()) {
         let rename = t!("zoneward node rename {} {}", typed(&state.label(session.me())), typed(name));
-        let failure = Failure::new(table::NO_SUCH_NODE, t!("no device is called {name:?}"));
-        return Err(at_key("node", failure.help(t!("correct the file, or give this device that name: {rename}"))));
+        let failure = Failure::new(table::NO_SUCH_NODE, t!("there is no node named {name:?}"));
+        return Err(at_key("node", failure.help(t!("correct the file, or give this node that name: {rename}"))));
     }
     let ZoneEntry { init, .. } = session.parse(entry)?;
     let Some(zone) = &state.zone else { return Ok(None) };
@@ -70,5 +70,5 @@ fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, F
     let comparisons =
         [("sector-min", init.sector_min == zone.sector_min_log2), ("compression", init.compression == zone.zstd_level)];
     let other = comparisons.into_iter().find(|(key, is_same)| entry.has(key) && !is_same);
-    Ok(other.map(|(key, _)| t!("the zone has another {key}, which counts only when a zone is made")))
+    Ok(other.map(|(key, _)| t!("the zone has a different {key}, which can be set only when a zone is created")))
 }

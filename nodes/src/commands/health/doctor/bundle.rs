@@ -46,9 +46,9 @@ pub fn write(
     let text = format!("{:#}\n", bundle.json(home, daemon, lines));
     let made = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
     made.and_then(|mut f| f.write_all(text.as_bytes())).map_err(|e| {
-        Failure::new(table::BUNDLE_UNWRITABLE, t!("the bundle cannot be written to {}", file.display()))
+        Failure::new(table::BUNDLE_UNWRITABLE, t!("cannot write the diagnostic bundle to {}", file.display()))
             .why(Text::of(&e))
-            .help("name a file that does not exist yet, on a disk with room")
+            .help("specify a file that does not exist yet, on a disk with free space")
     })
 }
 

@@ -50,7 +50,7 @@ pub fn check(zone: &Zone) -> Vec<HealthIssue> {
 }
 
 fn no_answer() -> Text {
-    t!("no answer within {} s", LIMIT.as_secs())
+    t!("no response within {} s", LIMIT.as_secs())
 }
 
 /// `None` if the target could not be opened: the zone's list says so already.
@@ -73,7 +73,7 @@ fn target(zone: &Zone, t: &records::TargetRecord) -> Option<Probe> {
         };
         match read.and_then(|()| if takes_writes { takes_bytes(&*open, alias) } else { Ok(true) }) {
             Ok(true) => None,
-            Ok(false) => Some(fails(None, t!("it did not keep what was written"))),
+            Ok(false) => Some(fails(None, t!("it did not store the data that was written"))),
             Err(e) => Some(fails(Some(zoneward_ops::errors::convert::from_target(&e).code.into()), chain(&e))),
         }
     }))

@@ -31,7 +31,7 @@ fn unusable(path: &Path, why: &Text) -> Failure {
 fn first_line(out: Out, path: &Path) -> Result<String, Failure> {
     if passphrase::others_can_read(path) {
         out.warn(t!(
-            "others can read {0}: chmod 600 {0}",
+            "other users can read {0}: chmod 600 {0}",
             zoneward_ops::i18n::next_commands::path(path.as_os_str().as_encoded_bytes())
         ));
     }
@@ -53,8 +53,8 @@ fn needed(out: Out, file: Option<&Path>, option: &str, question: &Text) -> Resul
         Some(secret) => Ok(secret),
         None if std::io::stdin().is_terminal() => usable(passphrase::prompt(question, VARIABLE)?.to_string()),
         None => Err(Failure::new(table::BAD_CHANNEL, "the channel needs a password or a token")
-            .why("there is no terminal to ask on")
-            .help(t!("set {VARIABLE}, or give a file with it in its first line: {option} FILE"))),
+            .why("there is no terminal to prompt on")
+            .help(t!("set {VARIABLE}, or give a file that has it on its first line: {option} FILE"))),
     }
 }
 
@@ -86,17 +86,17 @@ fn web_at(out: Out, url: String, ca_file: Option<&Path>) -> Result<WebEndpoint, 
     let web = WebEndpoint { url, secret: None, ca: ca(ca_file)? };
     web.parsed().map_err(bad)?;
     if web.is_readable() {
-        out.warn("with http:// others on the network can read the notices, the URL and a token");
+        out.warn("with http://, others on the network can read the notifications, the URL and any token");
     }
     Ok(web)
 }
 
 fn robot(out: Out, service: ChatService, a: &RobotArgs) -> Result<Chat, Failure> {
     if a.url.is_some() {
-        return Err(bad("a robot's URL is its password, and others can see arguments")
-            .help("leave the URL out, and you are asked for it. Or give a file with it: --url-file FILE"));
+        return Err(bad("a bot's URL is its password, and other users can see command-line arguments")
+            .help("omit the URL to be prompted for it, or give a file that contains it: --url-file FILE"));
     }
-    let url = needed(out, a.url_file.as_deref(), "--url-file", &t!("URL of the robot"))?;
+    let url = needed(out, a.url_file.as_deref(), "--url-file", &t!("URL of the bot"))?;
     Ok(Chat { service, web: web_at(out, url, a.ca_file.as_deref())?, chat: None, keyword: None })
 }
 

@@ -1,6 +1,6 @@
 //! `status` on a terminal: the verdict, what to do, and the last backup of each device.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use unicode_width::UnicodeWidthStr;
 use zoneward_actors::roles::health_checker::backlog::last_backup_ms;
@@ -22,25 +22,14 @@ pub(super) fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook)
     let state = zone.state();
     let mut out = Vec::new();
     brief_lines(&mut out, look, &device_name(state, zone.node()), false);
-    drop_repetitions(&mut out);
     let databases = state.sources.values().filter(|s| s.is_database());
     let mut advice = databases.map(|s| proof_advice(state, s)).filter(|lines| !lines.is_empty());
     out.extend(advice.next().unwrap_or_default());
-    out.extend(
-        Some(advice.count()).filter(|more| *more > 0).map(|more| t!("further databases that lack drills: {more}")),
-    );
+    out.extend(Some(advice.count()).filter(|more| *more > 0).map(|more| t!("other databases without drills: {more}")));
     out.extend(backup_lines(state, served));
     out.extend(last_backups(state));
     out.push(t!("all details: zoneward status --all"));
     out
-}
-
-/// Several problems may have one cure. It stays below the last of them.
-fn drop_repetitions(lines: &mut Vec<Text>) {
-    let mut seen = BTreeSet::new();
-    lines.reverse();
-    lines.retain(|line| !line.english().starts_with("      ") || seen.insert(line.clone()));
-    lines.reverse();
 }
 
 /// A computer is as far as its source with the oldest backup.
@@ -53,7 +42,7 @@ fn last_backups(state: &State) -> Vec<Text> {
     let row = |(name, times): (&String, &Vec<Option<u64>>)| {
         let age = times.iter().flatten().min().map(|ms| duration(now_ms().saturating_sub(*ms) as f64 / 1000.0));
         let when = match age {
-            None => t!("no backup so far"),
+            None => t!("no backup yet"),
             Some(age) if times.contains(&None) => t!("backed up {age} ago, but not all its sources"),
             Some(age) => t!("backed up {age} ago"),
         };
@@ -67,17 +56,5 @@ fn computer_of(state: &State, source: &Source) -> String {
         _ if source.is_remote() => one_line(&show_path(&source.path)).to_string(),
         [node] => device_name(state, node),
         _ => local("shared sources"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_command_that_cures_two_issues_stands_below_the_second() {
-        let all =
-            ["  late", "      zoneward backup", "  full", "      zoneward prune", "  late", "      zoneward backup"];
-        let mut lines = all.map(zoneward_base::message::Text::from).to_vec();
-        super::drop_repetitions(&mut lines);
-        assert_eq!(lines, [&all[..1], &all[2..]].concat());
     }
 }

@@ -35,18 +35,16 @@ pub fn without(g: &GlobalArgs, out: Out, names: &[String]) -> Result<i32, Failur
         "today": {"reliability": today.reliability.number, "availability": today.availability.number},
     }));
     let line = |text: Text| out.answer(local(&text));
-    line(t!("today: reliability {}, availability {}", today.reliability.number, today.availability.number));
+    line(t!("now: safety rating {}, availability rating {}", today.reliability.number, today.availability.number));
     for name in &devices {
-        line(t!("suppose that device {name} is lost"));
+        line(t!("assuming that node {name} is lost"));
     }
     for name in &targets {
-        line(t!("suppose that target {name} is lost"));
+        line(t!("assuming that target {name} is lost"));
     }
     for (ladder, level) in [(RatingKind::Reliability, reliability), (RatingKind::Availability, availability)] {
-        // The further lines have advice, which must not be typed today.
-        for text in level_text::lines(ladder, level).iter().take(2) {
-            out.answer(local(text));
-        }
+        out.answer(local(level_text::title(ladder, level)));
+        out.answer(local(t!("  why   {}", level_text::cause(&level.reason))));
     }
     Ok(0)
 }
@@ -58,7 +56,7 @@ fn named(state: &State, names: &[String]) -> Result<AssumedLoss, Failure> {
         let node = node_by_name(state, name).ok();
         let target = zoneward_ops::targets::by_name(state, name).ok();
         if node.is_none() && target.is_none() {
-            return Err(Failure::new(table::NO_SUCH_NODE, t!("no device and no target is called {name:?}"))
+            return Err(Failure::new(table::NO_SUCH_NODE, t!("there is no node or target named {name:?}"))
                 .help("zoneward node ls and zoneward target ls list them"));
         }
         lost.nodes.extend(node);

@@ -90,7 +90,7 @@ pub(super) fn tell(
         }
         for (ms, size) in saves.iter().skip(older) {
             out.row(
-                t!("changed in the moment {}", exact(*ms)) + size.map(|n| t!(": {}", bytes(n))).unwrap_or_default(),
+                t!("changed at recovery point {}", exact(*ms)) + size.map(|n| t!(": {}", bytes(n))).unwrap_or_default(),
             );
         }
     }
@@ -99,14 +99,14 @@ pub(super) fn tell(
     let end_of_whole = if is_whole { end } else { None };
     match saves.keys().next_back().copied().or(end_of_whole).map(exact) {
         Some(time) if source.is_database() => out.say(t!(
-            "to go back to a covered time: zoneward start latest:{} DIR --at {time}",
+            "to start it as of a covered point in time: zoneward start latest:{} DIR --at {time}",
             next_commands::path(&source.path)
         )),
         Some(time) => out.say(t!(
-            "to go back to a covered time: zoneward restore latest:{} --at {time} --to DIR",
+            "to restore to a covered point in time: zoneward restore latest:{} --at {time} --to DIR",
             next_commands::path(name)
         )),
-        None if end.is_none() => out.say("no moment of it is recorded"),
+        None if end.is_none() => out.say("it has no recovery points"),
         None => {}
     }
     tell_doubts(out, history);
@@ -156,10 +156,13 @@ pub(super) fn tell_matches(out: Out, zone: &Zone, sources: &[SourceId], rules: E
     let names: Vec<_> = saves.into_values().filter(|save| save.item.is_some()).map(|save| save.name).collect();
     tell_doubts(out, &history);
     for name in names.iter().take(SHOWN_MAX) {
-        out.say(t!("in no backup, but in a moment: zoneward versions {}", next_commands::path(name)));
+        out.say(t!(
+            "not in any checkpoint, but found in a recovery point: zoneward versions {}",
+            next_commands::path(name)
+        ));
     }
     if names.len() > SHOWN_MAX {
-        out.say("moments hold further matches: narrow the pattern");
+        out.say("there are more matches in recovery points: use a narrower pattern");
     }
     Ok(!names.is_empty())
 }

@@ -123,7 +123,7 @@ pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
     let mut left = old.items(&histories[0], &from).peekable();
     let mut right = new.items(&histories[1], &to).peekable();
     if (from.path.is_some() || to.path.is_some()) && left.peek().is_none() && right.peek().is_none() {
-        let text = t!("neither {} nor {} holds {}", from.text, to.text, old.listed.text());
+        let text = t!("neither {} nor {} contains {}", from.text, to.text, old.listed.text());
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(FIND));
     }
     let mut counts = [0u64; 3];
@@ -154,6 +154,6 @@ pub fn diff(g: &GlobalArgs, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.diff/1", "gone": gone, "new": added, "changed": changed,
     }));
-    out.say(t!("{added} new, {changed} changed, {gone} gone"));
+    out.say(t!("{added} new, {changed} changed, {gone} removed"));
     Ok(then.iter().fold(0, |code, then| then.exit(code)))
 }

@@ -63,7 +63,7 @@ pub fn by_file(
         let size = if meta.kind == EntryKind::File { bytes(meta.size) } else { word(kind_name(meta.kind)) };
         let is_deleted = now.as_ref().is_some_and(|(now, on)| matches!(now.item(on.checkpoint, name), Ok(None)));
         let gone = match seq {
-            Some(_) if *seq != newest => format!("  ({})", listed("not in later backups")),
+            Some(_) if *seq != newest => format!("  ({})", listed("not in later checkpoints")),
             _ if is_deleted => format!("  ({})", listed("deleted since")),
             _ => String::new(),
         };
@@ -72,7 +72,7 @@ pub fn by_file(
         out.answer(format!("{place}  {changed}  {}  {}{gone}", right(&size, 10), show_path(name)));
     }
     if has_more {
-        out.say(t!("these are the first {ROWS_MAX} names. A pipe gets all, as with | less"));
+        out.say(t!("showing only the first {ROWS_MAX} names. To see all, pipe the output, as with | less"));
     }
     searched?;
     if let Some(Row { seq, item }) = rows.values().find(|row| row.item.meta.kind != EntryKind::Dir) {
@@ -83,7 +83,7 @@ pub fn by_file(
         };
         let place = if on.is_empty() { "" } else { " --in-place" };
         let command = t!("zoneward restore {on}{}{place}", next_commands::path(&item.name));
-        out.say(t!("to put a file back in its place: {command}"));
+        out.say(t!("to restore a file to its original location: {command}"));
     }
     Ok(rows.len() as u64)
 }
@@ -97,8 +97,8 @@ pub fn wider(out: Out, history: &History, chosen: &[(CheckpointId, u64)], patter
         name => SearchTerms::any_case(&format!("*{}*", name.trim_matches('*'))).ok(),
     };
     let tries = [
-        (SearchTerms::any_case(pattern).ok(), "no name fits exactly. These fit in another case:"),
-        (part, "no name fits exactly. These contain it:"),
+        (SearchTerms::any_case(pattern).ok(), "no name matches exactly. These match if case is ignored:"),
+        (part, "no name matches exactly. These contain the search text:"),
     ];
     for (sought, lead) in tries.into_iter().filter_map(|(sought, lead)| Some((sought?, lead))) {
         if by_file(out, history, chosen, sought, Some(lead))? > 0 {

@@ -77,7 +77,7 @@ pub fn versions(g: &GlobalArgs, out: Out, a: &VersionsArgs) -> Result<i32, Failu
             return Err(ZoneError::NoCopy(loss).into());
         }
         return Err(match found.closed.is_empty() {
-            true => Failure::new(table::NO_SUCH_PATH, t!("no backup holds {}", show_path(&typed))).help(FIND),
+            true => Failure::new(table::NO_SUCH_PATH, t!("no checkpoint contains {}", show_path(&typed))).help(FIND),
             false => ZoneError::OwnerOnly(vec![show_path(&typed)]).into(),
         });
     }
@@ -98,19 +98,19 @@ pub fn versions(g: &GlobalArgs, out: Out, a: &VersionsArgs) -> Result<i32, Failu
         }
     }
     if !a.moments && steps.iter().any(|step| matches!(step, FileHistoryStep::Saved(saved) if saved.earlier > 0)) {
-        out.say("--moments gives each version a row");
+        out.say("--moments lists each version on its own row");
     }
     let closed: Vec<u64> = found.closed.iter().map(|m| m.seq).collect();
     let count = found.all.iter().filter(|v| v.item.is_some()).count();
     let mut summary = json!({"type": "summary", "schema": "zoneward.versions/1", "versions": count, "closed": closed});
     if let Some(newest) = newest {
-        out.say(t!("to get one back: zoneward restore {newest}:{} --to DIR", next_commands::path(name)));
+        out.say(t!("to restore a version: zoneward restore {newest}:{} --to DIR", next_commands::path(name)));
     }
     covered::tell(out, (&zone, &history), name, (&saves, is_merged), &mut summary);
     let mut code = 0;
     if !closed.is_empty() {
-        let closed = plural(closed.len() as u64, "backup", "backups");
-        out.warn(t!("only the owner can look at this path in {closed}: add --with-owner-key"));
+        let closed = plural(closed.len() as u64, "checkpoint", "checkpoints");
+        out.warn(t!("only the owner can read this path in {closed}: add --with-owner-key"));
         code = exit::INCOMPLETE;
     }
     if let Some(loss) = loss {
@@ -151,7 +151,7 @@ fn size_of_item(item: &HistoryItem) -> String {
 fn saved_line(SavedVersion { save, earlier, since, .. }: &SavedVersion) -> String {
     let place = left(&word("moment"), 13);
     let Some(item) = &save.item else {
-        return format!("{place} {}", listed(t!("gone by {}", local_time(save.at_ms))));
+        return format!("{place} {}", listed(t!("removed before {}", local_time(save.at_ms))));
     };
     let size = right(&size_of_item(item), 10);
     let row = [place, changed_at(item.meta.mtime.secs), size, " --at".into(), exact(save.at_ms)].join(" ");
@@ -166,7 +166,7 @@ fn line(v: &PathVersion) -> String {
     let last = v.last.seq;
     let span = if first == last { first.to_string() } else { format!("{first}-{last}") };
     let Some(item @ HistoryItem { meta, link, unsteady, .. }) = &v.item else {
-        let gone = t!("gone by {}", local_time(v.first.time_ms));
+        let gone = t!("removed before {}", local_time(v.first.time_ms));
         return format!("{span:<13} {}", listed(&gone));
     };
     let size = size_of_item(item);
@@ -181,9 +181,9 @@ fn line(v: &PathVersion) -> String {
 fn kept(kept: Expiry) -> Text {
     match kept {
         Expiry::Forgotten(ms) => t!("forgotten, kept until {}", local_time(ms)),
-        Expiry::UntilReplaced => t!("kept until newer backups replace it"),
+        Expiry::UntilReplaced => t!("kept until newer checkpoints replace it"),
         Expiry::AtLeast(ms) => t!("kept at least until {}", local_time(ms)),
         Expiry::WhileNewest => t!("kept as long as it is the newest"),
-        Expiry::NoEnd => t!("kept with no end date"),
+        Expiry::NoEnd => t!("kept indefinitely"),
     }
 }

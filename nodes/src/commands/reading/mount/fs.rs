@@ -219,7 +219,7 @@ impl Filesystem for Fs {
             let _ = config.add_capabilities(flag);
         }
         if self.others && config.add_capabilities(InitFlags::FUSE_POSIX_ACL).is_err() {
-            return Err(io::Error::other(t!("this kernel does not check ACLs, so others may not be let in")));
+            return Err(io::Error::other(t!("this kernel does not check ACLs, so other users cannot be given access")));
         }
         Ok(())
     }

@@ -54,23 +54,29 @@ pub(super) fn recover(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<
 
     let sectors = kept.sectors(alias).map_err(ZoneError::from)?;
     if !sectors.iter().any(|sector| sector.is_deleted) {
-        out.warn("this target keeps no deleted data of the zone, and has only its present backups");
+        out.warn("this target retains no deleted data of the zone, only its current checkpoints");
     }
-    out.say(t!("looking for backups in {}", plural(sectors.len() as u64, "sector", "sectors")));
+    out.say(t!("searching {} for checkpoints", plural(sectors.len() as u64, "sector", "sectors")));
     let all = kept_backups(&kept, alias, &keys).map_err(failed)?;
     if all.unread > 0 {
-        out.warn(t!("backups may be missing here, because {} cannot be read", plural(all.unread, "sector", "sectors")));
+        out.warn(t!(
+            "some checkpoints may be missing, because {} cannot be read",
+            plural(all.unread, "sector", "sectors")
+        ));
     }
     let backups = stored_by(&all.backups, a)?;
     let Some(to) = &a.to else {
         list(out, backups);
-        out.say(t!("to get the files of backup N: {} --checkpoint N --to DIR", command(a)));
+        out.say(t!("to restore the files of checkpoint N: {} --checkpoint N --to DIR", command(a)));
         return Ok(exit::OK);
     };
     let backup = named(backups, a)?;
     list(out, std::slice::from_ref(backup));
     if a.at.is_none() && a.checkpoint == "latest" {
-        out.warn("this is the newest backup, which an intruder may have made. Choose an earlier one with --at TIME or --checkpoint N");
+        out.warn(
+            "this is the newest checkpoint, which an intruder may have created. Choose an earlier one with --at \
+             TIME or --checkpoint N",
+        );
     }
     let found = backup.state(&kept, alias, &keys).map_err(failed)?;
     let replaces = devices::replaced(&found.state, a.replaces.as_deref(), false, person)?;
@@ -102,7 +108,11 @@ fn way(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<Way, Failure> {
     let zone = match open_for(person.g, ZoneUse::Read) {
         Ok(zone) => zone,
         Err(_) if a.target.is_some() => return as_typed(),
-        Err(f) => return Err(f.help("name the target as on the recovery kit: zoneward recover --kept --target URL")),
+        Err(f) => {
+            return Err(
+                f.help("specify the target as it appears in the recovery kit: zoneward recover --kept --target URL")
+            );
+        }
     };
     let mut fitting = Vec::from_iter(zone.state().targets.values());
     match &a.target {
@@ -115,8 +125,8 @@ fn way(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<Way, Failure> {
         [] => return Err(not_kept(DeletedFilesUnavailable::DeletesAtOnce)),
         several => {
             let names = Vec::from_iter(several.iter().map(|t| t.name.as_str())).join(", ");
-            return Err(Failure::new(table::BAD_COMMAND_LINE, t!("several targets may keep deleted data: {names}"))
-                .help("name one of them: zoneward recover --kept --target NAME"));
+            return Err(Failure::new(table::BAD_COMMAND_LINE, t!("several targets may retain deleted data: {names}"))
+                .help("specify one of them: zoneward recover --kept --target NAME"));
         }
     };
     let place = match &a.credentials_file {
@@ -161,7 +171,7 @@ pub(super) fn advise(out: Out, a: &RecoverArgs, ended: &Result<i32, Failure>) {
         }
     };
     if misses_data && a.target.as_deref().is_some_and(may_keep) {
-        out.warn(t!("if backups were deleted or overwritten, the target may still keep them: {}", command(a)));
+        out.warn(t!("if checkpoints were deleted or overwritten, the target may still have them: {}", command(a)));
     }
 }
 
@@ -169,16 +179,16 @@ fn not_kept(e: DeletedFilesUnavailable) -> Failure {
     match e {
         DeletedFilesUnavailable::Target(e) => unopened(e),
         DeletedFilesUnavailable::DeletesAtOnce => {
-            Failure::new(table::NO_SUCH_TARGET, "only a target server or a bucket with versions keeps deleted data")
-                .help("name such a target with --target. If the storage has snapshots or a trash bin, look there")
+            Failure::new(table::NO_SUCH_TARGET, "only a target server or a bucket with versioning retains deleted data")
+                .help("specify such a target with --target. If the storage has snapshots or a trash bin, look there")
         }
         DeletedFilesUnavailable::OlderServer => Failure::new(
             table::TARGET_PROTOCOL,
-            "this target server is too old to hand out the deleted data that it keeps",
+            "this target server's release is too old to serve the deleted data that it retains",
         )
         .help(
-            "have it updated, or name its data folder with --target. Have it stopped until then: its days of \
-                     keeping count only while it runs",
+            "ask its administrator to update it, or specify its data folder with --target. Keep it stopped until \
+             then: its retention period counts down only while it is running",
         ),
     }
 }
@@ -186,19 +196,19 @@ fn not_kept(e: DeletedFilesUnavailable) -> Failure {
 /// The backups that the target had at the time that was asked for. There is at least one.
 fn stored_by<'b>(all: &'b [DeletedBackup], a: &RecoverArgs) -> Result<&'b [DeletedBackup], Failure> {
     let Some(oldest) = all.first() else {
-        return Err(Failure::new(table::NO_SUCH_CHECKPOINT, "the target keeps no backup of this zone")
-            .help("give another --target"));
+        return Err(Failure::new(table::NO_SUCH_CHECKPOINT, "the target retains no checkpoints of this zone")
+            .help("try another --target"));
     };
     let at_ms = a.at.unwrap_or(u64::MAX);
     if at_ms < oldest.stored_ms {
-        let what = t!("the target keeps no state of the zone from before {}", exact(oldest.stored_ms));
+        let what = t!("the target retains no zone metadata from before {}", exact(oldest.stored_ms));
         return Err(no_backup(what, a));
     }
     Ok(&all[..all.partition_point(|backup| backup.stored_ms <= at_ms)])
 }
 
 fn no_backup(what: Text, a: &RecoverArgs) -> Failure {
-    Failure::new(table::NO_SUCH_CHECKPOINT, what).help(t!("to list the backups that it keeps: {}", command(a)))
+    Failure::new(table::NO_SUCH_CHECKPOINT, what).help(t!("to list the checkpoints that it retains: {}", command(a)))
 }
 
 /// Two histories may have used one number. Then it means the backup that was stored first.
@@ -210,7 +220,7 @@ fn named<'b>(backups: &'b [DeletedBackup], a: &RecoverArgs) -> Result<&'b Delete
     } else if found.is_none() && name.len() >= 4 {
         found = backups.iter().find(|backup| backup.checkpoint.id.to_string().starts_with(&name));
     }
-    found.ok_or_else(|| no_backup(t!("no kept backup is called {name:?}"), a))
+    found.ok_or_else(|| no_backup(t!("no retained checkpoint matches {name:?}"), a))
 }
 
 fn list(out: Out, backups: &[DeletedBackup]) {
@@ -223,7 +233,7 @@ fn list(out: Out, backups: &[DeletedBackup]) {
             "files": files, "bytes": size, "whole": is_whole, "suspect": is_suspect,
         }));
         out.row(t!(
-            "backup {} ({:.8}) of {}: {}, {}; on the target by {}",
+            "checkpoint {} ({:.8}) from {}: {}, {}; stored on the target by {}",
             c.seq,
             c.id.to_string(),
             local_time(c.content_ms()),
@@ -232,10 +242,10 @@ fn list(out: Out, backups: &[DeletedBackup]) {
             exact(*stored_ms)
         ));
         if *is_suspect {
-            out.warn(t!("backup {} is later than the last good one of an alarm", c.seq));
+            out.warn(t!("checkpoint {} is newer than the last good checkpoint before an alarm", c.seq));
         }
         if !is_whole {
-            out.warn(t!("this target has only a part of backup {}", c.seq));
+            out.warn(t!("this target has only part of checkpoint {}", c.seq));
         }
     }
     out.json(&json!({"type": "kept", "schema": "zoneward.recover/1", "backups": rows}));
@@ -265,13 +275,14 @@ fn restore_files(
     zoneward_ops::zone::recover::ransomware::predict(person, own.state(), &backup.checkpoint);
     let selection = FileSelection::of_paths(zone, id, &a.only)?;
     if let Some(path) = missing(zone, id, &selection)? {
-        let what = t!("backup {} holds no {}", backup.checkpoint.seq, show_path(&path));
+        let what = t!("checkpoint {} does not contain {}", backup.checkpoint.seq, show_path(&path));
         return Err(Failure::new(table::NO_SUCH_PATH, what));
     }
     let plan = CheckedRestore::new(zone, id, selection, RestorePlace::Below(to), options(a), person)?;
     let report = restore::run_and_tell(person.g, zone, &plan)?;
     out.say(
-        "the zone and the target are unchanged: deleted backups stay deleted, and go for good when their lock ends",
+        "the zone and the target are unchanged: deleted checkpoints stay deleted, and are removed permanently when \
+         their lock expires",
     );
     Ok(moments::exit_code(view.as_ref(), exit_code(&report)))
 }

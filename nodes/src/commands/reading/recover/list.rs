@@ -38,8 +38,8 @@ pub(super) fn list(out: Out, seen: LostZone, checkpoint: &str) -> Result<i32, Fa
         "content": utc_time(checkpoint.content_ms()), "sources": checkpoint.tasks.iter().map(source).collect::<Vec<_>>(),
         "bytes": size, "bytes_to_fetch": to_fetch, "seconds": seconds,
     }));
-    out.say(t!("devices: {}", Text::join(devices.iter(), ", ")));
-    out.say(t!("backup {} of {} holds:", checkpoint.seq, local_time(checkpoint.content_ms())));
+    out.say(t!("nodes: {}", Text::join(devices.iter(), ", ")));
+    out.say(t!("checkpoint {} from {} contains:", checkpoint.seq, local_time(checkpoint.content_ms())));
     for t in &checkpoint.tasks {
         out.say(t!("  {}, {} in {}", plural(t.stats.files, "file", "files"), bytes(t.stats.bytes), name(t)));
         if let Some(rest) = &t.stats.rest {
@@ -51,14 +51,15 @@ pub(super) fn list(out: Out, seen: LostZone, checkpoint: &str) -> Result<i32, Fa
         let time = duration(seconds);
         let speed = bytes(speed as u64);
         out.say(t!(
-            "fetching up to {amount} from this target takes about {time} ({speed}/s); a slow disk here takes longer"
+            "downloading up to {amount} from this target takes about {time} ({speed}/s), or longer if the local disk \
+             is slow"
         ));
     }
     let code = exit_of(seen.found.doubt());
     if takes_moments && let Err(failure) = predict_moments(&out, seen) {
-        out.warn(t!("the newest moments could not be searched for ruined files: {}", failure.what));
+        out.warn(t!("could not search the newest recovery points for encrypted or damaged files: {}", failure.what));
     }
-    out.say("nothing was written. To recover, run this again with --in-place or --to DIR in place of --list");
+    out.say("nothing was written. To recover, run this again with --in-place or --to DIR instead of --list");
     Ok(code)
 }
 

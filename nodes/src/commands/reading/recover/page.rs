@@ -30,7 +30,7 @@ pub fn run(
     let started = Instant::now();
     let served = if may_show_link(g.out()) { serve(g, place, zone, &course) } else { Ok(None) };
     let server = served.unwrap_or_else(|why| {
-        g.out().warn(t!("the recovery goes on without its page: {why}"));
+        g.out().warn(t!("the recovery continues without its progress page: {why}"));
         None
     });
     let reached = &mut |sources: &[_], stage| course.reached(sources, stage);
@@ -52,7 +52,7 @@ fn serve(
     let invite = move |code: &str| {
         // The line of progress may stand there.
         output::put("\r\x1b[K");
-        out.say(t!("follow it in a browser: {} (this link works once)", link(&url, code)));
+        out.say(t!("watch the progress in a browser: {} (this link works once)", link(&url, code)));
     };
     RecoveryServer::start(listener, zone, course.clone(), Box::new(invite)).map(Some).map_err(|e| Text::of(&e))
 }

@@ -56,7 +56,7 @@ impl ReplacementUi for TerminalRecovery<'_> {
     }
 
     fn agrees_to(&self, wishes: &[ConsentRequest]) -> bool {
-        const HEADING: &str = "this device will:";
+        const HEADING: &str = "this node will:";
         let is_asked = is_at_terminal() && !self.has_said_yes();
         if is_asked && !is_watched(self.out) {
             let mut shown = format!("{}\n", local(HEADING));
@@ -104,7 +104,10 @@ impl ReplacementUi for TerminalRecovery<'_> {
             Some(a) if a.in_place => self.is_asked(),
             _ => has_keyboard(self.out),
         };
-        is_asked && agrees(&t!("Give the ruined files of {folder} their good versions? Nothing is deleted. [y/N]"))
+        is_asked
+            && agrees(&t!(
+                "Restore the good versions of the encrypted or damaged files in {folder}? Nothing is deleted. [y/N]"
+            ))
     }
 
     fn undo(&self, zone: &mut Zone, found: &Undo) -> Result<i32, Failure> {
@@ -116,7 +119,7 @@ impl ReplacementUi for TerminalRecovery<'_> {
 pub(crate) fn take_people(g: &GlobalArgs, console: &serde_json::Value) -> Result<Vec<String>, Failure> {
     let Some(answer) = daemon::post(g, "/local/people", console).map_err(client_failed)? else {
         return zoneward_http::console_auth::inherit(&home(g)?, console.clone())
-            .map_err(|e| Failure::new(table::SIGN_INS_UNWRITABLE, "the people cannot be added").why(chain(&e)));
+            .map_err(|e| Failure::new(table::SIGN_INS_UNWRITABLE, "cannot add the console users").why(chain(&e)));
     };
     serde_json::from_slice(&answer).map_err(|_| client_failed(ClientError::Answer))
 }
@@ -150,7 +153,9 @@ pub(super) fn bring_back(person: &TerminalRecovery<'_>, names: &[String]) -> Res
 pub(super) fn give_up(person: &TerminalRecovery<'_>, names: &[String]) -> Result<i32, Failure> {
     let mut zone = person.open()?;
     for name in std::collections::BTreeSet::from_iter(pending::give_up(&zone, names)?.into_iter().map(|row| row.name)) {
-        person.out.say(t!("{} is off the list. Its backups stay", one_line(&show_path(&name))));
+        person
+            .out
+            .say(t!("{} was removed from the restore list. Its checkpoints are kept", one_line(&show_path(&name))));
     }
     tell_list(person.out, &mut zone);
     Ok(exit::OK)
@@ -162,7 +167,7 @@ fn tell_list(out: Out, zone: &mut Zone) {
     let rows = Vec::from_iter(list.iter().map(TroubleView::from));
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "not_back": rows}));
     if list.is_empty() {
-        out.say("nothing is left to bring back");
+        out.say("nothing is left to restore");
     }
     pending::tell(&out, zone, &list);
 }
@@ -193,9 +198,9 @@ pub(crate) fn after_join(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let own = if serving(g).is_none() { Some(Daemon::start(&dir, &settings, &stop)?) } else { None };
     let mut zone = open(g)?;
     let me = zone.node();
-    out.say("waiting for the list of what the lost device had …");
+    out.say("waiting for the list of what to restore from the lost node …");
     if !await_records(&dir, HANDOVER, |all| all.losses().any(|(_, loss)| loss.heir == Some(me)))? {
-        return Err(Failure::new(table::NOT_ON_THE_LIST, "this device has joined, but in no lost device's place")
+        return Err(Failure::new(table::NOT_ON_THE_LIST, "this node has joined, but does not replace a lost node")
             .help("start it with zoneward up. Then: zoneward node replace OLD NEW, and zoneward recover --rest"));
     }
     // The sources have moved before the records said so.
@@ -203,7 +208,7 @@ pub(crate) fn after_join(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     drop(zone);
     let done = bring_back(&TerminalRecovery { g, out, a: None }, &[]);
     if let Some(daemon) = own {
-        dropped("tell the other devices what is back", exchange(&daemon.node));
+        dropped("report to the other nodes what was restored", exchange(&daemon.node));
         out.say("next: zoneward up");
     }
     done

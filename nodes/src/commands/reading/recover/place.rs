@@ -18,7 +18,7 @@ pub(super) fn ask(state: &State, offers_all: bool) -> Option<Option<NodeId>> {
     devices.sort_by_key(|id| state.label(*id));
     devices.dedup();
     let tell = |line: &'static str| show_at_keyboard(&format!("{}\n", local(line)));
-    tell("The zone had several devices. This one replaces one of them, and gets its files:");
+    tell("The zone had several nodes. This computer replaces one of them, and receives its files:");
     for (n, id) in (1..).zip(&devices) {
         let own = state.sources.values().filter(|s| s.is_on(*id));
         let paths: Vec<_> = own.map(|s| show_path(&s.path)).collect();
@@ -27,10 +27,10 @@ pub(super) fn ask(state: &State, offers_all: bool) -> Option<Option<NodeId>> {
         show_at_keyboard(&format!("  {n}  {}  {}{more}\n", one_line(&state.label(*id)), one_line(&shown)));
     }
     if offers_all {
-        tell("  0  all of them: their files come to this one device");
+        tell("  0  all of them: restore all their files to this computer");
     }
     loop {
-        let said = reply_to(&t!("Which device is this? Type its number or its name:"))?;
+        let said = reply_to(&t!("Which node does this computer replace? Enter its number or name:"))?;
         let number = zoneward_sectors::text::plain(&said).collect::<String>().parse::<usize>().ok();
         let by_number = || devices.get(number?.checked_sub(1)?).copied();
         match state.device_called(&said).or_else(by_number) {

@@ -17,61 +17,63 @@ fn words(lack: MissingProperty, is_root: bool) -> (&'static str, [&'static str; 
         MissingProperty::Owner if is_root => (
             "owner",
             [
-                "has a different owner now: this disk or system does not know the old one",
-                "have different owners now: this disk or system does not know the old ones",
+                "now has a different owner: this disk or system does not know the original one",
+                "now have different owners: this disk or system does not know the original ones",
             ],
         ),
         MissingProperty::Owner => (
             "owner",
-            ["belongs to you now: only root can give it back", "belong to you now: only root can give them back"],
+            [
+                "is now owned by you: only root can restore its original owner",
+                "are now owned by you: only root can restore their original owners",
+            ],
         ),
         MissingProperty::Foreign => (
             "not_yours",
             [
-                "belongs to somebody else: its owner, mode and time stay as they are",
-                "belong to somebody else: their owners, modes and times stay as they are",
+                "is owned by another user: its owner, mode and timestamp were not changed",
+                "are owned by another user: their owners, modes and timestamps were not changed",
             ],
         ),
         MissingProperty::Mode => (
             "mode",
             [
-                "has a different mode now: this disk does not support the old one, or only root can set it",
-                "have different modes now: this disk does not support the old ones, or only root can set them",
+                "now has a different mode: this disk does not support the original one, or only root can set it",
+                "now have different modes: this disk does not support the original ones, or only root can set them",
             ],
         ),
         MissingProperty::Time => (
             "time",
             [
-                "has a different time now: this disk cannot keep the old one",
-                "have different times now: this disk cannot keep the old ones",
+                "now has a different timestamp: this disk cannot store the original one",
+                "now have different timestamps: this disk cannot store the original ones",
             ],
         ),
         MissingProperty::AccessList => (
             "access_list",
-            [
-                "has no access list any more: this disk does not support it",
-                "have no access lists any more: this disk does not support them",
-            ],
+            ["lost its ACL: this disk does not support it", "lost their ACLs: this disk does not support them"],
         ),
         MissingProperty::Attribute => (
             "attributes",
             [
-                "lacks attributes: this disk does not support them, or only root can set them",
-                "lack attributes: this disk does not support them, or only root can set them",
+                "is missing extended attributes: this disk does not support them, or only root can set them",
+                "are missing extended attributes: this disk does not support them, or only root can set them",
             ],
         ),
         MissingProperty::Rights => (
             "special_rights",
             [
-                "comes from elsewhere, and lost its set-uid bits or privileged attributes: --as-stored keeps them",
-                "come from elsewhere, and lost their set-uid bits or privileged attributes: --as-stored keeps them",
+                "comes from elsewhere, so its set-uid bits or privileged attributes were removed: --as-stored keeps \
+                 them",
+                "come from elsewhere, so their set-uid bits or privileged attributes were removed: --as-stored keeps \
+                 them",
             ],
         ),
         MissingProperty::Device => (
             "device",
             [
-                "is a device file from elsewhere, and was left out: --as-stored brings it",
-                "are device files from elsewhere, and were left out: --as-stored brings them",
+                "is a device file from elsewhere, and was skipped: --as-stored restores it",
+                "are device files from elsewhere, and were skipped: --as-stored restores them",
             ],
         ),
         MissingProperty::StoredOwner => (
@@ -84,8 +86,8 @@ fn words(lack: MissingProperty, is_root: bool) -> (&'static str, [&'static str; 
         MissingProperty::Link => (
             "hard_link",
             [
-                "was another name of a file and is a copy now: no hard link can be made there",
-                "were other names of files and are copies now: no hard links can be made there",
+                "was a hard link and is now a separate copy: hard links cannot be created there",
+                "were hard links and are now separate copies: hard links cannot be created there",
             ],
         ),
     }

@@ -52,7 +52,7 @@ pub(super) fn restore(
         "type": "summary", "schema": "zoneward.restore/1", "dry_run": true, "entries": entries, "bytes": size,
         "put_aside_count": kept_count, "impossible": report.failed_count, "owner_warnings": [], "left_by_cut": [],
     }));
-    out.say(t!("{} of {}; nothing was changed (dry run)", plural(entries, "entry", "entries"), bytes(size)));
+    out.say(t!("{}, {} in total; nothing was changed (dry run)", plural(entries, "entry", "entries"), bytes(size)));
     Ok(0)
 }
 

@@ -36,14 +36,14 @@ fn node_name(state: &State, id: NodeId) -> String {
 
 fn why_left(state: &State, seq: u64, why: &SkipCause) -> Text {
     match why {
-        SkipCause::NotHeld => t!("backup {seq} does not hold it"),
-        SkipCause::Elsewhere(nodes) if nodes.is_empty() => t!("no device can read it"),
+        SkipCause::NotHeld => t!("checkpoint {seq} does not contain it"),
+        SkipCause::Elsewhere(nodes) if nodes.is_empty() => t!("no node can read it"),
         SkipCause::Elsewhere(nodes) => {
             let names: Vec<String> = nodes.iter().map(|n| node_name(state, *n)).collect();
             t!("on {}, run zoneward rollback {seq}", Text::join(names.iter(), " or "))
         }
-        SkipCause::Along(path) => t!("it lies in {}, which goes back as a whole", show_path(path)),
-        SkipCause::Workload => t!("it is no folder, and needs zoneward restore with --into or --to"),
+        SkipCause::Along(path) => t!("it is inside {}, which is rolled back as a whole", show_path(path)),
+        SkipCause::Workload => t!("it is not a folder, and needs zoneward restore with --into or --to"),
         SkipCause::Here(why) => why.clone(),
     }
 }
@@ -80,8 +80,8 @@ pub fn left(out: Out, zone: &Zone, seq: u64, all: &[SkippedSource]) {
 
 fn left_line(state: &State, seq: u64, name: &str, why: &SkipCause) -> Text {
     match why {
-        SkipCause::Along(outer) => t!("{name} is rolled back as a part of {}", show_path(outer)),
-        _ => t!("{name} stays as it is: {}", on_one_line(&why_left(state, seq, why))),
+        SkipCause::Along(outer) => t!("{name} is rolled back as part of {}", show_path(outer)),
+        _ => t!("{name} is left unchanged: {}", on_one_line(&why_left(state, seq, why))),
     }
 }
 
@@ -100,7 +100,7 @@ pub fn outlook(out: Out, zone: &Zone, seen: &RollbackPreview) {
     for p in &seen.planned {
         let s = &p.swap;
         let size = amount(s.files, s.bytes);
-        out.say(t!("{} goes back to {}: {size}", text(&place(s)), local_time(p.as_of_ms)));
+        out.say(t!("{} will be rolled back to {}: {size}", text(&place(s)), local_time(p.as_of_ms)));
         for n in &p.notes {
             out.say(t!("    {}", on_one_line(n)));
         }
@@ -111,17 +111,20 @@ pub fn outlook(out: Out, zone: &Zone, seen: &RollbackPreview) {
     for s in &seen.short {
         let needs = bytes(s.needs.bytes);
         let free = bytes(s.free.bytes);
-        out.say(t!("NOT enough room where {} lies: about {needs} are needed, {free} are free", text(&s.place)));
+        out.say(t!(
+            "NOT enough space on the disk that holds {}: about {needs} are needed, {free} are free",
+            text(&s.place)
+        ));
     }
     if seen.planned.is_empty() {
-        out.say("nothing would be put back here");
+        out.say("nothing would be rolled back on this node");
         return;
     }
     if let Some(c) = zone.cut_checkpoint() {
-        out.say(t!("backup {}, which was cut, is given up", c.seq));
+        out.say(t!("the interrupted backup for checkpoint {} will be abandoned", c.seq));
     }
-    out.say("the current files are kept until you release them; nothing is backed up until the rollback is done");
-    out.say("stop the programs that use these files; --apply does it");
+    out.say("the current files are kept until you release them; backups are paused until the rollback is complete");
+    out.say("stop the programs that use these files, then add --apply to roll back");
 }
 
 /// How a rollback stands.
@@ -133,10 +136,10 @@ pub fn status(out: Out, zone: &Zone, intent_log: Option<&RollbackLog>) {
     out.json(&json);
     match intent_log {
         None => {
-            out.row("there is no rollback on this device; zoneward rollback CP shows what one would do");
+            out.row("there is no rollback on this node; zoneward rollback CP previews one");
         }
         Some(j) => {
-            out.row(t!("rollback to backup {}, begun {}: {}", j.seq, local_time(j.started_ms), phase(j.phase)));
+            out.row(t!("rollback to checkpoint {}, started {}: {}", j.seq, local_time(j.started_ms), phase(j.phase)));
             for s in &j.swaps {
                 out.row(t!("  {}: {}, kept in {}", text(&place(s)), amount(s.files, s.bytes), text(&s.kept())));
             }
@@ -171,7 +174,8 @@ fn warn_told(out: Out, intent_log: &RollbackLog, done: &RollbackReport) {
     out.warn_some(done.told.iter().cloned(), done.told.len() as u64);
     if has_late(intent_log) {
         out.warn(
-            "files that programs created meanwhile are kept in the folder 'late': look at them before you release them",
+            "files that programs created in the meantime are kept in the folder 'late': review them before you \
+             release them",
         );
     }
 }
@@ -186,14 +190,14 @@ pub fn done(out: Out, intent_log: &RollbackLog, done: &RollbackReport, seconds: 
     out.json(&json);
     for s in &intent_log.swaps {
         out.say(t!(
-            "{} is as backup {} holds it; the replaced files are kept in {}",
+            "{} was rolled back to checkpoint {}; the replaced files are kept in {}",
             text(&place(s)),
             intent_log.seq,
             text(&s.kept().join("old"))
         ));
     }
     out.say(t!(
-        "{} put back: {} in {}; backups go on",
+        "rolled back {}: {} in {}; backups resume",
         plural(intent_log.swaps.len() as u64, "source", "sources"),
         amount(intent_log.files(), intent_log.bytes()),
         duration(seconds)
@@ -206,15 +210,19 @@ pub fn undone(out: Out, intent_log: &RollbackLog, done: Option<&RollbackReport>)
     let swaps: Vec<&Swap> = if done.is_some() { intent_log.swaps.iter().collect() } else { Vec::new() };
     out.json(&document(done.map(|_| intent_log.phase), Some(intent_log.seq), true, &swaps));
     let Some(done) = done else {
-        out.say("nothing had been replaced yet; the restored files are deleted again, and backups go on");
+        out.say("nothing had been replaced yet; the restored files were deleted, and backups resume");
         return;
     };
     warn_told(out, intent_log, done);
     for s in &intent_log.swaps {
         let kept = s.kept().join("new");
-        out.say(t!("{} is as it was; the files of the rollback are kept in {}", text(&place(s)), text(&kept)));
+        out.say(t!(
+            "{} is back to its state before the rollback; the files from the rollback are kept in {}",
+            text(&place(s)),
+            text(&kept)
+        ));
     }
-    out.say(t!("backups go on; {}", how_on(intent_log.phase)));
+    out.say(t!("backups resume; {}", how_on(intent_log.phase)));
 }
 
 /// Prints the kept files that a release would delete.
@@ -224,12 +232,12 @@ pub fn kept(out: Out, intent_log: &RollbackLog) {
     for s in &intent_log.swaps {
         out.say(t!("{} would be deleted", text(&s.kept())));
     }
-    out.say("--apply does it, for good");
+    out.say("add --apply to delete these files permanently");
 }
 
 pub fn released(out: Out, intent_log: &RollbackLog) {
     out.json(&document(None, Some(intent_log.seq), true, &intent_log.swaps.iter().collect::<Vec<_>>()));
     for s in &intent_log.swaps {
-        out.say(t!("{} is deleted", text(&s.kept())));
+        out.say(t!("deleted {}", text(&s.kept())));
     }
 }

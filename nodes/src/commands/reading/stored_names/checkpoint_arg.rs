@@ -65,14 +65,16 @@ impl CheckpointPath {
             || zoneward_model::sources::names::SourceName::parse(typed).has_scheme()
             || device_and_path(zone.state(), typed).0.is_some();
         let checkpoint = zone.state().find_checkpoint(&text).map_err(|e| match is_path {
-            true => Failure::from(e).help(t!("name a backup before the path: latest:{}", next_commands::path(typed))),
+            true => {
+                Failure::from(e).help(t!("specify a checkpoint before the path: latest:{}", next_commands::path(typed)))
+            }
             false => match time_input::parse(&text) {
-                Ok(ms) => Failure::from(e).help(t!("for a time, write latest and add --at {}", exact(ms))),
+                Ok(ms) => Failure::from(e).help(t!("to select a point in time, use latest and add --at {}", exact(ms))),
                 Err(_) => e.into(),
             },
         })?;
         if path.is_some_and(<[u8]>::is_empty) {
-            return Err(Failure::new(table::BAD_COMMAND_LINE, t!("no path follows {text}:"))
+            return Err(Failure::new(table::BAD_COMMAND_LINE, t!("a path is missing after {text}:"))
                 .help(t!("write {text}:PATH, or {text} for everything")));
         }
         Ok(Self { checkpoint: checkpoint.id, text, path: path.map(expanded), moment_ms: None })
@@ -113,15 +115,15 @@ impl CheckpointPath {
 
     /// The error for further paths after `CP:PATH`.
     pub fn twice(&self) -> Failure {
-        Failure::new(table::BAD_COMMAND_LINE, t!("{}:PATH takes no further path", self.text))
+        Failure::new(table::BAD_COMMAND_LINE, t!("{}:PATH cannot be followed by another path", self.text))
             .help(t!("write either {0}:PATH or {0} PATH", self.text))
     }
 
     /// The error for a path that the checkpoint does not hold.
     pub fn lacks(&self, shown: &str) -> Failure {
         let what = match self.moment_ms {
-            Some(ms) => t!("the moment {} holds no {shown}", exact(ms)),
-            None => t!("backup {} holds no {shown}", self.text),
+            Some(ms) => t!("recovery point {} does not contain {shown}", exact(ms)),
+            None => t!("checkpoint {} does not contain {shown}", self.text),
         };
         Failure::new(table::NO_SUCH_PATH, what)
     }

@@ -105,7 +105,7 @@ impl CheckpointPath {
         let holder = found.all.iter().rfind(|version| version.item.is_some()).map(|version| version.last);
         // An older version must not pass for the newest.
         if let Some(loss) = found.loss_after(holder.map_or(0, |holder| holder.seq)) {
-            let help = t!("to see the versions that are left: zoneward versions {}", next_commands::path(&name));
+            let help = t!("to list the remaining versions: zoneward versions {}", next_commands::path(&name));
             return Err(Failure::from(ZoneError::NoCopy(loss)).help(help));
         }
         if found.closed.iter().any(|closed| holder.is_none_or(|holder| closed.seq > holder.seq)) {
@@ -114,11 +114,15 @@ impl CheckpointPath {
         match (later_save(zone, &name, holder)?, holder) {
             (Some(ms), _) => Ok((latest, Some(ms))),
             (None, Some(last)) => {
-                out.say(t!("the newest backup that has it is {}, of {}", last.seq, local_time(last.time_ms)));
+                out.say(t!(
+                    "the newest checkpoint that contains it is {}, from {}",
+                    last.seq,
+                    local_time(last.time_ms)
+                ));
                 Ok((Self { checkpoint: last.checkpoint, text: last.seq.to_string(), ..latest }, None))
             }
             (None, None) => {
-                let lacking = Failure::new(table::NO_SUCH_PATH, t!("no backup holds {}", show_path(&name)));
+                let lacking = Failure::new(table::NO_SUCH_PATH, t!("no checkpoint contains {}", show_path(&name)));
                 // A bare word may be a backup's name with a mistake.
                 let is_word = !path.as_os_str().as_bytes().contains(&b'/');
                 let as_backup = if is_word { CheckpointPath::new(zone, path.as_os_str()).err() } else { None };
@@ -142,8 +146,8 @@ impl CheckpointPath {
 
     fn lacks_since(&self, shown: &str, last: CheckpointRef, command: &Text) -> Failure {
         self.lacks(shown)
-            .why(t!("the last one that holds it is backup {}, of {}", last.seq, local_time(last.time_ms)))
-            .help(t!("to get it from there: {command}"))
+            .why(t!("it was last present in checkpoint {}, from {}", last.seq, local_time(last.time_ms)))
+            .help(t!("to restore it from there: {command}"))
     }
 
     /// The error that leads to the newest version of a name, in a moment or a backup; `None` if there is none.
@@ -161,8 +165,8 @@ impl CheckpointPath {
                 g,
                 words("latest", &next_commands::path(name)).into_iter().chain(["--at".into(), time.clone()]),
             );
-            let why = t!("its last version is in the moment {time}");
-            return Ok(Some(self.lacks(shown).why(why).help(t!("to get it from there: {line}"))));
+            let why = t!("its last version is in recovery point {time}");
+            return Ok(Some(self.lacks(shown).why(why).help(t!("to restore it from there: {line}"))));
         }
         let line =
             |last: CheckpointRef, stored: &[u8]| command(g, words(&last.seq.to_string(), &next_commands::path(stored)));

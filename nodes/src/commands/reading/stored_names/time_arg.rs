@@ -30,7 +30,10 @@ pub fn is_for_person(out: Out) -> bool {
 /// For a script whose `latest` is the newest backup.
 pub fn warn_of_moments(out: Out, zone: &Zone) {
     if zone.state().sources.values().any(|source| source.continuous) {
-        out.warn("latest is a backup here, and lacks the newer moments. To include them, add --moments");
+        out.warn(
+            "here, latest means the newest checkpoint, without the newer recovery points. To include them, add \
+             --moments",
+        );
     }
 }
 
@@ -64,7 +67,10 @@ pub fn warn_of_corrupted_moments(out: Out, zone: &Zone, history: &History) -> Re
         let Some(source) = zone.state().source_ever(ruin.source) else { continue };
         let name = zone.state().name_on(zone.node(), source);
         out.warn(zoneward_ops::health::alarms::moments_warning(&name, &ruin));
-        out.warn(t!("to get their good versions: zoneward undo {}", zoneward_ops::i18n::next_commands::path(&name)));
+        out.warn(t!(
+            "to restore the last good versions: zoneward undo {}",
+            zoneward_ops::i18n::next_commands::path(&name)
+        ));
     }
     Ok(())
 }
@@ -137,7 +143,7 @@ pub fn tell_taken(out: Out, zone: &Zone, view: &ZoneAtTime, when: RestoreTime) {
             let is_around =
                 |outer: &TakenView| outer.moment && is_within(taken.source.as_bytes(), outer.source.as_bytes());
             if !taken.moment && taken.source.starts_with('/') && all.iter().any(is_around) {
-                tell("note: where the continuous source around it has newer files, those are taken");
+                tell("note: if the continuous source that contains it has newer files, those are used");
             }
         }
         let unnamed = taken.late_count.saturating_sub(taken.late.len() as u64);

@@ -62,7 +62,7 @@ pub fn retention(g: &GlobalArgs, out: Out, command: RetentionCommand) -> Result<
         RetentionCommand::Clear => {
             operate(g, &mut zone, |cx| set(cx, SetRetention { rules: Some(None), ..SetRetention::default() }))?;
             if let Some(old) = &old {
-                out.say(t!("these rules are removed: {}", options(old)));
+                out.say(t!("removed this retention policy: {}", options(old)));
             }
         }
         RetentionCommand::Set { keep, keep_moments, prune, grace, owner } => {
@@ -87,7 +87,7 @@ pub fn retention(g: &GlobalArgs, out: Out, command: RetentionCommand) -> Result<
                     }
                 }
                 None if names_a_count(&keep) => {
-                    out.warn("rules that keep nothing are not set: the rules stay as they were")
+                    out.warn("a retention policy that keeps nothing is not accepted: the policy is unchanged")
                 }
                 None => {}
             }
@@ -106,7 +106,7 @@ fn warn_of_dropped(out: Out, dropped: &RetentionPolicy, new: &RetentionPolicy) {
     if dropped.keep_something() {
         let dropped = options(dropped);
         let both = t!("zoneward retention set {} {dropped}", options(new));
-        out.warn(t!("these rules no longer count: {dropped}. To keep them too: {both}"));
+        out.warn(t!("these retention options no longer apply: {dropped}. To keep them as well: {both}"));
     }
 }
 
@@ -122,19 +122,19 @@ fn show(out: Out, state: &State) {
         "needs_owner": waits.as_ref().map(|(_, hold)| hold_text(state, hold)),
     }));
     let row = |label: &'static str, text: &Text| out.answer(left(&word(label), 11) + &listed(text));
-    row("rules", &policy.retention.as_ref().map_or_else(|| t!("none: every backup is kept"), text));
+    row("policy", &policy.retention.as_ref().map_or_else(|| t!("none: every checkpoint is kept"), text));
     row("grace", &span(u64::from(policy.grace_s)));
     if state.has_moments() || policy.keep_moments_s.is_some() {
-        row("moments", &span(state.keep_moments_s().into()));
+        row("points", &span(state.keep_moments_s().into()));
     }
     match policy.auto_prune {
         true => row("prune", &t!("{cell:t}", cell = "auto")),
-        false => row("prune", &t!("off: only zoneward prune --apply frees all the room of forgotten backups")),
+        false => row("prune", &t!("off: only zoneward prune --apply frees all the space of forgotten checkpoints")),
     }
     let over = forgotten.iter().filter(|c| grace_is_over(state, c)).count();
-    row("forgotten", &t!("{} ({over} of them leave with the next backup)", forgotten.len()));
+    row("forgotten", &t!("{} (the next backup deletes {over} of them permanently)", forgotten.len()));
     if let Some((count, hold)) = waits {
-        row("waiting", &t!("{count} for the owner ({}): {}", way_on(&hold), hold_text(state, &hold)));
+        row("waiting", &t!("{count} for the owner's confirmation ({}): {}", way_on(&hold), hold_text(state, &hold)));
     }
     for line in previous_policy::lines(state) {
         out.say(line);

@@ -11,20 +11,22 @@ use crate::output::Out;
 pub fn tell(out: Out, zone: &Zone, ids: &[CheckpointId]) -> Option<SpaceEstimate> {
     let (space, unknown) = freed_by(zone, ids);
     if let Some(unknown) = unknown {
-        out.say(t!("after the grace, zoneward prune can free at least {} on the targets", bytes(space.freed)));
+        out.say(t!("after the grace period, zoneward prune can free at least {} on the targets", bytes(space.freed)));
         out.say(match unknown {
             EstimateGap::Catalogs(why) => t!("it may be more, but the catalogs cannot be read: {why}"),
-            EstimateGap::WriteOnly => t!("it may be more: only --with-owner-key can look into write-only sources"),
+            EstimateGap::WriteOnly => {
+                t!("it may be more: write-only sources can only be examined with --with-owner-key")
+            }
         });
         return None;
     }
     if space.freed == 0 {
-        out.say("this frees too little room for zoneward prune to rewrite anything");
+        out.say("this frees too little space for zoneward prune to rewrite anything");
     } else {
-        out.say(t!("after the grace, zoneward prune frees about {} on the targets", bytes(space.freed)));
+        out.say(t!("after the grace period, zoneward prune frees about {} on the targets", bytes(space.freed)));
     }
     if bytes(space.dead) != bytes(space.freed) {
-        out.say(t!("with --max-waste 0 it writes more again, and frees about {}", bytes(space.dead)));
+        out.say(t!("with --max-waste 0 it rewrites more data, and frees about {}", bytes(space.dead)));
     }
     Some(space)
 }

@@ -24,7 +24,7 @@ pub fn tag(g: &GlobalArgs, out: Out, a: &TagArgs) -> Result<i32, Failure> {
         told.push(serde_json::json!({"id": c.id, "tags": c.tags, "forgotten": c.forgotten.is_some()}));
         out.say(Text::plain(line(c)));
         if back.contains(&c.id) {
-            out.say(t!("backup {} was forgotten, and is kept again: the zone's rules keep this tag", c.seq));
+            out.say(t!("forgotten checkpoint {} was undeleted, because the retention policy keeps this tag", c.seq));
         }
     }
     out.json(&serde_json::json!({"schema": "zoneward.tag/1", "checkpoints": told}));

@@ -15,10 +15,10 @@ pub fn open_for_backup(g: &GlobalArgs, makes_copies: bool) -> Result<Zone, Failu
     let dir = home(g)?;
     let reason = match open(g) {
         Err(f) if f.is(table::HOME_BUSY) && PriorityFlag::Pruning.is_set(&dir) => {
-            "a prune works in this home; this backup begins after its present sector"
+            "a prune is running; this backup starts when the prune has finished its current sector"
         }
         Err(f) if f.is(table::HOME_BUSY) && makes_copies && PriorityFlag::Copying.is_set(&dir) => {
-            "an earlier backup still makes copies; this one goes first, and then makes the rest of them"
+            "an earlier backup is still creating copies; this backup runs first, and then creates the remaining copies"
         }
         opened => return opened,
     };
@@ -32,7 +32,7 @@ pub(super) fn let_backups_pass(g: &GlobalArgs, zone: Zone) -> Result<Zone, Failu
     let dir = zone.home.dir().to_owned();
     let owner = zone.owner_keys();
     drop(zone);
-    g.out().say("the prune pauses for a backup");
+    g.out().say("pausing the prune for a backup");
     while PriorityFlag::BackupWaits.is_set(&dir) {
         blink().map_err(ZoneError::from)?;
     }

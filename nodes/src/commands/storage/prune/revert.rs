@@ -10,8 +10,8 @@ use crate::cli::GlobalArgs;
 use crate::commands::access::keys;
 use crate::commands::operate;
 
-const ADVICE: &str = "some backups have lost data that a target still has in its older form. To repair them: \
-    zoneward check --with-owner-key";
+const ADVICE: &str = "some checkpoints have lost data that a target still has in older sectors. To repair them: \
+     zoneward check --with-owner-key";
 
 /// Does that if it is due, and the passphrase was given. Otherwise it tells the user. A failure is only a warning.
 pub fn revert_if_due(g: &GlobalArgs, zone: &mut Zone) {
@@ -22,7 +22,7 @@ pub fn revert_if_due(g: &GlobalArgs, zone: &mut Zone) {
     if !has_passphrase && zone.owner_keys().is_none() {
         g.out().warn(ADVICE);
     } else if let Err(failure) = revert(g, zone) {
-        g.out().warn(t!("the backups could not be repaired from older sectors: {}", failure.what));
+        g.out().warn(t!("the checkpoints could not be repaired from older sectors: {}", failure.what));
     }
 }
 
@@ -33,10 +33,10 @@ fn revert(g: &GlobalArgs, zone: &mut Zone) -> Result<(), Failure> {
     };
     if zone.state().feature_level() < redundancy::LEVEL {
         let level = operate(g, zone, zoneward_ops::zone::feature_level::raise)?;
-        g.out().say(t!("the repair needs a newer feature level. The zone now has level {level}"));
+        g.out().say(t!("the repair requires a higher feature level. The zone is now at level {level}"));
     }
     let targets = zone.state().targets.keys().copied().collect();
     let repaired = revert_prunes(zone, &owner, &targets)?;
-    g.out().say(t!("backups repaired from the sectors that a prune had replaced: {repaired}"));
+    g.out().say(t!("checkpoints repaired from the sectors that a prune had replaced: {repaired}"));
     Ok(())
 }

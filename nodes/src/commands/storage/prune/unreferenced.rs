@@ -62,7 +62,10 @@ pub fn free(g: &GlobalArgs, out: Out, zone: &mut Zone, apply: bool) -> Result<i3
         "grace_left_s": grace_left_ms.div_ceil(1000),
     }));
     if !apply && (has(FileStatus::Unmarked) || has(FileStatus::Due)) {
-        out.say("these sectors may be the only copy of backups that this zone does not know. If you miss no backup: zoneward prune --unreferenced --apply");
+        out.say(
+            "these sectors may be the only copy of checkpoints that this zone does not know about. If none of \
+             your checkpoints are missing: zoneward prune --unreferenced --apply",
+        );
     } else if has(FileStatus::Unmarked) || has(FileStatus::Waiting) {
         let left = duration(grace_left_ms as f64 / 1000.0);
         out.say(t!(
@@ -120,8 +123,10 @@ fn describe(status: FileStatus, apply: bool, name: &str, count: &Text, len: &str
         FileStatus::Waiting => t!("target {name}: keeping {count} ({len}) until the grace period ends"),
         FileStatus::Due if apply => t!("target {name}: deleting {count} ({len})"),
         FileStatus::Due => t!("target {name}: would delete {count} ({len})"),
-        FileStatus::Referenced => t!("target {name}: keeping {count} ({len}) that a backup or a head refers to"),
-        FileStatus::WriterAway => t!("target {name}: keeping {count} ({len}) written by a device that is offline"),
+        FileStatus::Referenced => {
+            t!("target {name}: keeping {count} ({len}) that a checkpoint or a head record refers to")
+        }
+        FileStatus::WriterAway => t!("target {name}: keeping {count} ({len}) written by a node that is offline"),
         FileStatus::Unreadable => t!("target {name}: keeping {count} ({len}) that cannot be read"),
     }
 }

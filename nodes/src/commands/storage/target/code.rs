@@ -40,7 +40,7 @@ pub fn show(g: &GlobalArgs, zone: &mut Zone, name: &str, with_credentials: bool)
             Some(picture) => out.head(Zeroizing::new(picture).as_str()),
             None => out.say("It is too long for a QR code: copy the text."),
         }
-        out.say(t!("It names {}", code.url));
+        out.say(t!("It points to {}", code.url));
     }
     // Above the picture, a warning would scroll away.
     for warning in &warnings {
@@ -48,13 +48,13 @@ pub fn show(g: &GlobalArgs, zone: &mut Zone, name: &str, with_credentials: bool)
     }
     if code.secret {
         out.say(
-            t!("on the other device: zoneward target add -   (then paste the text, and end with Ctrl-D)").elsewhere(),
+            t!("on the other computer: zoneward target add -   (then paste the text, and press Ctrl-D)").elsewhere(),
         );
     } else {
         out.say(
             match zone.state().targets.get(&id).and_then(|t| t.credentials.as_ref()) {
-                Some(_) => t!("on the other device: zoneward target add {:.12}… --credentials-file FILE", *text),
-                None => t!("on the other device: zoneward target add {:.12}…", *text),
+                Some(_) => t!("on the other computer: zoneward target add {:.12}… --credentials-file FILE", *text),
+                None => t!("on the other computer: zoneward target add {:.12}…", *text),
             }
             .elsewhere(),
         );
@@ -70,10 +70,12 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<TargetAddress, Failure> 
     if address.is_secret && read.is_none() {
         return Err(Failure::new(
             table::CREDENTIALS_IN_ARGUMENT,
-            "this text carries credentials, and arguments can be seen by others",
+            "this argument contains credentials, and other users can see command-line arguments",
         )
-        .why("other users of this machine may have read it by now, and the shell may have kept it")
-        .help("zoneward target add - reads it from standard input; make new credentials if others use this machine"));
+        .why("other users of this machine may already have read it, and it may be in the shell history")
+        .help(
+            "zoneward target add - reads it from standard input; create new credentials if others use this machine",
+        ));
     }
     // Only a code with a login needs no file.
     if (!address.is_secret || file.is_some())
@@ -86,8 +88,9 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<TargetAddress, Failure> 
 
 /// The place that `recover` was given. If it needs credentials and a person watches, they type its login from the kit.
 pub fn way_in(text: &str, file: Option<&Path>, asks: bool) -> Result<TargetAccess, Failure> {
-    const ON_KIT: &str = "the last sheet of the recovery kit has a login code for this target: put it in a file that only you \
-                          can read, and add --credentials-file FILE. Its JSON works there too (docs/targets.md)";
+    const ON_KIT: &str = "the last sheet of the recovery kit has a credentials code for this target: put it in a \
+         file that only you can read, and add --credentials-file FILE. The file may also contain the credentials as \
+         JSON (docs/targets.md)";
     let lacking = match given(text, file) {
         Err(f) if f.is(table::CREDENTIALS_NEEDED) => f.help(ON_KIT),
         given => return given.map(|given| given.access),
@@ -97,7 +100,8 @@ pub fn way_in(text: &str, file: Option<&Path>, asks: bool) -> Result<TargetAcces
     }
     loop {
         let is_cut = |typed: &str| TargetCode::parse(typed).is_err_and(|e| e == CodeError::Checksum);
-        let typed = question::code("login code, from the last sheet of the recovery kit", is_cut).unwrap_or_default();
+        let typed =
+            question::code("credentials code, from the last sheet of the recovery kit", is_cut).unwrap_or_default();
         if typed.trim().is_empty() {
             return Err(lacking);
         }
@@ -120,9 +124,9 @@ pub fn way_in(text: &str, file: Option<&Path>, asks: bool) -> Result<TargetAcces
 
 fn read_stdin() -> Result<Zeroizing<String>, Failure> {
     let fail = |why: &Text| {
-        Failure::new(table::NO_TARGET_ON_STDIN, "no target can be read from standard input")
+        Failure::new(table::NO_TARGET_ON_STDIN, "cannot read a target from standard input")
             .why(why)
-            .help("zoneward target add - < FILE, or paste the text and end with Ctrl-D")
+            .help("zoneward target add - < FILE, or paste the text and press Ctrl-D")
     };
     // Space for all of it at once: a text that grows leaves copies behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(CODE_TEXT_MAX + 1));

@@ -48,21 +48,23 @@ pub(super) fn balance(g: &GlobalArgs, out: Out, zone: &Zone) -> Result<i32, Fail
         out.row(with_quota(t!("  you use {} there", bytes(b.taken_bytes)), b.taken_quota));
         out.row(match (b.given_bytes, &b.given_unknown) {
             (Some(given), _) => with_quota(t!("  they use {} here", bytes(given)), b.given_quota),
-            (_, Some(why)) => t!("  their use is unknown: {why}"),
-            _ => t!("  to see their use here: zoneward target set {name} --in-return ACCOUNT --data DIR"),
+            (_, Some(why)) => t!("  their usage is unknown: {why}"),
+            _ => t!("  to see their usage here: zoneward target set {name} --in-return ACCOUNT --data DIR"),
         });
-        out.row(t!("  for an even swap a year from now, offer {}", bytes(b.give_bytes)));
+        out.row(t!("  to keep the exchange even a year from now, offer {}", bytes(b.give_bytes)));
         out.row(match (b.proof, &b.proved) {
             (ProofVerdict::Right, Some(at)) => {
-                t!("  all proofs were right; the oldest is of {}", at.split('T').next().unwrap_or(at))
+                t!("  all storage proofs passed; the oldest is from {}", at.split('T').next().unwrap_or(at))
             }
-            (ProofVerdict::Wrong, _) => t!("  a proof was WRONG: zoneward target prove {name}"),
-            (ProofVerdict::Silent, _) => t!("  it did not answer the last proof: zoneward target prove {name}"),
-            _ => t!("  nothing is proved yet: zoneward target prove {name}"),
+            (ProofVerdict::Wrong, _) => t!("  a storage proof FAILED: zoneward target prove {name}"),
+            (ProofVerdict::Silent, _) => {
+                t!("  it did not respond to the last request for a storage proof: zoneward target prove {name}")
+            }
+            _ => t!("  no storage proof yet: zoneward target prove {name}"),
         });
     }
     if all.is_empty() {
-        out.say("no target is a friend's server; docs/friends.md has the steps");
+        out.say("none of the targets is a friend's server; to set one up, see docs/friends.md");
     }
     Ok(0)
 }
@@ -90,22 +92,27 @@ pub(super) fn prove(g: &GlobalArgs, out: Out, zone: &mut Zone, name: &str) -> Re
     }
     let copies = |n| plural(n, "copy", "copies");
     let (code, said) = match proof.verdict {
-        ProofVerdict::None => (exit::OK, t!("target {name} has no copy yet")),
-        ProofVerdict::Right => {
-            (exit::OK, t!("target {name} has proved {} with {}", copies(proof.copies), bytes(proof.bytes)))
-        }
-        ProofVerdict::Silent => (exit::TARGET, t!("target {name} did not answer for all its copies")),
+        ProofVerdict::None => (exit::OK, t!("target {name} has no copies yet")),
+        ProofVerdict::Right => (
+            exit::OK,
+            t!("target {name} passed the storage proof for {} ({})", copies(proof.copies), bytes(proof.bytes)),
+        ),
+        ProofVerdict::Silent => (exit::TARGET, t!("target {name} did not respond for some of its copies")),
         ProofVerdict::Wrong => (
             exit::DAMAGE,
             t!(
-                "target {name} failed for {}. A daemon or the next zoneward backup replaces damaged copies",
+                "target {name} failed the storage proof for {}. A daemon or the next zoneward backup replaces \
+                 damaged copies",
                 copies(proof.failed)
             ),
         ),
     };
     out.say(said);
     if proof.verdict == ProofVerdict::Right {
-        out.say("a proof takes samples, and may miss small damage: zoneward check --read-data reads every byte");
+        out.say(
+            "a storage proof only checks samples, and may miss minor damage: zoneward check --read-data reads \
+             every byte",
+        );
     }
     Ok(code)
 }

@@ -67,16 +67,16 @@ pub fn list(g: &GlobalArgs, out: Out, zone: &Zone) {
             out.row(t!("{:<12} {line}", ""));
         }
         if protection.as_ref().is_some_and(|g| g.kept_days.is_some() || g.versions == Some(true)) {
-            let line = t!("to get deleted backups back: zoneward recover --kept --target {}", typed(&t.name));
+            let line = t!("to recover deleted checkpoints: zoneward recover --kept --target {}", typed(&t.name));
             out.advise(t!("{:<12} {}", "", listed(&line)));
         }
         if let Some(device) = through {
-            let line = t!("this device uses it through {device}");
+            let line = t!("this node accesses it through {device}");
             out.row(t!("{:<12} {line}", ""));
         }
         out.row(t!("{:<12} {}", "", super::place::text(zone.state(), &places, t)));
         if let Some(swap_s) = t.swap_s {
-            let line = t!("used in turns with other disks, swapped every {}", span(swap_s.into()));
+            let line = t!("used in rotation with other disks, swapped every {}", span(swap_s.into()));
             out.row(t!("{:<12} {line}", ""));
         }
         for line in quotas::line(o).into_iter().chain(audits::lines(&pace, now_ms())) {
@@ -86,7 +86,7 @@ pub fn list(g: &GlobalArgs, out: Out, zone: &Zone) {
     for t in zone.state().targets.values() {
         if let Some(m) = &t.misshown {
             out.row(t!(
-                "{}: on {} it showed {}; it was given the newest one again",
+                "{}: on {} it returned {}; the newest one was written to it again",
                 t.name,
                 local_time(m.at_ms),
                 m.what
@@ -118,16 +118,16 @@ fn protection_lines(g: &ProtectionStatus) -> Vec<Text> {
 pub(crate) fn protection_text(g: &ProtectionStatus) -> Text {
     if let Some(days) = g.kept_days {
         let days = plural(u64::from(days), "day", "days");
-        return t!("keeps deleted data for {days} by its own clock; no token shortens that");
+        return t!("retains deleted data for {days}, measured by its own clock; no token can shorten this");
     }
     let text = match (g.locks, g.versions) {
         (Some(true), _) => "locks its data against deletion",
-        (_, Some(true)) => "keeps removed versions, and cannot lock them",
-        (None, _) | (_, None) => "may or may not lock its data: these credentials are not allowed to ask",
-        _ => "deletes at once, for anyone who has its credentials",
+        (_, Some(true)) => "retains deleted versions, but cannot lock them",
+        (None, _) | (_, None) => "may or may not lock its data: these credentials lack the permission to check",
+        _ => "lets anyone with its credentials delete data immediately",
     };
     match g.kept {
         0 => Text::from(text),
-        n => t!("{text:t}; still keeps {}", plural(n, "removed sector", "removed sectors")),
+        n => t!("{text:t}; still retains {}", plural(n, "deleted sector", "deleted sectors")),
     }
 }

@@ -27,22 +27,22 @@ pub(super) fn text(state: &State, all: &AllFindings, t: &TargetRecord) -> Text {
     let set = t!("zoneward target set {} --domain", typed(&t.name));
     match place.distance {
         PlaceDistance::Device if t.domain.as_deref().is_some_and(|d| !is_site_domain(d)) => {
-            t!("counts as on this site whatever place it was given, because it lies on the disk of a source")
+            t!("counts as on-site regardless of its configured location, because it is on the same disk as a source")
         }
         PlaceDistance::Device => {
             let names: Vec<&str> = place.nodes.iter().filter_map(|n| Some(state.nodes.get(n)?.name.as_str())).collect();
-            t!("counts as on this site, on the device of {}", Text::join(names.iter(), " or "))
+            t!("counts as on-site, on the same computer as {}", Text::join(names.iter(), " or "))
         }
-        PlaceDistance::Site => t!("counts as on this site"),
+        PlaceDistance::Site => t!("counts as on-site"),
         PlaceDistance::Unknown => {
-            t!("counts as on this site, because its place is unknown. If it is elsewhere: {set} PLACE")
+            t!("counts as on-site, because its location is unknown. If it is off-site: {set} PLACE")
         }
         PlaceDistance::Elsewhere if t.domain.is_none() => {
-            t!("counts as elsewhere, because its address is public. If it is in this house: {set} site/NAME")
+            t!("counts as off-site, because its address is public. If it is on-site: {set} site/NAME")
         }
         PlaceDistance::Elsewhere if found.distance <= PlaceDistance::Site => {
-            t!("counts as elsewhere only because of the place it was given. If it stays in this house: {set} site/NAME")
+            t!("counts as off-site only because of its configured location. If it stays on-site: {set} site/NAME")
         }
-        PlaceDistance::Elsewhere => t!("counts as elsewhere because of the place it was given"),
+        PlaceDistance::Elsewhere => t!("counts as off-site because of its configured location"),
     }
 }

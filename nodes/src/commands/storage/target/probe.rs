@@ -60,11 +60,11 @@ fn text(finding: ProbeFinding) -> Text {
     match finding {
         ProbeFinding::Can(c) => can(c),
         ProbeFinding::Listed { sectors: n, time } => {
-            t!("lists {n} sectors of this zone in {} ms", time.as_millis())
+            t!("listed {n} sectors of this zone in {} ms", time.as_millis())
         }
         ProbeFinding::Keeps(protection) => super::ls::protection_text(&protection),
         ProbeFinding::Moved(m) => t!("{} in {:.2} s: {}/s", bytes(m.len), m.seconds, bytes(m.per_second())),
-        ProbeFinding::Nothing => t!("it has no sector to read yet"),
+        ProbeFinding::Nothing => t!("it has no sectors to read yet"),
         // None of the steps finds these.
         ProbeFinding::Zones(_) | ProbeFinding::Range(_) => Text::default(),
     }
@@ -72,7 +72,9 @@ fn text(finding: ProbeFinding) -> Text {
 
 fn can(c: Capabilities) -> Text {
     let mut text = vec![t!("sectors up to {}", bytes(1 << c.max_class_log2))];
-    text.push(if c.fixed_sectors { "each takes its whole class" } else { "each takes only its own size" }.into());
+    text.push(
+        if c.fixed_sectors { "each occupies its full size class" } else { "each occupies only its actual size" }.into(),
+    );
     text.push(if c.resume { "resumes interrupted uploads" } else { "restarts interrupted uploads" }.into());
     text.extend(c.free_bytes.map(|n| t!("{} free", bytes(n))));
     Text::join(text.iter(), ", ")

@@ -34,7 +34,7 @@ fn told(event: &ServerEvent) -> Text {
         }
         ServerEvent::Mended(zone, repaired) => {
             let file = repaired.copy.map_or_else(|| zoneward_targets::MARKER_NAME.to_owned(), |copy| copy.to_string());
-            t!("DAMAGED: {file} of zone {zone} was mended from its parity; look at the disk")
+            t!("DAMAGED: {file} of zone {zone} was repaired from its parity; check the disk")
         }
         ServerEvent::Purged(zone, copy) => t!("sector {copy} of zone {zone} is gone: its lock ended"),
         ServerEvent::Failed(why) => t!("a chore failed and will be tried again: {why}"),
@@ -94,7 +94,7 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
         TargetServer::open(&a.data, settings.clone(), Box::new(|_| {}))?;
     }
     let listener = listener.map_err(|e| {
-        failed(t!("cannot listen at {}", a.listen), &e).help("give a free address and port: --listen ADDR:PORT")
+        failed(t!("cannot listen on {}", a.listen), &e).help("specify a free address and port: --listen ADDR:PORT")
     })?;
     let server = TargetServer::open(&a.data, settings, Box::new(|event| tell(&event)))?;
     let mut watch = crate::commands::health::notify::watch(out, a)?;
@@ -112,12 +112,15 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
         "fingerprint": hex(&pin.0),
     }));
     out.answer(url.to_string());
-    out.say(t!("listening at {}; Ctrl-C ends it", running.address));
+    out.say(t!("listening on {}; press Ctrl-C to stop", running.address));
     if a.host.is_none() {
-        out.say("if this address may change, or zones come from another network, give a lasting name with --host");
+        out.say(
+            "if this address may change, or zones connect from another network, specify a permanent host name \
+             with --host",
+        );
     }
     let data = a.data.to_string_lossy();
-    out.say(t!("to let a zone in: zoneward target token add --data {} --account NAME --code", typed(&data)));
+    out.say(t!("to give a zone access: zoneward target token add --data {} --account NAME --code", typed(&data)));
     while !stop.load(Ordering::Relaxed) {
         watch.look(&server, &stop);
         std::thread::sleep(LOOK);

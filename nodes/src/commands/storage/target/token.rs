@@ -38,7 +38,7 @@ pub fn token(out: Out, command: TargetTokenCommand) -> Result<i32, Failure> {
             }
             // Standard output holds the secret alone, so that a script can catch it.
             if !out.quiet && !out.json {
-                tell(t!("It is shown only once. zoneward target token remove {} revokes it.", record.id));
+                tell(t!("The token is shown only once. zoneward target token remove {} revokes it.", record.id));
                 crate::output::tell(next_step(url.as_ref(), code).elsewhere());
             }
         }
@@ -46,7 +46,7 @@ pub fn token(out: Out, command: TargetTokenCommand) -> Result<i32, Failure> {
         TargetTokenCommand::Remove { data, token } => {
             let file = TokenFile::of(&data);
             let gone = file.remove(&token)?;
-            out.say(t!("token {} of {} is revoked; stored data stays", gone.id, gone.account));
+            out.say(t!("revoked token {} of {}; stored data is kept", gone.id, gone.account));
             if out.json {
                 show(out, &file.load()?);
             }
@@ -60,7 +60,7 @@ fn server_url(data: &Path, host: Option<&str>) -> Result<Url, Failure> {
     let known = address::read(data).map_err(|e| {
         Failure::new(table::TARGET_TOKENS_UNUSABLE, t!("the URL of the server in {} is unknown", data.display()))
             .why(t!("server/url cannot be read: {e}"))
-            .help("start zoneward target serve first, then run this as the same user. No token was made")
+            .help("start zoneward target serve first, then run this as the same user. No token was created")
     })?;
     let place = match host {
         None => return Ok(Url::Server(known)),
@@ -70,21 +70,22 @@ fn server_url(data: &Path, host: Option<&str>) -> Result<Url, Failure> {
     };
     match format!("zoneward://{place}/").parse() {
         Ok(Url::Server(given)) => Ok(Url::Server(ServerUrl { pin: known.pin, ..given })),
-        _ => Err(Failure::new(table::BAD_COMMAND_LINE, "--host is not a name or an address")
-            .help("as in --host nas.example.org, or --host nas.example.org:8443")),
+        _ => Err(Failure::new(table::BAD_COMMAND_LINE, "--host is not a valid host name or address")
+            .help("for example --host nas.example.org, or --host nas.example.org:8443")),
     }
 }
 
 fn next_step(url: Option<&Url>, code: bool) -> Text {
     let url = url.map_or_else(|| "URL".to_owned(), Url::to_string);
     if code {
-        return t!("It opens {url}\non the other device: zoneward target add -   (paste it, and end with Ctrl-D)");
+        return t!(
+            "It gives access to {url}\non the other computer: zoneward target add -   (paste it, and press Ctrl-D)"
+        );
     }
     let url = zoneward_ops::errors::typed(&url.to_string());
-    t!(
-        "on the other device, put it in a file that only you can read: zoneward target add {url} --credentials-file FILE\n\
-         With --code you get the URL and a token as one text, zwt1-…, for zoneward target add -"
-    )
+    t!("on the other computer, put it in a file that only you can read: zoneward target add {url} \
+         --credentials-file FILE\nWith --code you get the URL and a token as one string, zwt1-…, for zoneward target \
+         add -")
 }
 
 fn roles(t: &TokenRecord) -> Vec<&'static str> {

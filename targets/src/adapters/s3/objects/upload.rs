@@ -44,7 +44,7 @@ impl Objects {
         }
         let begun = self.send(Method::POST, object, "?uploads=".into(), headers, Bytes::new()).wait()?;
         let id = crate::transfer::xml::text_of(&begun.body, "UploadId")
-            .ok_or_else(|| unclear("its answer cannot be understood"))?;
+            .ok_or_else(|| unclear("its response cannot be parsed"))?;
         let upload = format!("uploadId={}", encode(&id, false));
         self.put_parts(object, &upload, content).inspect_err(|_| {
             // Also after Ctrl-C. The first failure tells more than this one would.

@@ -25,7 +25,7 @@ async fn in_time<T>(watchdog: &Watchdog, work: impl Future<Output = Result<T, Wi
 fn expect_range(asked: &HeaderMap, status: StatusCode, answer: &HeaderMap) -> Result<(), WireError> {
     match status {
         StatusCode::OK | StatusCode::PARTIAL_CONTENT if is_range(asked, answer) => Ok(()),
-        StatusCode::PARTIAL_CONTENT => Err(WireError::Nonsense(t!("it sends another range"))),
+        StatusCode::PARTIAL_CONTENT => Err(WireError::Nonsense(t!("it sent the wrong byte range"))),
         status => Err(WireError::status(status, String::new())),
     }
 }

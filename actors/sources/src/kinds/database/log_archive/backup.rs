@@ -114,7 +114,7 @@ pub(in crate::kinds::database) fn prepare(
             access.open()?.catch_up(now_ms(), IfFull::BeginAnew)?.ok_or_else(|| unfit(&FULL.into()))?;
         if !stored.bases.is_empty() && buffer.joint(&stored).is_none() {
             let why = buffer.why_apart();
-            backup.note(&t!("a new history begins after a gap: {why}"));
+            backup.note(&t!("the log has a gap, so a new history starts here: {why}"));
         }
         let settings = DumpMember::text(SETTINGS, access.log.settings(&server)?);
         let last = [settings, sizes::member(&measured)].into_iter().chain(tables).collect();
@@ -191,7 +191,10 @@ impl Reading {
             let (buffer, mark) =
                 log_receiver.catch_up(whole.seen_ms, IfFull::Stop)?.ok_or_else(|| unfit(&FULL.into()))?;
             if buffer != self.buffer {
-                return Err(unfit(&t!("its log broke during the backup: {}", buffer.label.why.unwrap_or_default())));
+                return Err(unfit(&t!(
+                    "its log stream was interrupted during the backup: {}",
+                    buffer.label.why.unwrap_or_default()
+                )));
             }
             log.check_base(&self.about, &buffer, &before.end..&whole.end)?;
             buffer.note_base(&name, &whole)?;

@@ -115,7 +115,7 @@ impl LogLayout {
 }
 
 pub(in crate::kinds::database) fn hole(at: &LogPosition) -> WorkloadError {
-    WorkloadError::Failed(t!("its log has a hole at {at}, and cannot be replayed beyond that"))
+    WorkloadError::Failed(t!("its log has a gap at {at} and cannot be replayed past that point"))
 }
 
 #[cfg(test)]

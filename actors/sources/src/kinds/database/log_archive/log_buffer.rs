@@ -171,7 +171,7 @@ impl LogBuffer {
 
     /// Why it continues no stored history.
     pub fn why_apart(&self) -> Text {
-        self.label.why.clone().unwrap_or_else(|| t!("this device lacks the log since the last backup"))
+        self.label.why.clone().unwrap_or_else(|| t!("this node does not have the log written since the last backup"))
     }
 
     /// Deletes the files that a stored history has made needless.

@@ -30,11 +30,11 @@ const KEPT_LEN_MAX: u64 = 16 << 30;
 const TRIES: u32 = 3;
 const BETWEEN_TRIES: Duration = Duration::from_millis(100);
 
-const OTHER: &str = "the server has another identity or timeline now";
-const REWRITTEN: &str = "the server's log is no longer the one that was read";
-const DELETED: &str = "the server has deleted a part of its log that was not read yet";
-const UNSENT: &str = "the server cannot send a part of its log";
-pub const FULL: &str = "the home has no room for more of its log";
+const OTHER: &str = "the server's identity or timeline has changed";
+const REWRITTEN: &str = "the server's log no longer matches the log that was read earlier";
+const DELETED: &str = "the server deleted part of its log before it was read";
+const UNSENT: &str = "the server cannot send part of its log";
+pub const FULL: &str = "the state directory has no space for more of its log";
 
 /// All that is needed to open a log receiver.
 #[derive(Clone)]
@@ -116,7 +116,7 @@ impl LogReceiver {
         let begun = Instant::now();
         let mut since = begun;
         let mut progress = None;
-        let wait = |since| patience.check("the log's receiver", since).map(|()| back_off(begun));
+        let wait = |since| patience.check("the log receiver", since).map(|()| back_off(begun));
         loop {
             let known = self.access.buffer().and_then(|buffer| Some((buffer.end()?, buffer)));
             let (mark, identity) = self.mark()?;
@@ -268,7 +268,7 @@ impl Drop for LogReceiver {
         if let Some(lock) = &self.lock {
             dropped("delete a stored log", remove(&self.inbox()));
             // A child that is being started shares the lock, so closing would not end it.
-            dropped("end a lock", lock.unlock());
+            dropped("release a lock", lock.unlock());
         }
     }
 }

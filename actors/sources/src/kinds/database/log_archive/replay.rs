@@ -72,7 +72,7 @@ impl<'a> Replay<'a> {
     /// `None` if the backup is a dump.
     pub fn of(stored: &'a StoredDump) -> Result<Option<Self>> {
         let parse =
-            |line: &str| LogMark::parse(line).ok_or_else(|| unfit(&t!("a mark of its log has an unknown form")));
+            |line: &str| LogMark::parse(line).ok_or_else(|| unfit(&t!("a marker in its log has an unknown format")));
         let at_ms = stored.until_ms.unwrap_or(u64::MAX);
         let mut chosen = None;
         for base in stored.layout.bases.keys() {
@@ -100,7 +100,7 @@ impl<'a> Replay<'a> {
         let covered = second.filter(|second| second * 1000 >= self.whole_ms);
         match (e, covered.and_then(|second| jiff::Timestamp::from_second(second.try_into().ok()?).ok())) {
             (WorkloadError::Failed(why), Some(time)) => {
-                WorkloadError::Failed(t!("{why}; the last time that is known to replay is {time}"))
+                WorkloadError::Failed(t!("{why}; the latest time to which the log is known to replay is {time}"))
             }
             (e, _) => e,
         }

@@ -82,8 +82,10 @@ impl ReplicationSlot {
     }
 
     fn stays(&self, e: &WorkloadError) -> ZoneError {
-        let why =
-            t!("the server may still have the slot {}, which this device drops as soon as it can: {e}", self.name);
+        let why = t!(
+            "the replication slot {} may still exist on the server; this node will drop it as soon as it can: {e}",
+            self.name
+        );
         WorkloadError::Failed(why).of(&self.source.path)
     }
 }

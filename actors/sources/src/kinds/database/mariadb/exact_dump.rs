@@ -36,7 +36,7 @@ pub(super) fn start(server: &DatabaseServer, dump: ToolCall, databases: &[String
     }
     if session.columns(databases.iter())? != columns {
         return Err(WorkloadError::Failed(t!(
-            "a table was created, altered or dropped as the dump began: back up again"
+            "a table was created, altered or dropped just as the dump started: run the backup again"
         )));
     }
     let (parts, rest) = split(&definitions);

@@ -140,9 +140,10 @@ impl Group {
         let names = if databases.is_empty() { "*".into() } else { some(databases.iter()) };
         let why = match self.time {
             Some(time) => t!(
-                "these databases lack changes from {time}Z on, and only an earlier --at or a new backup with --full has them whole: {names}; {error}"
+                "these databases are missing changes from {time}Z on; for complete data, use an earlier --at or run \
+                 a new backup with --full: {names}; {error}"
             ),
-            None => t!("a part of these databases does not load: {names}; {error}"),
+            None => t!("parts of these databases failed to load: {names}; {error}"),
         };
         Some(ReplayFlaw { databases, why })
     }

@@ -46,7 +46,7 @@ pub(super) fn tables(server: &DatabaseServer, about: &DatabaseAbout) -> Result<V
 
 pub(super) fn warning(tables: &[Table]) -> Option<Text> {
     let names = Some(some(tables.iter().map(|table| table.join(".")))).filter(|names| !names.is_empty())?;
-    Some(t!("the server gives only six digits of the FLOAT values in these tables: {names}"))
+    Some(t!("the server returns only six digits of the FLOAT values in these tables: {names}"))
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -197,7 +197,7 @@ impl SnapshotSession {
                 }
                 let pieces = Vec::from_iter(fields.by_ref().take(column.expressions.len()));
                 if pieces.contains(&TOO_LONG) {
-                    let why = t!("a value in the column {} is longer than max_allowed_packet: raise that", column.name);
+                    let why = t!("a value in column {} exceeds max_allowed_packet: increase that setting", column.name);
                     return Err(WorkloadError::Failed(why));
                 }
                 match pieces[..] {

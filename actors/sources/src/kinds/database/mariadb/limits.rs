@@ -57,13 +57,13 @@ impl<'a> MariadbLimits<'a> {
         if fed.is_err() {
             let undo = [is_raised.then(|| format!(r"set {back};")), trusts.then(|| TRUST[1].into())];
             let undo = String::from_iter(undo.into_iter().flatten());
-            dropped("set a server's limits back", sql(&self.server.to_clean_up(), &undo));
+            dropped("reset a server's limits", sql(&self.server.to_clean_up(), &undo));
         }
         fed.map_err(|e| match e {
             WorkloadError::Failed(why) if !is_raised && dump.longest > self.packet_len => {
                 let mib = (dump.longest >> 20) * 2 + 2;
                 WorkloadError::Failed(t!(
-                    "a row is too long for the server: set its max_allowed_packet to {mib}M or more; {why}"
+                    "a row is too large for the server: set its max_allowed_packet to {mib}M or more; {why}"
                 ))
             }
             e => e,

@@ -173,7 +173,8 @@ fn doubt_of_zone(copy: &DatabaseServer, stored: &StoredDump) -> Result<Option<Te
     let here = sql(copy, r"select @@system_time_zone")?;
     let is_other = |zone: &String| !stored.about.facts.contains_key(time_zone::FACT) && zone != here.trim();
     Ok(setting(stored, "system_time_zone")?.filter(is_other).map(|zone| {
-        t!("the server had the time zone {zone}, and this device has another: times that statements set may be off")
+        t!("the server used the time zone {zone}, but this node uses a different one: times set by statements may \
+             be wrong")
     }))
 }
 
@@ -215,7 +216,9 @@ impl EngineLog for Mariadb {
             return Ok(session);
         }
         let user = <[&str; 2]>::from(user.rsplit_once('@').unwrap_or_default()).map(|part| quoted(part, "'")).join("@");
-        Err(unfit(&t!("this user may not read the log. In mariadb, type: grant {rights} on *.* to {user};")))
+        Err(unfit(&t!(
+            "this user is not allowed to read the binary log. In mariadb, run: grant {rights} on *.* to {user};"
+        )))
     }
 
     fn status(&self, session: &mut LogSession, _: &str) -> Result<LogStatus> {
@@ -223,20 +226,21 @@ impl EngineLog for Mariadb {
         let row = session.ask(r"show master status")?.concat();
         let why = match (&*obstacle, &Vec::from_iter(row.split('\t'))[..]) {
             ("off", _) => {
-                "the server writes no binary log. Restart it with these lines under [mysqld]: log_bin, binlog_format=ROW, expire_logs_days=10"
+                "binary logging is disabled on the server. Restart it with these lines under [mysqld]: log_bin, \
+                 binlog_format=ROW, expire_logs_days=10"
             }
             ("statement", _) => {
-                "a log of statements may replay to other data. Restart the server with binlog_format=ROW"
+                "replaying a statement-based log may produce different data. Restart the server with binlog_format=ROW"
             }
             ("replica", _) => {
-                "the log lacks the changes that come from other servers. Restart the server with log_slave_updates=ON"
+                "the log omits changes replicated from other servers. Restart the server with log_slave_updates=ON"
             }
-            ("encrypted", _) => "an encrypted binary log cannot be followed. Use --continuous=no",
+            ("encrypted", _) => "an encrypted binary log cannot be backed up continuously. Use --continuous=no",
             (_, [file, offset, "", "", ..]) => {
                 let end = FileName::new(file).zip(offset.parse().ok()).ok_or_else(|| unexpected("mariadb"))?;
                 return Ok(LogStatus { identity, end: end.0.at(end.1), clock_ms, lag_ms: 0 });
             }
-            _ => "the log leaves out some databases. Restart the server without binlog_do_db and binlog_ignore_db",
+            _ => "the log omits some databases. Restart the server without binlog_do_db and binlog_ignore_db",
         };
         Err(unfit(&why.into()))
     }
@@ -275,7 +279,7 @@ impl EngineLog for Mariadb {
         if let Some(warning) = floats::warning(&tables) {
             match exact_base(server, dump.clone(), tables)? {
                 Some(exact) => return Ok(exact),
-                None => warn(t!("the server commits without a pause; {warning}")),
+                None => warn(t!("the server commits transactions continuously; {warning}")),
             }
         }
         Ok(Box::new(CheckedStream::new(dump.arg("--master-data=2").output()?, is_whole)))
@@ -287,7 +291,8 @@ impl EngineLog for Mariadb {
         let is_seen = |_: &LogPosition, event: Event<'_>| matches!(event, Event::Begin(_, flags) if flags & DEFINES != 0 || (has_plain && flags & TRANSACTIONAL == 0));
         if has_event(buffer, during, is_seen)? {
             return Err(unfit(&t!(
-                "a definition, a user or a table without transactions changed during the dump, so the log does not fit it. Back up again at a quieter time"
+                "a schema definition, a user or a non-transactional table changed during the dump, so the log does \
+                 not match the dump. Run the backup again when the server is less busy"
             )));
         }
         Ok(())
@@ -365,7 +370,8 @@ impl EngineLog for Mariadb {
         }
         site.call("rm").args(["-r", &dir]).text()?;
         let of_values = may_differ.then(|| {
-            t!("the log has a statement that makes random values or reads the clock, so some rows may differ from the server's. The next backup after it has them")
+            t!("the log contains a statement that uses random values or the current time, so some rows may differ \
+                 from those on the server. The first checkpoint after that statement has the correct rows")
         });
         Ok(ReplayReport {
             flaws,

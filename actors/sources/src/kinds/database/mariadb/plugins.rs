@@ -66,7 +66,7 @@ pub(super) fn give(copy: &DatabaseServer, stored: &StoredDump) -> Result<Vec<Tex
     let wanted = Vec::from_iter(wanted);
     for (name, library) in wanted.iter().copied() {
         if let Some(why) = failure(install(copy, name, library))? {
-            warnings.push(t!("the server had the plugin {name}, which the copy lacks: {why}"));
+            warnings.push(t!("the server had the plugin {name}, but the test instance does not: {why}"));
         }
     }
     if is_replay && is_mariadb(&stored.about.version) {
@@ -78,7 +78,7 @@ pub(super) fn give(copy: &DatabaseServer, stored: &StoredDump) -> Result<Vec<Tex
     for function in serde_json::from_str::<Vec<Function>>(functions).map_err(|_| unexpected("mariadb"))? {
         if let Some(why) = failure(create(copy, &function))? {
             let name = function.0;
-            warnings.push(t!("the server had the function {name}, which the copy lacks: {why}"));
+            warnings.push(t!("the server had the function {name}, but the test instance does not: {why}"));
         }
     }
     // The base of a replay has the server's own tables of zones.
@@ -88,7 +88,7 @@ pub(super) fn give(copy: &DatabaseServer, stored: &StoredDump) -> Result<Vec<Tex
         && let Some(why) = failure(load_zones(copy))?
         && named_zones.is_some()
     {
-        warnings.push(t!("the server knew time zones by name, which the copy does not: {why}"));
+        warnings.push(t!("the server supported named time zones, but the test instance does not: {why}"));
     }
     Ok(warnings)
 }

@@ -86,7 +86,7 @@ pub(super) fn warning_of_ignored(server: &DatabaseServer, is_mariadb: bool) -> R
         return Ok(None);
     }
     let names = some(ignored.iter().map(|user| user.join("@")));
-    Ok(Some(t!("these users are not stored, because the server ignores them with skip-name-resolve: {names}")))
+    Ok(Some(t!("these users are not backed up, because the server ignores them with skip-name-resolve: {names}")))
 }
 
 pub(super) fn script(server: &DatabaseServer, is_mariadb: bool) -> Result<String> {
@@ -168,7 +168,7 @@ pub(super) fn around(
     let mut warnings = Vec::new();
     let mut attempt = |user: &[String; 2], line: &str| match client.clone().feed(line.as_bytes()) {
         Err(WorkloadError::Failed(why)) => {
-            warnings.push(t!("the user {} did not come back whole: {why}", user.join("@")));
+            warnings.push(t!("the user {} was not restored completely: {why}", user.join("@")));
             Ok(false)
         }
         done => done.map(|_| true),
@@ -193,7 +193,7 @@ pub(super) fn around(
             format!(r"drop {} {};", if user[1].is_empty() { "role" } else { "user" }, account(user))
         };
         zoneward_zone::util::log::dropped(
-            "remove the users of a failed load",
+            "remove the users created by a failed load",
             sql(&server.to_clean_up(), &String::from_iter(made.iter().map(remove))),
         );
     }

@@ -50,7 +50,7 @@ pub(super) fn create(load: &mut DatabaseLoad<'_>, beside: &str, name: &str, opti
     if load.errors == LoadErrors::Fail {
         return Err(WorkloadError::Missing(t!("{lack}; {refusal}")));
     }
-    load.done.warnings.push(t!("{lack}; this copy has {stand_in}, and may sort in another order"));
+    load.done.warnings.push(t!("{lack}; this copy uses {stand_in} instead, so the sort order may differ"));
     Ok(taken)
 }
 
@@ -59,8 +59,9 @@ pub(super) fn difference(server: &DatabaseServer, name: &str, stored: &str) -> R
     let there: DatabaseInfo = ask(server, name, include_str!("database.sql"))?;
     let [old, new] = [stored, &there.options].map(|options| options.rsplit_once(ENCODING).map(|(_, rest)| rest));
     let locale = names(stored).last().unwrap_or_default();
-    Ok((old != new)
-        .then(|| t!("the database {name} has another encoding or locale than the stored one, which had {locale}")))
+    Ok((old != new).then(|| {
+        t!("the database {name} has a different encoding or locale than the backed-up one, which used {locale}")
+    }))
 }
 
 /// The databases whose locale this device lacks, each with that locale.

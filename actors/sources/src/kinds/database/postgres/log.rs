@@ -76,17 +76,20 @@ impl Read for BaseStream {
 fn refusal(obstacle: &str, user: &str) -> WorkloadError {
     WorkloadError::Failed(match obstacle {
         "version" => t!("--continuous needs PostgreSQL 14 or newer"),
-        "standby" => t!("the server is a standby. Name its primary with --from, or use --continuous=no"),
-        "rights" => t!(
-            "this user may not read the log. In psql, type: alter role {user} replication; grant pg_monitor to {user};"
-        ),
-        "senders" => {
-            t!("the server sends no log. Restart it with wal_level=replica max_wal_senders=10 max_replication_slots=10")
+        "standby" => t!("the server is a standby. Specify its primary with --from, or use --continuous=no"),
+        "rights" => {
+            t!("this user is not allowed to read the write-ahead log. In psql, run: alter role {user} replication; \
+             grant pg_monitor to {user};")
         }
-        "unlimited" => t!(
-            "the server would keep its log without a limit while this device is off. In psql, type: alter system set max_slot_wal_keep_size = '10GB'; select pg_reload_conf();"
-        ),
-        _ => t!("the server has further tablespaces, which a base cannot hold. Use --continuous=no"),
+        "senders" => {
+            t!("the server is not configured to stream its log. Restart it with wal_level=replica \
+                 max_wal_senders=10 max_replication_slots=10")
+        }
+        "unlimited" => {
+            t!("the server's log would grow without limit while this node is offline. In psql, run: alter system set \
+             max_slot_wal_keep_size = '10GB'; select pg_reload_conf();")
+        }
+        _ => t!("the server has additional tablespaces, which the base backup cannot include. Use --continuous=no"),
     })
 }
 
@@ -124,12 +127,14 @@ impl EngineLog for Postgres {
             about.databases.keys().map(|name| ask(server, name, query)).collect::<Result<Vec<Vec<String>>>>()?;
         let names = Some(some(unlogged.iter().flatten())).filter(|names| !names.is_empty());
         // The warnings on dumps do not apply.
-        about.warnings =
-            Vec::from_iter(names.map(|names| t!("these tables are unlogged, and come back empty: {names}")));
+        about.warnings = Vec::from_iter(
+            names.map(|names| t!("these tables are unlogged and will be empty after a restore: {names}")),
+        );
         if about.facts.get(STUCK_ARCHIVE).is_some_and(|how| how == "fails") {
-            about.warnings.push(
-                t!("the server's archive_command fails, so its log fills its disk. Zoneward needs no archive: mend it, or set archive_mode=off"),
-            );
+            about.warnings.push(t!(
+                "the server's archive_command is failing, so its log is filling its disk. Zoneward does not need \
+                     archiving: fix the command, or set archive_mode=off"
+            ));
         }
         Ok(())
     }
@@ -227,7 +232,7 @@ impl EngineLog for Postgres {
         let wanted = major(&about.version);
         if major(&postgres.clone().version()?) != wanted {
             return Err(WorkloadError::Missing(t!(
-                "only the server of PostgreSQL {wanted} can replay this log: install it on this device"
+                "replaying this log requires the PostgreSQL {wanted} server: install it on this node"
             )));
         }
         let number =
@@ -285,9 +290,8 @@ impl EngineLog for Postgres {
         };
         let outdated = if major(&about.version) < 15 { Vec::new() } else { locale::outdated(copy, &missing)? };
         let doubt = |name| {
-            t!(
-                "the locale of the database {name} has another version here, so the indexes of a started copy need REINDEX"
-            )
+            t!("the locale of the database {name} has a different version on this node, so the indexes of a test \
+                 instance need REINDEX")
         };
         Ok(ReplayReport { flaws: missing.iter().map(flaw).collect(), doubts: outdated.iter().map(doubt).collect() })
     }

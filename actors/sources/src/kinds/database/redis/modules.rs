@@ -75,5 +75,5 @@ pub(super) fn warning_of_indexes(copy: &DatabaseServer, server: &DatabaseServer)
     if missing.is_empty() {
         return Ok(None);
     }
-    Ok(Some(t!("these search indexes are not loaded, so create them again: {missing}")))
+    Ok(Some(t!("these search indexes were not loaded, so recreate them: {missing}")))
 }

@@ -122,7 +122,7 @@ pub(super) fn dump(server: &DatabaseServer, version: &str) -> Result<ContentStre
 }
 
 fn no_dump(answer: &str) -> WorkloadError {
-    WorkloadError::Failed(t!("the server sends no dump: {}", answer.escape_debug()))
+    WorkloadError::Failed(t!("the server did not send a dump: {}", answer.escape_debug()))
 }
 
 /// Reads up to a mark, after which the server sends nothing.

@@ -51,13 +51,13 @@ static USED: AtomicUsize = AtomicUsize::new(0);
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoEventsReason {
-    #[error("a file system of the type {0} can change without telling this device")]
+    #[error("a file system of type {0} can change without notifying this node")]
     Silent(String),
-    #[error("it has more folders than may be watched. To allow more: sudo sysctl fs.inotify.max_user_watches={0}")]
+    #[error("it has too many folders to watch. To raise the limit: sudo sysctl fs.inotify.max_user_watches={0}")]
     Watches(usize),
-    #[error("too many programs watch files. To allow more: sudo sysctl fs.inotify.max_user_instances={0}")]
+    #[error("too many programs are watching files. To raise the limit: sudo sysctl fs.inotify.max_user_instances={0}")]
     Instances(usize),
-    #[error("its folders cannot be watched: {0}")]
+    #[error("cannot watch its folders: {0}")]
     Io(#[from] io::Error),
     /// The source has moved, events were dropped, or the daemon stops.
     #[error("interrupted")]

@@ -221,7 +221,7 @@ impl WatchRound {
             tracing::info!(source = %self.watch.source, missed, "a scan found changes that raised no event");
             let named: Vec<_> = paths.iter().take(3).map(|path| show_path(path)).collect();
             let named = named.into_iter().chain((missed > 3).then(|| "…".into())).collect::<Vec<_>>().join(", ");
-            tree.note(&t!("changes that raised no file event, and that this scan has found: {missed} ({named})"));
+            tree.note(&t!("changes found by this scan that raised no file event: {missed} ({named})"));
         }
         Ok(())
     }

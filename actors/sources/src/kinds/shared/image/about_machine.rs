@@ -15,8 +15,8 @@ pub const FIRMWARE: [&str; 2] = ["firmware.fd", "firmware-vars.fd"];
 pub const TPM: &str = "tpm.state";
 /// The name of that state for `swtpm`.
 pub const SWTPM_FILE: &str = "tpm2-00.permall";
-pub(crate) const NO_TPM: &str = "the state of its TPM is not stored: keep the guest's recovery key";
-pub(crate) const NO_KERNEL: &str = "it boots a kernel of the host, which is not stored";
+pub(crate) const NO_TPM: &str = "its TPM state is not backed up: keep the guest's recovery key";
+pub(crate) const NO_KERNEL: &str = "it boots from a kernel on the host, which is not backed up";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -90,11 +90,11 @@ impl Machine {
     pub(crate) fn check_names(&self) -> Result<()> {
         let names = BTreeSet::from_iter(self.disks.iter().map(|disk| &disk.name));
         if names.is_empty() {
-            return Err(WorkloadError::Failed(t!("the machine has no disk to back up")));
+            return Err(WorkloadError::Failed(t!("the virtual machine has no disks to back up")));
         }
         match names.len() == self.disks.len() && names.into_iter().chain([&self.arch]).all(|name| is_name(name)) {
             true => Ok(()),
-            false => Err(WorkloadError::Failed(t!("each disk of the machine needs a plain id of its own"))),
+            false => Err(WorkloadError::Failed(t!("each disk of the virtual machine needs a simple, unique id"))),
         }
     }
 

@@ -137,7 +137,7 @@ impl BlockDevice {
             let is_other =
                 |m: Metadata| (m.is_file() || m.file_type().is_block_device()) && !known.contains(&identity(&m));
             if open?.path().metadata().is_ok_and(is_other) {
-                return Err(WorkloadError::Failed(t!("{} was used while it was read", self.path.display())));
+                return Err(WorkloadError::Failed(t!("{} was used while it was being read", self.path.display())));
             }
         }
         Ok(())
@@ -175,7 +175,7 @@ impl BlockDevice {
         let now = self.file.metadata()?;
         let facts = |m: &Metadata| (m.len(), m.mtime(), m.mtime_nsec());
         if self.has_users(false) || (self.is_file() && facts(&now) != facts(&self.opened)) {
-            return Err(WorkloadError::Failed(t!("{} was used while it was read", self.path.display())));
+            return Err(WorkloadError::Failed(t!("{} was used while it was being read", self.path.display())));
         }
         self.parts.iter_mut().try_for_each(Self::check)
     }
@@ -187,7 +187,7 @@ fn is_locked_at(file: &File, byte: u64) -> bool {
     // If another program's lock refuses ours, that program uses the file.
     let is_taken = matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock));
     let own = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
-    dropped("end a lock", file.unlock());
+    dropped("release a lock", file.unlock());
     let name = own.lines().find(|line| line.starts_with("lock:")).and_then(|line| line.split_whitespace().nth_back(2));
     let covers = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
         [_, "OFDLCK" | "POSIX", .., locked, first, last] => {

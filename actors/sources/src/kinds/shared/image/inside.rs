@@ -193,7 +193,7 @@ impl ImageBrowser {
                 let partition = self.partitions[volume.0].clone();
                 if matches!(&*partition.content, "" | "swap" | "crypto_LUKS" | "BitLocker") {
                     return Err(WorkloadError::Unfit(t!(
-                        "partition {} is encrypted, or has no file system: zoneward start serves it as it is",
+                        "partition {} is encrypted or has no file system: use zoneward start to access it as it is",
                         partition.number
                     )));
                 }
@@ -316,7 +316,7 @@ impl ImageBrowser {
 }
 
 fn too_many_names() -> WorkloadError {
-    WorkloadError::Unfit(t!("the folder has more than {NAMES_MAX} names: zoneward start serves the disk"))
+    WorkloadError::Unfit(t!("the folder has more than {NAMES_MAX} entries: use zoneward start to access the disk"))
 }
 
 /// `None` for a socket. Only a file has a size.

@@ -88,7 +88,7 @@ impl Read for TimedSocket {
         loop {
             match self.socket.read(buf) {
                 Err(e) if e.kind() == ErrorKind::WouldBlock => self.patience.check("QEMU", since)?,
-                Ok(0) if !buf.is_empty() => return Err(io::Error::other(t!("QEMU has closed the connection"))),
+                Ok(0) if !buf.is_empty() => return Err(io::Error::other(t!("QEMU closed the connection"))),
                 read => return read,
             }
         }

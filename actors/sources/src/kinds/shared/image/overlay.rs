@@ -62,7 +62,7 @@ impl ImageOverlay {
             _ => WorkloadError::at(&self.path)(e),
         })?;
         let made = Tool::run(&mut create, patience).and_then(Tool::text);
-        made.map(drop).inspect_err(|_| dropped("remove a private copy", std::fs::remove_file(&self.path)))
+        made.map(drop).inspect_err(|_| dropped("remove a test instance", std::fs::remove_file(&self.path)))
     }
 
     /// Whether the existing file still reads from the backup. Fails if it lies over anything else.

@@ -83,7 +83,9 @@ impl PartitionLayout {
             list.args(sector_len.map(|len| format!("--sector-size={len}"))).arg("-").arg(sandbox.disk());
             let lines = Tool::start("partx", &mut list, patience)?.close_input().text()?;
             if lines.lines().count() > PARTITIONS_MAX {
-                return Err(WorkloadError::Unfit(t!("the disk's table has more than {PARTITIONS_MAX} partitions")));
+                return Err(WorkloadError::Unfit(t!(
+                    "the disk's partition table has more than {PARTITIONS_MAX} partitions"
+                )));
             }
             for line in lines.lines() {
                 let numbers: Vec<u64> = line.split(' ').map_while(|field| field.parse().ok()).collect();

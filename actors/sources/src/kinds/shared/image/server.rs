@@ -58,7 +58,7 @@ impl NbdServer {
 impl Drop for NbdServer {
     fn drop(&mut self) {
         let closed = socket2::SockRef::from(&*self.listener).shutdown(Shutdown::Both);
-        dropped("end a program", closed.and(std::fs::remove_file(&self.socket)));
+        dropped("terminate a program", closed.and(std::fs::remove_file(&self.socket)));
     }
 }
 

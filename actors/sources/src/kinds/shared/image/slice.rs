@@ -39,7 +39,7 @@ impl Slice {
         let session = Session::new(OneFile { disk, range }, &path, &config).and_then(Session::spawn);
         let _session = session.map_err(|e| {
             WorkloadError::Missing(t!(
-                "a disk is examined without privileges, which needs FUSE and the right to mount: {}",
+                "disks are examined without privileges, which requires FUSE and permission to mount: {}",
                 e.to_string().trim()
             ))
         })?;
@@ -49,7 +49,7 @@ impl Slice {
 
 impl Drop for Slice {
     fn drop(&mut self) {
-        dropped("end a program", unmount(&self.path));
+        dropped("terminate a program", unmount(&self.path));
     }
 }
 

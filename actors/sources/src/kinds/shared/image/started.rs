@@ -84,7 +84,8 @@ impl StartedImages {
             return in_new_folder(dir, |_| start());
         }
         start().map_err(|e| match e {
-WorkloadError::Exists(_) => WorkloadError::Unfit(t!("{} holds another copy, or one that runs. A copy goes on only in its first folder, and with the number of its own backup", dir.display())),
+WorkloadError::Exists(_) => WorkloadError::Unfit(t!("{} contains a different test instance, or one that is running. An instance can be resumed only in its original \
+     folder and with its original checkpoint number", dir.display())),
 e => e,
 })
     }

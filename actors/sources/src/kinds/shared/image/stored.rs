@@ -65,7 +65,7 @@ impl StoredImages {
 
     pub(crate) fn extents(&self, name: &str) -> Result<&Extents> {
         let found = if name.is_empty() { None } else { self.files.get(name.as_bytes()) };
-        found.ok_or_else(|| WorkloadError::Unfit(t!("its backup has no file {name}")))
+        found.ok_or_else(|| WorkloadError::Unfit(t!("its checkpoint has no file {name}")))
     }
 
     /// Fails unless each sector of a file can be opened.

@@ -8,7 +8,7 @@ use zoneward_base::message::messages;
 /// A read that a disk has refused.
 #[messages]
 #[derive(Debug, thiserror::Error)]
-#[error("the disk cannot be read at byte {at}: {cause}")]
+#[error("cannot read the disk at byte {at}: {cause}")]
 pub struct RefusedRead {
     at: u64,
     cause: io::Error,

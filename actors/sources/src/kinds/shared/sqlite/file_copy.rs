@@ -49,7 +49,7 @@ type Mark = [Option<Meta>; 3];
 
 fn mark(seen: &ScannedEntry, file: &File) -> Result<Mark, SqliteCopyError> {
     let all = || -> io::Result<Mark> { Ok([Some(attrs::meta_of(file)?), seen.beside(WAL)?, seen.beside(JOURNAL)?]) };
-    all().map_err(io_at("look at it"))
+    all().map_err(io_at("inspect it"))
 }
 
 impl SqliteCopier {
@@ -91,7 +91,7 @@ fn copy_all(seen: &ScannedEntry, file: &File, copy: &Named, stop: &AtomicBool) -
 }
 
 fn copy_to(from: &File, path: &Path, stop: &AtomicBool) -> Result<(), SqliteCopyError> {
-    let to = fsx::create_new(path, 0o600).map_err(io_at("make a file for its copy"))?;
+    let to = fsx::create_new(path, 0o600).map_err(io_at("create a file for its copy"))?;
     copy_while(from, &to, stop, || true).map(drop)
 }
 

@@ -102,7 +102,7 @@ pub fn set_retention(change: &mut StateChange<'_>, rules: Option<&RetentionPolic
     if let Some(rules) = rules {
         tags_ok(&rules.tags)?;
         if !rules.keep_something() {
-            return Err(Refusal::Range("rules that keep nothing"));
+            return Err(Refusal::Range("a retention policy that keeps nothing"));
         }
     }
     previous_policy::before_rules(change, rules);
@@ -119,7 +119,7 @@ pub fn set_auto_prune(change: &mut StateChange<'_>, on: bool) -> ApplyResult {
 
 pub fn set_grace(change: &mut StateChange<'_>, grace_s: u32, owner: Option<&OwnerApproval>) -> ApplyResult {
     if grace_s > GRACE_S_MAX {
-        return Err(Refusal::Range("the grace"));
+        return Err(Refusal::Range("the grace period"));
     }
     if let Some(word) = owner {
         check_owner_approval(change, OwnerAction::Grace { grace_s }, word)?;

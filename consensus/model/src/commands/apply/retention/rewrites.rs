@@ -28,7 +28,7 @@ pub fn open(
     if let Some(percent) = max_waste
         && percent > 100
     {
-        return Err(Refusal::Range("the part that may be dead"));
+        return Err(Refusal::Range("the allowed share of unused data"));
     }
     let newest = change.state.newest().ok_or(Refusal::Unknown("a checkpoint"))?;
     let mut sources = BTreeSet::new();
@@ -65,7 +65,7 @@ pub fn rebase(change: &mut StateChange<'_>, id: CheckpointId, chains: &[RebasedC
         }
         leases::holds_pack(change, id, rebased.source)?;
         if !is_whole_chain(change.state, rebased.source, &rebased.new) {
-            return Err(Refusal::Differs("a chain"));
+            return Err(Refusal::Differs("a layer chain"));
         }
     }
     if let Some(checkpoint) = change.state.checkpoints.get_mut(&id)
@@ -113,13 +113,13 @@ pub fn revert(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
         for (at, id) in rebased.new.iter().enumerate() {
             let layer = state.layers.get(id).or(brought.get(id).copied()).ok_or(Refusal::Unknown("a layer"))?;
             if layer.source != rebased.source || (at == 0 && !layer.full) {
-                return Err(Refusal::Differs("a chain"));
+                return Err(Refusal::Differs("a layer chain"));
             }
             needed.extend(layer.parts.iter().map(|part| part.sector).chain(layer.refs.iter().flatten().copied()));
         }
     }
     if chains.iter().any(|rebased| rebased.old.is_empty() || rebased.new.is_empty()) {
-        return Err(Refusal::Differs("a chain"));
+        return Err(Refusal::Differs("a layer chain"));
     }
     if !needed.iter().all(|sector| sectors::is_sealed(state, *sector)) {
         return Err(Refusal::Unknown("a sector that holds content"));

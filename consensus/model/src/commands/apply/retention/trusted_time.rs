@@ -16,7 +16,7 @@ use crate::retention::trusted_time::LEAD_MS_MAX;
 pub fn report(change: &mut StateChange<'_>, credit_ms: u64) -> ApplyResult {
     let known = change.state.nodes.get(&change.node).ok_or(Refusal::Unknown("the node"))?;
     if credit_ms <= known.credit_ms {
-        return Err(Refusal::Range("the time that passed"));
+        return Err(Refusal::Range("the elapsed time"));
     }
     // Leads from before the zone's upgrade must not count either.
     limit_leads(change, LEAD_MS_MAX);

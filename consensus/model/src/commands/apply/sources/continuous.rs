@@ -14,7 +14,7 @@ use crate::sources::continuous::{ContinuousStep, KEEP_RANGE_S, MomentBase, SPANS
 
 pub fn keep_moments(change: &mut StateChange<'_>, seconds: u32) -> ApplyResult {
     if !KEEP_RANGE_S.contains(&seconds) {
-        return Err(Refusal::Range("the time for which moments are kept"));
+        return Err(Refusal::Range("the retention time for recovery points"));
     }
     crate::commands::apply::retention::previous_policy::before_moments(change, seconds);
     change.state.policy.keep_moments_s = Some(seconds);

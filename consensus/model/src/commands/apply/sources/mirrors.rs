@@ -174,7 +174,7 @@ fn moved(change: &StateChange<'_>, id: SourceId, turn: u64, to: NodeId, how: Mov
     }
     let mut source = Source { path: mirror.path.clone(), nodes: vec![to], ..old.clone() };
     if change.state.blocker_of(&source).is_some() {
-        return Err(Refusal::Exists("a source of this path"));
+        return Err(Refusal::Exists("a source with this path"));
     }
     // The folder is another one than when this device last read it.
     source.grounds.remove(&to);

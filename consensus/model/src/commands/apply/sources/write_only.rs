@@ -21,7 +21,7 @@ pub fn raise_level(change: &mut StateChange<'_>, level: u32, devices: u32) -> Ap
     }
     // A device that came meanwhile may run an older release.
     if change.state.nodes.len() > devices as usize {
-        return Err(Refusal::State("a zone of several devices"));
+        return Err(Refusal::State("a zone with several nodes"));
     }
     let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
     zone.feature_level = zone.feature_level.max(level);
@@ -76,7 +76,7 @@ pub fn forget(change: &mut StateChange<'_>, sectors: &[SectorId]) -> ApplyResult
 pub fn set(change: &mut StateChange<'_>, source: SourceId, write_only: bool, older: bool) -> ApplyResult {
     let record = change.state.sources.get_mut(&source).ok_or(Refusal::Unknown("the source"))?;
     if older && !write_only {
-        return Err(Refusal::Differs("what is to be forgotten of a source that the zone can read"));
+        return Err(Refusal::Differs("the request to discard older keys of a source that is not write-only"));
     }
     if write_only {
         crate::commands::apply::sources::mirrors::refuse_mirrored(record)?;
@@ -124,8 +124,7 @@ pub fn may_open(change: &StateChange<'_>, command: &Command) -> Result<Option<Di
         let has_same_header = copy.header_hash == *header_hash && copy.header == *header;
         copy.sector == *sector && copy.named() == *from && has_same_header && copy.stored_id.is_some()
     };
-    let original =
-        change.state.copies.values().find(is_original).ok_or(Refusal::Differs("the copy that is relayed"))?;
+    let original = change.state.copies.values().find(is_original).ok_or(Refusal::Differs("the relayed copy"))?;
     Ok(original.stored_id)
 }
 

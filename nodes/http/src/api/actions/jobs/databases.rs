@@ -35,13 +35,14 @@ fn as_of(checkpoint: Option<&Checkpoint>, source: &Source) -> Option<String> {
 
 pub fn drill(source: &Source) -> Result<JobWork, Problem> {
     if !source.takes_drills() {
-        return Err(Problem::value("/action", "only a database server or a machine has drills"));
+        return Err(Problem::value("/action", "drills are only available for database servers and virtual machines"));
     }
     Ok(Box::new(|cx, job| {
         let _reader = ReaderLock::in_home(cx.home());
         let (seq, finding) = job.value(workloads::drill(cx, job.source.id, DrillChooser::Zone, &job.watch)?);
         let name = show_path(&job.source.path);
-        let failed = |why| Failure::new(table::DRILL_FAILED, t!("the drill of {name} in backup {seq} failed")).why(why);
+        let failed =
+            |why| Failure::new(table::DRILL_FAILED, t!("the drill of {name} in checkpoint {seq} failed")).why(why);
         let as_of = as_of(cx.state().checkpoints.values().find(|c| c.seq == seq), &job.source);
         Ok(JobResult { as_of, count: finding.map_err(failed)? as u64, ..JobResult::default() })
     }))
@@ -98,7 +99,7 @@ pub fn load(api: &Data<Api>, source: &Source, on: Option<String>, load: Load) ->
     let state = state_of(&now, source, on.as_deref())?;
     let server = load.server.map_or(Ok(source), |id| known_source(&now, &id))?;
     if server.workload() != source.workload() || !server.is_on(api.node.id()) {
-        return Err(Problem::value("/server", "a server of the same kind on this device is needed"));
+        return Err(Problem::value("/server", "a server of the same type is required on this node"));
     }
     let inside = |server: &Source, database: Option<String>| {
         show_path(&server.path) + &database.map(|name| format!("/{name}")).unwrap_or_default()
@@ -123,7 +124,7 @@ pub fn load(api: &Data<Api>, source: &Source, on: Option<String>, load: Load) ->
         })?;
         let RestoredWorkload::Databases(loaded) = job.value(restored) else { return Err(*no_database().failure) };
         let users = (!loaded.users.is_empty())
-            .then(|| t!("these users were missing, and are back: {}", Text::join(loaded.users.iter(), ", ")));
+            .then(|| t!("restored these missing users: {}", Text::join(loaded.users.iter(), ", ")));
         note_restored(cx.home(), is_whole_in_place.then_some(job.source.id));
         Ok(job.value(OpOutcome::with_warnings(
             JobResult { as_of, names: loaded.made, ..JobResult::default() },

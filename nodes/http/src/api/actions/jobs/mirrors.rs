@@ -53,7 +53,7 @@ fn of_move(state: &State, moved: &[MovedSource]) -> JobResult {
 
 pub fn switch(state: &State, sources: Vec<SourceId>, to: &str) -> Result<JobWork, Problem> {
     let device = state.nodes.keys().copied().find(|id| state.label(*id) == to);
-    let device = device.ok_or_else(|| Problem::value("/to", "no device has this name"))?;
+    let device = device.ok_or_else(|| Problem::value("/to", "no node has this name"))?;
     Ok(Box::new(move |cx, job| {
         let moved = watched(job, |watch| mirrors::switch(cx, (&sources, device, MoveReason::Switch), watch))?;
         Ok(of_move(&cx.state(), &moved))
@@ -62,7 +62,7 @@ pub fn switch(state: &State, sources: Vec<SourceId>, to: &str) -> Result<JobWork
 
 pub fn takeover(request: Takeover) -> Result<JobWork, Problem> {
     if request.newest && request.checkpoint.is_some() {
-        return Err(Problem::value("/newest", "it does not go with a backup's number"));
+        return Err(Problem::value("/newest", "cannot be combined with a checkpoint number"));
     }
     Ok(Box::new(move |cx, job| {
         let moved = watched(job, |watch| mirrors::takeover(cx, &request, watch))?;

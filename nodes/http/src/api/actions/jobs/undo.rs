@@ -33,7 +33,7 @@ fn new_folder(api: &Api, source: &Source, to: &str) -> Result<PathBuf, Failure> 
     let ask = into_new_folder(&api.node, on.as_deref(), &[name], Some(to)).map_err(|problem| *problem.failure)?;
     match check_new(&api.node, &ask) {
         Ok(_) => Ok(ask.to),
-        Err(why) => Err(Failure::new(table::BAD_VALUE, "the files cannot go into this folder").why(Text::of(&why))),
+        Err(why) => Err(Failure::new(table::BAD_VALUE, "cannot restore the files to this folder").why(Text::of(&why))),
     }
 }
 

@@ -33,11 +33,12 @@ pub enum ArchiveNote {
 
 /// In the order of [`ArchiveNote`].
 const HEADINGS: [&str; 5] = [
-    "These files are missing, because they cannot be read from the backup.",
-    "These files changed during their backup, and may be corrupt. A restore also gives their last intact versions.",
-    "The backup left these out. The archive has an older version if there is one.",
-    "These have another name in the archive, so that Windows and macOS can take them.",
-    "These links and special files are not in the archive. A restore brings them back.",
+    "These files are missing, because they cannot be read from the checkpoint.",
+    "These files changed while they were being backed up, and may be corrupt. A restore also provides their last \
+     intact versions.",
+    "These paths were skipped during the backup. The archive contains an older version if there is one.",
+    "These paths were renamed in the archive, for compatibility with Windows and macOS.",
+    "These links and special files are not in the archive. Use a restore to get them.",
 ];
 
 pub struct ArchiveNotes {
@@ -75,7 +76,11 @@ impl ArchiveNotes {
             }
             let source = show_path(&held.name);
             if closed.iter().any(|closed| closed.source == held.source) {
-                self.add_with_reason(ArchiveNote::Unreadable, &source, &t!("only the owner's key opens this source"))?;
+                self.add_with_reason(
+                    ArchiveNote::Unreadable,
+                    &source,
+                    &t!("this source can only be read with the owner's key"),
+                )?;
                 continue;
             }
             let Some(task) = state.checkpoints.get(&on).and_then(|c| c.task(held.source)) else { continue };
@@ -86,7 +91,7 @@ impl ArchiveNotes {
                 && task.stats.excluded > 0
                 && let Some(record) = state.source_ever(held.source)
             {
-                self.add_with_reason(ArchiveNote::NotStored, &source, &t!("all that its settings exclude"))?;
+                self.add_with_reason(ArchiveNote::NotStored, &source, &t!("everything that its settings exclude"))?;
                 for pattern in &record.excludes {
                     self.add(ArchiveNote::NotStored, &format!("    {}", show_path(pattern.as_bytes())))?;
                 }
@@ -118,7 +123,7 @@ impl ArchiveNotes {
             self.add_with_reason(ArchiveNote::NotStored, source, &why)?;
         }
         if !task.stats.is_whole() {
-            self.add_with_reason(ArchiveNote::NotStored, source, &t!("this backup ended before it had all files"))?;
+            self.add_with_reason(ArchiveNote::NotStored, source, &t!("the backup ended before all files were stored"))?;
         }
         Ok(())
     }

@@ -60,7 +60,7 @@ pub fn is_file(meta: &Meta) -> bool {
 /// The value of the parameter `part_size`.
 pub fn part_size(asked: Option<u64>) -> Result<u64, Problem> {
     match asked.unwrap_or(PART_SIZE) {
-        ..PART_SIZE_MIN => Err(Problem::value("part_size", "a part has at least 1 MiB")),
+        ..PART_SIZE_MIN => Err(Problem::value("part_size", "the part size must be at least 1 MiB")),
         size => Ok(size),
     }
 }
@@ -157,7 +157,8 @@ fn cut(
         }
         let number = cutter.part_of(&entry.meta);
         if number > PARTS_MAX as u64 {
-            let why = t!("it would have more than {} parts: choose larger ones", count(PARTS_MAX as u64));
+            let why =
+                t!("the archive would have more than {} parts: choose a larger part size", count(PARTS_MAX as u64));
             return Ok(Err(Problem::value("part_size", why)));
         }
         if number > parts.len() as u64 {

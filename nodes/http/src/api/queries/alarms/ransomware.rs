@@ -141,7 +141,7 @@ pub async fn ruin(
     (cursor, limit): (Option<&str>, usize),
     patience: Duration,
 ) -> Result<RuinView, Problem> {
-    let bad = |_| Problem::value("cursor", "take it from the field next of the previous page");
+    let bad = |_| Problem::value("cursor", "use the value of the field next from the previous page");
     let skip = cursor.unwrap_or("0").parse().map_err(bad)?;
     let question = Question { share: share.clone(), id: id.to_owned(), skip, limit };
     match run_job_once(api, (FileJobLane::Size, patience), question, |api, watch, q| Ok(list(api, watch, &q))).await? {

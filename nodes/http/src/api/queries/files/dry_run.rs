@@ -60,7 +60,7 @@ pub struct FateView {
 }
 
 pub async fn dry_run(api: &Data<Api>, ask: RestoreOrder) -> Result<DryRunView, Problem> {
-    let later = |_| Problem::too_many(&t!("the dry run has not ended: send the same request again"), 1);
+    let later = |_| Problem::too_many(&t!("the dry run is still in progress: send the same request again"), 1);
     run_job_once(api, (FileJobLane::Size, PATIENCE), ask, compare).await?.map_err(later)?
 }
 

@@ -29,7 +29,7 @@ const QUERY_LEN_MAX: usize = 255;
 pub async fn search(api: &Data<Api>, text: &str, manner: &BrowseOptions) -> Result<FilesView, Problem> {
     let sought = match text.trim() {
         text if text.is_empty() || text.len() > QUERY_LEN_MAX || text.contains('\0') => {
-            return Err(Problem::value("q", t!("1 … {QUERY_LEN_MAX} bytes, without a zero byte")));
+            return Err(Problem::value("q", t!("expected 1 to {QUERY_LEN_MAX} bytes, without a zero byte")));
         }
         text if text.contains(['*', '/']) => {
             SearchTerms::any_case(text).map_err(|e| Problem::value("q", Text::of(&e)))?

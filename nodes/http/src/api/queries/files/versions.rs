@@ -132,7 +132,7 @@ fn cursor_of(HistoryPosition { seq, at_ms }: HistoryPosition) -> String {
 }
 
 fn position_of(cursor: &str) -> Result<HistoryPosition, Problem> {
-    let bad = || Problem::value("cursor", "take it from the field next of the previous page");
+    let bad = || Problem::value("cursor", "use the value of the field next from the previous page");
     let number = |text: &str| text.parse::<u64>().map_err(|_| bad());
     let (seq, at_ms) = cursor.split_once('-').unwrap_or((cursor, "0"));
     Ok(HistoryPosition { seq: number(seq)?, at_ms: number(at_ms)? })
@@ -161,7 +161,7 @@ pub async fn versions(
     match run_job((api, share), (FileJobLane::History, patience), followed, question, list).await? {
         Err(reading) => Ok(VersionsView { reading: Some(reading), ..frame }),
         Ok(view) if view.versions + view.closed + view.doubts.len() == 0 => {
-            Err(Problem::not_found(&t!("no backup holds this path")))
+            Err(Problem::not_found(&t!("no checkpoint contains this path")))
         }
         Ok(mut view) => {
             mark_suspect(api, share, &[name], &mut view);

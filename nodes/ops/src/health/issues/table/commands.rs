@@ -39,7 +39,7 @@ pub fn make_space() -> [Text; 2] {
 }
 
 pub fn make_space_choice() -> Option<CommandLeadIns> {
-    either("delete the older half of the backups for good", "add another target")
+    either("permanently delete the older half of the checkpoints", "add another target")
 }
 
 pub fn look_or_confirm(checkpoint: u64, before: Option<u64>) -> [Text; 2] {
@@ -51,7 +51,7 @@ pub fn look_or_confirm(checkpoint: u64, before: Option<u64>) -> [Text; 2] {
 }
 
 pub fn look_or_confirm_choice() -> Option<CommandLeadIns> {
-    either("see what changed", "end this alarm, if it was you")
+    either("see what changed", "clear this alarm, if you made the change")
 }
 
 /// Records a new payment for a target, or gives it new credentials.

@@ -9,30 +9,30 @@ use zoneward_restore::rollback::RollbackPhase;
 use crate::health::quotas::day;
 use crate::text::units::{bytes, plural, show_path};
 
-pub const MORE_SPACE: &str = "give it more room, delete old backups for good, or add another target";
+pub const MORE_SPACE: &str = "give it more space, permanently delete old checkpoints, or add another target";
 
 pub fn work_held(device: &str, metered: bool, checkpoints: &[u64], targets: &[String]) -> Text {
-    let mut work = Vec::from_iter(checkpoints.iter().map(|seq| t!("backup {seq}")));
+    let mut work = Vec::from_iter(checkpoints.iter().map(|seq| t!("checkpoint {seq}")));
     work.extend(targets.iter().map(|name| t!("copies to {name}")));
     work.push("scheduled backups and checks".into());
     let work = Text::join(work, ", ");
     match metered {
-        true => t!("work on {device} waits for a line that is not metered: {work}"),
-        false => t!("work on {device} waits for mains power: {work}"),
+        true => t!("work on {device} is waiting for an unmetered connection: {work}"),
+        false => t!("work on {device} is waiting for AC power: {work}"),
     }
 }
 
 pub fn of_rollback(checkpoint: u64, phase: RollbackPhase) -> Text {
     match phase {
         RollbackPhase::Staging | RollbackPhase::Swapping => {
-            t!("a rollback to backup {checkpoint} is under way, nothing is backed up meanwhile")
+            t!("a rollback to checkpoint {checkpoint} is in progress, and backups are paused")
         }
         RollbackPhase::Undoing => {
-            t!("a rollback to backup {checkpoint} is being undone, nothing is backed up meanwhile")
+            t!("a rollback to checkpoint {checkpoint} is being undone, and backups are paused")
         }
-        RollbackPhase::Swapped => t!("a rollback to backup {checkpoint} is done; the replaced files are kept"),
-        RollbackPhase::Undone => t!("a rollback to backup {checkpoint} is undone; the restored files are kept"),
-        RollbackPhase::Releasing => t!("the files that a rollback to backup {checkpoint} kept are being deleted"),
+        RollbackPhase::Swapped => t!("a rollback to checkpoint {checkpoint} has finished; the replaced files are kept"),
+        RollbackPhase::Undone => t!("a rollback to checkpoint {checkpoint} was undone; the restored files are kept"),
+        RollbackPhase::Releasing => t!("the files kept by a rollback to checkpoint {checkpoint} are being deleted"),
     }
 }
 
@@ -40,46 +40,49 @@ pub fn expires(name: &str, until_ms: u64, left: i64, paid: bool) -> Text {
     let at = day(until_ms);
     let days = plural(left.unsigned_abs(), "day", "days");
     match (paid, left >= 0) {
-        (true, true) => t!("target {name} is paid until {at}: renew it in {days}"),
+        (true, true) => t!("target {name} is paid until {at}: renew it within {days}"),
         (true, false) => t!("target {name} was paid until {at}, {days} ago: renew it"),
         (false, true) => {
-            t!("target {name} lets this zone in until {at}, {days} from now: ask its operator for a new token")
+            t!("access to target {name} expires on {at}, in {days}: ask its operator for a new token")
         }
-        (false, false) => t!("target {name} let this zone in until {at}: ask its operator for a new token"),
+        (false, false) => t!("access to target {name} expired on {at}: ask its operator for a new token"),
     }
 }
 
 pub fn not_back(part: PendingItemKind, name: &str) -> Text {
     match part {
-        PendingItemKind::People => t!("the people who signed in on {name} cannot sign in yet"),
-        PendingItemKind::Folder => t!("the files of {name} are not back yet"),
-        PendingItemKind::Consent => t!("{name} has no new backups until you agree again"),
-        PendingItemKind::NewConsent => t!("{name} has no new backups: its new device has not allowed it"),
+        PendingItemKind::People => t!("the people who used to sign in on {name} cannot sign in yet"),
+        PendingItemKind::Folder => t!("the files of {name} are not yet restored"),
+        PendingItemKind::Consent => t!("{name} is not backed up until you allow it again"),
+        PendingItemKind::NewConsent => t!("{name} is not being backed up: its new node has not allowed it"),
         PendingItemKind::UnsignedSource => {
-            t!("{name} is not back, and no lost device has signed for it. Allow it only if you know it")
+            t!("{name} is not yet restored, and was not signed by any of the lost nodes. Allow it only if you \
+                 recognize it")
         }
         PendingItemKind::UnsignedMirror => {
-            t!("no lost device has signed for the mirror in {name}. Add it only if you know it")
+            t!("the mirror in {name} was not signed by any of the lost nodes. Add it only if you recognize it")
         }
         PendingItemKind::UnsignedStoreDisk => {
-            t!("no lost device has signed for the store's disk in {name}. Add it only if you know it")
+            t!("the store's disk in {name} was not signed by any of the lost nodes. Add it only if you recognize it")
         }
-        PendingItemKind::Project => t!("the application {name} is not back yet"),
-        PendingItemKind::Database => t!("the database {name} is not back yet"),
-        PendingItemKind::Machine | PendingItemKind::QemuMachine => t!("the machine {name} is not back yet"),
-        PendingItemKind::StoreDisk => t!("the store has no disk in the place of {name} yet"),
-        PendingItemKind::Bucket => t!("the objects of {name} are not back yet"),
+        PendingItemKind::Project => t!("the application {name} is not yet restored"),
+        PendingItemKind::Database => t!("the database {name} is not yet restored"),
+        PendingItemKind::Machine | PendingItemKind::QemuMachine => t!("the virtual machine {name} is not yet restored"),
+        PendingItemKind::StoreDisk => t!("the store has no replacement for the disk {name} yet"),
+        PendingItemKind::Bucket => t!("the objects of {name} are not yet restored"),
         PendingItemKind::Program => t!("the program of the mirrored folder {name} is not set up again yet"),
-        PendingItemKind::Mirror => t!("the mirror in {name} is not back yet"),
-        PendingItemKind::Disk => t!("the stored disk {name} is on no disk or machine yet"),
-        PendingItemKind::Ruined => t!("{name} came back with files that look ruined, as by ransomware"),
-        PendingItemKind::Stream => t!("the stored output {name} is not back yet"),
+        PendingItemKind::Mirror => t!("the mirror in {name} is not yet restored"),
+        PendingItemKind::Disk => t!("the disk image {name} is not yet restored to a disk or virtual machine"),
+        PendingItemKind::Ruined => {
+            t!("{name} was restored with files that look encrypted or damaged, possibly by ransomware")
+        }
+        PendingItemKind::Stream => t!("the stored output {name} is not yet restored"),
         PendingItemKind::Takeover => t!("the live folder is lost, and its mirror {name} has not taken over yet"),
         PendingItemKind::Device => {
-            t!("the device {name} is not back yet, nor are any folders, mirrors or people that it had")
+            t!("node {name} is not yet restored, nor are any folders, mirrors or people that it had")
         }
         PendingItemKind::Target => {
-            t!("target {name} does not answer. Attach it, or remove it if it was destroyed")
+            t!("target {name} does not respond. Connect it, or remove it if it was destroyed")
         }
     }
 }
@@ -94,11 +97,11 @@ pub fn sources(affected: &AffectedSources) -> Text {
 
 pub fn down(node: &str, standing: MemberState) -> Text {
     match standing {
-        MemberState::Faulty => t!("device {node} is marked faulty and still belongs to the zone"),
-        MemberState::Witness => t!("witness {node} is not heard"),
-        MemberState::Draining => t!("device {node}, which takes no new work, is not heard"),
-        MemberState::Standby => t!("device {node}, which is on standby, is not heard"),
-        MemberState::Member => t!("device {node} is not heard"),
+        MemberState::Faulty => t!("node {node} is marked faulty and still belongs to the zone"),
+        MemberState::Witness => t!("witness {node} is unreachable"),
+        MemberState::Draining => t!("node {node}, which accepts no new work, is unreachable"),
+        MemberState::Standby => t!("node {node}, which is on standby, is unreachable"),
+        MemberState::Member => t!("node {node} is unreachable"),
     }
 }
 

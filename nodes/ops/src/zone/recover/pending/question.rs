@@ -95,13 +95,14 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &RemainingRows, r
                 }
             }
             if private.is_some_and(opens_port) {
-                t!("let the people and passwords of {name} sign in here, and open a port for phones to the network")
+                t!("restore the console accounts and passwords of {name} on this node, and open a network port for \
+                     phones")
             } else {
-                t!("let the people and passwords of {name} sign in here")
+                t!("restore the console accounts and passwords of {name} on this node")
             }
         }
         PendingItemKind::Folder => {
-            t!("restore {name} in place, put aside the files that this would replace, and back it up from now on")
+            t!("restore {name} in place, move aside the files that this would replace, and back it up from now on")
         }
         PendingItemKind::Project => {
             // Its own step reports a backup that cannot be read.
@@ -113,26 +114,28 @@ pub(super) fn wish(zone: &Zone, records: &DeviceRecords, rest: &RemainingRows, r
                 t!("restore {name} into Docker")
             } else {
                 t!(
-                    "restore {name} into Docker and to {}, put aside the files that this would replace, and start it",
+                    "restore {name} into Docker and to {}, move aside the files that this would replace, and start it",
                     one_line(&places)
                 )
             }
         }
-        PendingItemKind::Database => t!("load {name} into its server, which runs any code that the backup holds"),
-        PendingItemKind::Machine => t!("define the machine {name} with new files for its disks, and start it"),
+        PendingItemKind::Database => {
+            t!("load {name} into its server, which will run any code that the backup contains")
+        }
+        PendingItemKind::Machine => t!("define the virtual machine {name} with new disk image files, and start it"),
         PendingItemKind::StoreDisk => {
             t!("use up to {} in {name} for the store", bytes(steps::size_of_disk(records, row)))
         }
-        PendingItemKind::Bucket => t!("fill the bucket {name}"),
+        PendingItemKind::Bucket => t!("restore the contents of the bucket {name}"),
         PendingItemKind::Program => t!("start and stop the program of the mirrored folder {name}"),
-        PendingItemKind::Mirror => t!("keep a mirror in {name}, and put aside all other files that lie there"),
+        PendingItemKind::Mirror => t!("keep a mirror in {name}, and move aside all other files in that folder"),
         _ => t!("back up {name} from now on"),
     };
     let devices = other_readers(records, row).join(", ");
     let text = if devices.is_empty() {
         text
     } else {
-        t!("{text}. Its backup may come from another device: {}", one_line(&devices))
+        t!("{text}. Its backup may come from another node: {}", one_line(&devices))
     };
     ConsentRequest { name: show_path(&row.name), text, details }
 }

@@ -73,7 +73,7 @@ pub fn run(zone: &mut Zone, rest: &RemainingRows, heir: &dyn ReplacementUi) -> R
         let awaited = open.iter().find(|other| is_for(steps.zone, other) && must_wait(row.part, other.part));
         let taken = match awaited {
             Some(other) => {
-                heir.warn(&t!("{name} waits until {} is back", one_line(&show_path(&other.name))));
+                heir.warn(&t!("{name} is waiting until {} is restored", one_line(&show_path(&other.name))));
                 Ok(())
             }
             None => steps.take(row),
@@ -174,9 +174,9 @@ pub(super) fn take_people(private: &PrivateSettings, heir: &dyn ReplacementUi) -
         None => String::new(),
     };
     if names.is_empty() {
-        heir.say(&t!("the console has its password back"));
+        heir.say(&t!("restored the console password"));
     } else {
-        heir.say(&t!("these people sign in with their old passwords: {}", one_line(&names)));
+        heir.say(&t!("these people can sign in with their old passwords: {}", one_line(&names)));
     }
     Ok(())
 }
@@ -270,10 +270,10 @@ impl Steps<'_> {
         let name = one_line(&show_path(&row.name));
         match row.part {
             PendingItemKind::People | PendingItemKind::Consent => {}
-            PendingItemKind::StoreDisk => self.heir.say(&t!("the store has its disk in {name} again")),
-            PendingItemKind::Program => self.heir.say(&t!("the daemon starts the program of {name} again")),
-            PendingItemKind::Mirror => self.heir.say(&t!("the daemon fills the mirror in {name}")),
-            _ => self.heir.say(&t!("{name} is back")),
+            PendingItemKind::StoreDisk => self.heir.say(&t!("the store uses its disk in {name} again")),
+            PendingItemKind::Program => self.heir.say(&t!("the daemon will start the program of {name} again")),
+            PendingItemKind::Mirror => self.heir.say(&t!("the daemon will fill the mirror in {name}")),
+            _ => self.heir.say(&t!("restored {name}")),
         }
         Ok(())
     }
@@ -355,7 +355,7 @@ impl Steps<'_> {
         match loaded {
             Ok(_) => Ok(()),
             Err(failure) if failure.is(table::DESTINATION_EXISTS) => {
-                Err(failure.help(t!("drop it, if its program has only just made it. Then: {again}")))
+                Err(failure.help(t!("drop it if its application has only just created it. Then: {again}")))
             }
             Err(failure) if failure.is(table::TOOL_FAILED) => {
                 Err(failure.help(t!("install its server and start it. Then: {again}")))
@@ -406,7 +406,7 @@ impl Steps<'_> {
             });
             let warnings = match done {
                 Err(failure) if failure.is(table::DESTINATION_EXISTS) => {
-                    let help = "if it has nothing that you need, remove it: docker compose down --volumes";
+                    let help = "if it contains nothing that you need, remove it: docker compose down --volumes";
                     return Err(failure.help(help));
                 }
                 done => done?,
@@ -468,7 +468,8 @@ impl Steps<'_> {
             Err(failure) if failure.is(table::DESTINATION_EXISTS) && volume_ms.is_some() => {
                 if is_newer {
                     self.heir.warn(&t!(
-                        "{0} has the data of its volume. Its own backup is newer: drop its databases, then zoneward restore latest:{0} --into {0}",
+                        "{0} now has the data from its volume, but its own backup is newer: drop its databases, then \
+                         zoneward restore latest:{0} --into {0}",
                         show_path(&source.path)
                     ));
                 }
@@ -503,12 +504,12 @@ impl Steps<'_> {
             && !state.nodes.contains_key(&live)
             && source.mirrors.is_empty()
         {
-            heir.warn(&t!("{name} waits until {} is back", state.label(live)));
+            heir.warn(&t!("{name} is waiting until {} is restored", state.label(live)));
             return Ok(false);
         }
         if DeviceRecords::read(self.zone.home.dir()).settings(row.lost, self.zone.owner().sign_public()).is_none() {
             heir.warn(&t!(
-                "the lost device left no settings of {name}. If it had a program: zoneward mirror set --help"
+                "no settings for {name} were saved by the lost node. If it had a program: zoneward mirror set --help"
             ));
         }
         let settings =

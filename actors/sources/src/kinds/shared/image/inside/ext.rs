@@ -87,7 +87,8 @@ impl FileSystem for Ext {
         let Some(meta) = meta else { return Ok(None) };
         if is_encrypted(&String::from_utf8_lossy(&answer)) {
             return Err(WorkloadError::Unfit(t!(
-                "it is encrypted by its file system, and only a machine with its key can read it: zoneward start serves the disk"
+                "it is encrypted by its file system and can be read only on a machine that has its key: use zoneward \
+                 start to access the disk"
             )));
         }
         let mut link = Vec::new();

@@ -51,7 +51,7 @@ impl Guestfs {
 
 impl Drop for Guestfs {
     fn drop(&mut self) {
-        zoneward_zone::util::log::dropped("end a program", self.0.close());
+        zoneward_zone::util::log::dropped("terminate a program", self.0.close());
     }
 }
 
@@ -72,7 +72,7 @@ impl FileSystem for Guestfs {
         // Its `ntfs-3g` shows a link with this text for a file that Windows has compacted or deduplicated, or keeps in
         // a cloud.
         if link.as_os_str().as_encoded_bytes().starts_with(b"unsupported reparse ") {
-            return Err(WorkloadError::Unfit(t!("only Windows can read it: zoneward start serves the disk")));
+            return Err(WorkloadError::Unfit(t!("only Windows can read it: use zoneward start to access the disk")));
         }
         let mtime = Stamp { secs: m.mtime(), nanos: m.mtime_nsec() as u32 };
         Ok(meta_of(m.mode(), (m.uid(), m.gid()), m.len(), mtime, m.ino())

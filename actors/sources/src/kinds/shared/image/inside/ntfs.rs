@@ -57,7 +57,7 @@ impl Ntfs {
 impl Drop for Ntfs {
     /// The first process of a namespace does not hear a request to end.
     fn drop(&mut self) {
-        dropped("end a program", self.0.tool.send("exit\n"));
+        dropped("terminate a program", self.0.tool.send("exit\n"));
     }
 }
 
@@ -81,7 +81,7 @@ impl FileSystem for Ntfs {
         let link = if meta.kind == EntryKind::Symlink { self.answer([r"readlink -n", ""], entry)? } else { Vec::new() };
         // Such a link stands for a file that Windows has compacted or deduplicated, or keeps in a cloud.
         if link.starts_with(b"unsupported reparse ") {
-            return Err(WorkloadError::Unfit(t!("only Windows can read it: zoneward start serves the disk")));
+            return Err(WorkloadError::Unfit(t!("only Windows can read it: use zoneward start to access the disk")));
         }
         // Junctions come with the folder of the mount in front.
         Ok(Some((meta, link.strip_prefix(FOLDER.as_bytes()).unwrap_or(&link).to_vec())))

@@ -46,12 +46,12 @@ impl Steps<'_> {
             None => true,
         };
         if lacks_disks {
-            self.heir.warn(&t!("{name} waits until enough devices have a disk of the store"));
+            self.heir.warn(&t!("{name} is waiting until enough nodes have a disk of the store"));
             return Ok(false);
         }
         let runs_store = self.heir.daemon().is_some_and(|status| status.services.contains_key("garage"));
         if !runs_store {
-            self.heir.warn(&t!("{name} waits for the daemon, which runs the store"));
+            self.heir.warn(&t!("{name} is waiting for the daemon, which runs the store"));
             return Ok(false);
         }
         loop {
@@ -69,8 +69,8 @@ impl Steps<'_> {
                 return Err(Failure::new(table::INTERRUPTED, "interrupted"));
             }
             if since.elapsed() > STORE_WAIT {
-                return Err(Failure::new(table::TOOL_FAILED, t!("the store has not made the bucket {name} yet"))
-                    .help("zoneward store ls says why"));
+                return Err(Failure::new(table::TOOL_FAILED, t!("the store has not created the bucket {name} yet"))
+                    .help("zoneward store ls shows why"));
             }
             std::thread::sleep(POLL);
         }
