@@ -90,7 +90,7 @@ pub fn run_as(kind: &'static str, node: &Arc<RunningNode>, work: &[Work]) -> Res
     let done = under_lease(&mut node.zone(None)?, node.incarnation, work, |zone, epoch| {
         // The claim may have waited long for a majority. The step gets the targets and keys of this moment.
         let borrows = work.iter().any(|w| matches!(w, Work::Pack { .. }) || uploader::is_for(node, &node.view(), w));
-        *zone = if borrows { node.zone(Some(epoch)) } else { node.zone_at_hand(Some(epoch)) }?;
+        *zone = if borrows { node.zone(Some(epoch)) } else { node.available_zone(Some(epoch)) }?;
         // A sector that another node has left open here could not be deleted by this step.
         node.close_left_sectors();
         let shown = node.board.show(RunningStep::new(epoch, kind, work.to_vec()));
@@ -130,7 +130,7 @@ fn remember(node: &RunningNode, work: &[Work], e: &ZoneError) {
             node.doubt(target);
         }
     }
-    if let Some(no_room) = crate::node::no_space::NoRoom::of(&node.view(), work, e) {
+    if let Some(no_room) = crate::node::no_space::NoSpaceReport::of(&node.view(), work, e) {
         node.memory.pruning(|p| p.no_room = Some(no_room));
     }
     // A step that was told to stop did not fail.

@@ -199,7 +199,7 @@ impl Cluster {
             stopping: tokio::sync::watch::Sender::new(false),
         });
         forward::serve(&services, &parts);
-        parts.endpoint.set_door(Arc::new(bootstrap_rpc::BootstrapService(Arc::downgrade(&parts))));
+        parts.endpoint.set_bootstrap_handler(Arc::new(bootstrap_rpc::BootstrapService(Arc::downgrade(&parts))));
         tasks::keep(&parts, "cluster-refusals", bootstrap_rpc::watch_refusals);
         tokio::spawn(upgrade::follow(Arc::downgrade(&parts)));
         tasks::keep(&parts, "cluster-known", bootstrap_rpc::keep_known);

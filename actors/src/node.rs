@@ -106,18 +106,18 @@ pub struct RunningNode {
     pub(crate) disks: DiskWatch,
     /// When the zone was last told how much time passed.
     credited: Mutex<Option<Instant>>,
-    /// The state's revision when [`Self::credit_is_due`] was last called.
+    /// The state's revision when [`Self::trusted_time_is_due`] was last called.
     looked_at: AtomicU64,
     forks: forks::Forks,
     pub(crate) journaler: journaler::JournalerBoard,
     pub(crate) store: garage::EngineBoard,
     pub(crate) records: device_records::RecordsBoard,
-    pub(crate) adopter: offline_importer::OfflineImporter,
+    pub(crate) importer: offline_importer::OfflineImporter,
     pub(crate) indexer: Mutex<packer::Indexer>,
 }
 
 /// The bounds of the pause between two reports of passed time. Within them, it is a twentieth of the grace period.
-const CREDIT_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
+const TRUSTED_TIME_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 /// How often a starting node checks whether it has met its zone.
 const MEET_LOOK: Duration = Duration::from_millis(20);
 /// A starting node waits this long for a leader to speak first.
@@ -168,7 +168,7 @@ impl RunningNode {
             credited: Mutex::default(),
             looked_at: AtomicU64::default(),
             forks: forks::Forks::default(),
-            adopter: Default::default(),
+            importer: Default::default(),
             journaler: Default::default(),
             store: Default::default(),
         }
@@ -185,7 +185,7 @@ impl RunningNode {
 
     /// A handle on the zone that works under a lease, or under none.
     pub fn zone(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
-        let mut zone = self.zone_at_hand(epoch)?;
+        let mut zone = self.available_zone(epoch)?;
         for (id, target) in self.borrowed() {
             if zone.target(id).is_none() {
                 zone.add_target(target);
@@ -195,7 +195,7 @@ impl RunningNode {
     }
 
     /// Like [`zone`](Self::zone), without the targets that are used through other nodes.
-    pub(crate) fn zone_at_hand(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
+    pub(crate) fn available_zone(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
         let targets = self.reached();
         let parts = self.parts.as_ref().ok_or(ZoneError::Witness)?;
         parts.handle(self.clone(), epoch, targets)
@@ -203,16 +203,16 @@ impl RunningNode {
 
     /// Whether it is time to report again how much time has passed. A report wakes the disk of every state directory.
     /// So an idle zone waits for hours, and the first report then brings those of the other nodes.
-    pub(crate) fn credit_is_due(&self) -> bool {
+    pub(crate) fn trusted_time_is_due(&self) -> bool {
         let view = self.cluster.view();
         let is_written = self.looked_at.swap(view.revision, Ordering::Relaxed) != view.revision;
-        let most = if is_written { CREDIT_EVERY.1 } else { Duration::from_millis(IDLE_REPORT_MS) };
-        let every = (Duration::from_secs(view.policy.grace_s.into()) / 20).clamp(CREDIT_EVERY.0, most);
+        let most = if is_written { TRUSTED_TIME_EVERY.1 } else { Duration::from_millis(IDLE_REPORT_MS) };
+        let every = (Duration::from_secs(view.policy.grace_s.into()) / 20).clamp(TRUSTED_TIME_EVERY.0, most);
         self.credited.lock().is_none_or(|at| at.elapsed() >= every)
     }
 
     /// Reports how much time has passed. A failure can only make a grace period longer.
-    pub(crate) fn report_credit(&self) -> Result<(), ZoneError> {
+    pub(crate) fn report_trusted_time(&self) -> Result<(), ZoneError> {
         *self.credited.lock() = Some(Instant::now());
         let Some(parts) = &self.parts else { return Ok(()) };
         zoneward_zone::state::trusted_time::report(self, &parts.home, self.id())?;

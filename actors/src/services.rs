@@ -37,7 +37,7 @@ pub trait Service: Send + Sync + 'static {
 
 pub(crate) fn of_every_node() -> impl Iterator<Item = Arc<dyn Service>> {
     let all: [Arc<dyn Service>; 7] = [
-        Arc::new(chores::Chores::default()),
+        Arc::new(chores::PeriodicTasks::default()),
         Arc::new(cleaner::Cleaner::default()),
         Arc::new(database_finder::DatabaseFinder),
         Arc::new(uptime::Recorder),

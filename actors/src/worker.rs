@@ -131,7 +131,7 @@ impl Worker {
         let target = work.first().and_then(Work::target);
         let job = self.job.clone();
         let node = self.node.clone();
-        let (tell, told) = oneshot::channel::<Outcome>();
+        let (tell, reported) = oneshot::channel::<Outcome>();
         // If the actor is gone, nobody waits for the outcome.
         let run = move || drop(tell.send(catch_unwind(AssertUnwindSafe(|| job.run(&node, work)))));
         if let Err(e) = std::thread::Builder::new().name(self.job.name().into()).spawn(run) {
@@ -141,7 +141,7 @@ impl Worker {
         self.running.push(target);
         self.note_state();
         let begun = Instant::now();
-        ctx.spawn(told.into_actor(self).map(move |outcome, me, ctx| {
+        ctx.spawn(reported.into_actor(self).map(move |outcome, me, ctx| {
             // A service never succeeds. A long run shows that its failures do not come in a row.
             if matches!(me.job, WorkerJob::Service(..)) && begun.elapsed() > WorkerBackoff::LONGEST {
                 me.backoff = WorkerBackoff::default();

@@ -61,7 +61,7 @@ fn main() {
         args.remove(1);
         let code = zoneward::run(args);
         #[cfg(feature = "servers")]
-        tell_peak();
+        report_peak();
         std::process::exit(code);
     }
     let args: Vec<String> = args.iter().map(|a| a.to_string_lossy().into_owned()).collect();
@@ -77,7 +77,7 @@ fn main() {
 
 /// Writes down how much memory this process took, when it runs as the program.
 #[cfg(feature = "servers")]
-fn tell_peak() {
+fn report_peak() {
     let Some(file) = std::env::var_os(malicious::PEAK) else { return };
     let peak = std::fs::read_to_string("/proc/self/status").ok().and_then(|s| malicious::peak_kib(&s));
     // If this fails, the reader of the file reports it.

@@ -26,10 +26,10 @@ mod writes;
 mod zone_clock;
 
 pub use address_polling::AddressPollPace;
-pub use bootstrap_rpc::{BootstrapPeer, BootstrapResponse, Knock};
+pub use bootstrap_rpc::{BootstrapPeer, BootstrapRequest, BootstrapResponse};
 pub use network::{PeerAnswer, PeerNetwork, SendError};
 pub use node::{Consensus, ConsensusMetrics, OwnClock, ProposeError, RaftRole, RaftSettings, StartError};
-pub use resync::{Refetch, ResyncError};
+pub use resync::{ResyncError, ResyncState};
 pub use upgrade::{UpgradeObstacle, UpgradeStatus};
 pub use wire::RaftWireError;
 pub use zone_clock::ZoneClock;

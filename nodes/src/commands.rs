@@ -241,7 +241,7 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         CliCommand::Backup(a) => {
             let done = backup::backup(g, out, &a);
             crate::commands::health::notify::after_backup(g, out, &a, done.as_ref().err());
-            done.inspect_err(|f| crate::commands::access::seal::tell_failure(g, out, f))
+            done.inspect_err(|f| crate::commands::access::seal::report_failure(g, out, f))
         }
         CliCommand::Checkpoints(a) => crate::commands::reading::browse::checkpoints(g, out, &a),
         CliCommand::Ls(a) => crate::commands::reading::browse::ls(g, out, &a),
@@ -274,7 +274,7 @@ fn dispatch(cli: Cli) -> Result<i32, Failure> {
         CliCommand::Notify(c) => crate::commands::health::notify::notify(g, out, c),
         CliCommand::Up(a) if a.check => crate::commands::cluster::up::check(g, out),
         CliCommand::Up(a) => crate::commands::cluster::up::up(g, out, &a)
-            .inspect_err(|f| crate::commands::access::seal::tell_failure(g, out, f)),
+            .inspect_err(|f| crate::commands::access::seal::report_failure(g, out, f)),
         CliCommand::Ui { phone } => crate::commands::cluster::ui::ui(g, out, phone),
         CliCommand::Assistant { listen } => assistant::assistant(g, out, &listen),
         CliCommand::Join(a) => {

@@ -32,7 +32,7 @@ use zoneward_model::commands::Command;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_zone::ZoneParts;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, next_incarnation};
+use zoneward_zone::home::{StateDir, next_incarnation};
 use zoneward_zone::util::log::dropped;
 
 /// Where nodes talk to each other unless something else is said.
@@ -62,7 +62,7 @@ pub struct Daemon {
     pub node: Arc<RunningNode>,
     pub console_auth: Arc<ConsoleAuth>,
     /// Held so that nobody else works here.
-    _home: Arc<Home>,
+    _home: Arc<StateDir>,
 }
 
 impl std::fmt::Debug for Daemon {
@@ -82,7 +82,7 @@ impl Drop for Daemon {
 impl Daemon {
     /// Starts the daemon of a state directory. `stop` ends the wait for a state that has to come from another device.
     pub fn start(dir: &Path, settings: &DaemonSettings, stop: &AtomicBool) -> Result<Self, Failure> {
-        let home = Arc::new(Home::open(dir)?);
+        let home = Arc::new(StateDir::open(dir)?);
         let awake = UptimeRecord::open(home.dir(), day::length_ms(day::OF_UPTIME_CLASSES)?);
         let mut store = resync::open_store(&home, stop)?;
         if let Some(me) = store.node()
@@ -161,9 +161,9 @@ impl Daemon {
         self.supervisor.stop();
         self.server = None;
         wipe::secrets(dir)?;
-        let told = self.node.cluster.say_last(&Command::Wiped {}, LAST_WORD).is_ok();
+        let reported = self.node.cluster.say_last(&Command::Wiped {}, LAST_WORD).is_ok();
         drop(self);
-        Ok((told, wipe::finish(dir)?))
+        Ok((reported, wipe::finish(dir)?))
     }
 
     /// Ends by itself when the node can no longer take part; the text says why.

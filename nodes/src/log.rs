@@ -22,7 +22,7 @@ use tracing_subscriber::fmt::layer as lines;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use zoneward_ops::text::escape::one_line;
-use zoneward_sectors::log_throttle::Repeats;
+use zoneward_sectors::log_throttle::LogThrottle;
 use zoneward_zone::util::clock::now_ms;
 
 use crate::output::tell;
@@ -95,7 +95,7 @@ pub fn start(level: LogLevel, format: LogFormat) {
     if begun.is_ok() {
         QUEUE.get_or_init(|| send);
         zoneward_zone::util::failure_log::number_by(zoneward_ops::errors::convert::number);
-        zoneward_consensus::store::events::tell_since(now_ms().saturating_sub(OLD_MS));
+        zoneward_consensus::store::events::report_since(now_ms().saturating_sub(OLD_MS));
     }
 }
 
@@ -126,7 +126,7 @@ pub fn finish() {
 fn write_all(waiting: &Receiver<Waiting>, lost: &AtomicU64) {
     while let Ok(next) = waiting.recv() {
         match next {
-            Waiting::Line(line) => crate::output::tell_as_it_is(&line),
+            Waiting::Line(line) => crate::output::report_unchanged(&line),
             Waiting::End(done) => {
                 let _ = done.try_send(()); // Nobody waits any more.
             }
@@ -192,7 +192,7 @@ fn without_secrets(line: &str) -> Cow<'_, str> {
 
 /// Lets each place in other crates speak once an hour: raft complains with each heartbeat that a node does not take.
 #[derive(Default)]
-struct Others(Repeats);
+struct Others(LogThrottle);
 
 /// Where a record of the older `log` crate comes from.
 #[derive(Default)]

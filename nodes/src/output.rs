@@ -175,11 +175,11 @@ pub fn put_failure(failure: &Failure) {
 
 /// A line for a person, on standard error.
 pub fn tell(line: impl Into<Text>) {
-    tell_as_it_is(&local(line));
+    report_unchanged(&local(line));
 }
 
 /// A line on standard error that is not translated. Where that cannot be written, there is nobody to tell.
-pub fn tell_as_it_is(line: &str) {
+pub fn report_unchanged(line: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{}", harmless(line));
 }
 

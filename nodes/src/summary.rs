@@ -171,11 +171,11 @@ impl BackupSummary {
 
     /// Prints the summary and returns the exit code.
     pub fn tell(&self, out: Out, state: &State, seconds: f64) -> i32 {
-        self.tell_with(out, state, seconds, &self.json(seconds))
+        self.report_with(out, state, seconds, &self.json(seconds))
     }
 
     /// Like [`tell`](Self::tell), for a command that has a JSON document of its own.
-    pub fn tell_with(&self, out: Out, state: &State, seconds: f64, document: &serde_json::Value) -> i32 {
+    pub fn report_with(&self, out: Out, state: &State, seconds: f64, document: &serde_json::Value) -> i32 {
         for s in &self.sources {
             s.tell(out);
         }

@@ -8,7 +8,7 @@
 //! inside the tree may move restored files with them.
 //!
 //! An existing file is never overwritten in place. A new file replaces it, so its hard links keep their content. With
-//! an [`AsideFolders`], the old file is kept unless it is *stored*, that is, known to be in a checkpoint.
+//! an [`DisplacedFolders`], the old file is kept unless it is *stored*, that is, known to be in a checkpoint.
 //!
 //! Crash rule: a file whose name is free is written under that name, and gets its mtime last. So the mtime reveals a
 //! file that a power cut interrupted, and a later run compares the content before it trusts a file.
@@ -47,7 +47,7 @@ pub use folders::{EnteredFolder, FolderPresence};
 pub use link_policy::{Claims, LinkPolicy};
 pub use metadata::UNDER_WAY;
 pub use metadata::{MissingProperty, MissingPropertyWarning};
-pub use move_aside::{AsideFolders, AsideReport, KEPT_PREFIX, MovedAside};
+pub use move_aside::{DisplacedEntry, DisplacedFolders, DisplacedReport, KEPT_PREFIX};
 pub use overwrite::NEW_PREFIX;
 
 /// Why an entry cannot be created. A plain retry helps with none of these.
@@ -136,9 +136,9 @@ pub struct ExtractRoot {
     uid: u32,
     gid: u32,
     overwrite: Overwrite,
-    /// Keeps replaced files, in one of `tops` or below it. Only a root with an [`AsideFolders`] follows symlinks to
+    /// Keeps replaced files, in one of `tops` or below it. Only a root with an [`DisplacedFolders`] follows symlinks to
     /// folders, and only if no other user could have planted them and no other stored path is at their target.
-    aside: Option<Arc<AsideFolders>>,
+    aside: Option<Arc<DisplacedFolders>>,
     tops: Vec<Vec<u8>>,
     /// By path: the metadata that proves an existing entry to be stored.
     stored: RwLock<HashMap<Vec<u8>, Meta>>,

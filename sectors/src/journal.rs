@@ -35,7 +35,7 @@ const SIGNATURE_LEN: usize = 64;
 
 /// One state of a source: that of the moment before it, with one more layer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moment {
+pub struct RecoveryPoint {
     /// Also the id of its layer.
     pub id: LayerId,
     /// The id of its run's first moment.
@@ -67,7 +67,7 @@ pub struct RecordNote {
     /// Set if the body is a raw sector. Otherwise the body is empty.
     pub sector: Option<Trailer>,
     /// Set in the last record of a moment.
-    pub moment: Option<Moment>,
+    pub moment: Option<RecoveryPoint>,
 }
 
 fn signed_message(journal: CopyId, json: &[u8]) -> Vec<u8> {

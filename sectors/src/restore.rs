@@ -27,8 +27,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crate::catalog::CatalogError;
 use crate::extract::{
-    AsideFolders, EnteredFolder, ExtractError, ExtractRoot, Extractor, FolderPresence, MissingProperty,
-    MissingPropertyWarning, MovedAside, Overwrite,
+    DisplacedEntry, DisplacedFolders, EnteredFolder, ExtractError, ExtractRoot, Extractor, FolderPresence,
+    MissingProperty, MissingPropertyWarning, Overwrite,
 };
 use crate::format::sector_reader::{SectorReadError, SectorReader};
 use crate::system::current_item::CurrentPath;
@@ -218,10 +218,10 @@ pub struct RestoreReport {
     /// Existing entries that the overwrite rule left alone.
     pub stayed: u64,
     /// The first entries that were put aside because no checkpoint holds them.
-    pub put_aside: Vec<MovedAside>,
+    pub put_aside: Vec<DisplacedEntry>,
     pub put_aside_count: u64,
     /// The keepers of those entries. An entry counts as reported when the last report is dropped.
-    pub kept_by: Vec<Arc<AsideFolders>>,
+    pub kept_by: Vec<Arc<DisplacedFolders>>,
     /// Kept folders of earlier restores that were interrupted before they could report them.
     pub left_by_cut: Vec<Vec<u8>>,
     /// Homes of zones that were left as they are, though something in them is stored.
@@ -291,7 +291,7 @@ impl RestoreReport {
 
     /// Collects from the root the entries that were put aside or renamed.
     fn tell(&mut self, root: &ExtractRoot) {
-        self.tell_aside(root);
+        self.report_aside(root);
         for (path, name) in root.other_names() {
             let name = crate::path_display::show_path(&name);
             self.warn(
@@ -302,7 +302,7 @@ impl RestoreReport {
     }
 
     /// Collects the entries that were put aside since the last call.
-    pub fn tell_aside(&mut self, root: &ExtractRoot) {
+    pub fn report_aside(&mut self, root: &ExtractRoot) {
         let told = root.told();
         if told.count > 0 || !told.left.is_empty() {
             self.hold(told.by.as_slice());
@@ -313,13 +313,13 @@ impl RestoreReport {
     }
 
     /// Records that the user has seen this report, so that later restores no longer name the folders of `left_by_cut`.
-    pub fn is_told(&self) {
+    pub fn is_reported(&self) {
         for aside in &self.kept_by {
             aside.left_is_told();
         }
     }
 
-    fn hold(&mut self, more: &[Arc<AsideFolders>]) {
+    fn hold(&mut self, more: &[Arc<DisplacedFolders>]) {
         for aside in more {
             if !self.kept_by.iter().any(|known| Arc::ptr_eq(known, aside)) {
                 self.kept_by.push(aside.clone());

@@ -18,7 +18,7 @@ use proptest::prelude::*;
 use zoneward_base::message::Text;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
-use zoneward_sectors::extract::{AsideFolders, ExtractRoot, Overwrite};
+use zoneward_sectors::extract::{DisplacedFolders, ExtractRoot, Overwrite};
 use zoneward_sectors::format::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::restore::{
     NewestEntry, NoReadableCopy, OpenSectors, PlannedAction, RestoreError, RestoreProgress, RestoreReport,
@@ -93,7 +93,7 @@ fn settings() -> RestoreSettings {
 }
 
 fn place(dest: &Path, rule: Overwrite, date: &str) -> ExtractRoot {
-    ExtractRoot::open(dest).unwrap().with_overwrite(rule).with_aside(Arc::new(AsideFolders::new(date)), b"")
+    ExtractRoot::open(dest).unwrap().with_overwrite(rule).with_aside(Arc::new(DisplacedFolders::new(date)), b"")
 }
 
 fn run(dest: &Path, rule: Overwrite, date: &str, wishes: &[WantedEntry]) -> RestoreReport {
@@ -104,7 +104,8 @@ fn run(dest: &Path, rule: Overwrite, date: &str, wishes: &[WantedEntry]) -> Rest
 fn look(dest: &Path, rule: Overwrite, date: &str, wishes: &[WantedEntry]) -> BTreeMap<Vec<u8>, PlannedAction> {
     let all = wishes.iter().cloned().map(Ok::<_, CatalogError>);
     let (place, mut fates) = (place(dest, rule, date), BTreeMap::new());
-    let mut each = |path: &[u8], _: Option<&WantedEntry>, fate| drop(fates.insert(path.to_vec(), fate));
+    let mut each =
+        |path: &[u8], _: Option<&WantedEntry>, planned_action| drop(fates.insert(path.to_vec(), planned_action));
     dry_run(all, b"", Some(&place), &settings(), &RestoreProgress::default(), &mut each).unwrap();
     fates
 }
@@ -171,14 +172,14 @@ fn each_overwrite_rule_treats_each_existing_entry_as_the_table_says() {
             }
             let wishes = [entry("", EntryKind::Dir, THEN).into(), file("x", 0, THEN).into()];
             let before = picture(dir.path());
-            let fate = look(dir.path(), rule, "today", &wishes).remove(&b"x"[..]).unwrap();
+            let planned_action = look(dir.path(), rule, "today", &wishes).remove(&b"x"[..]).unwrap();
             assert_eq!(picture(dir.path()), before, "a look changed something");
             let report = run(dir.path(), rule, "today", &wishes);
-            let says = format!("{what}, {rule:?}: {fate:?} {report:?}");
+            let says = format!("{what}, {rule:?}: {planned_action:?} {report:?}");
             assert_eq!((report.failed_count, report.put_aside_count), (0, u64::from(is_kept)), "{says}");
             assert_eq!(at.is_file() && fs::read(&at).unwrap() == STORED[0], is_made, "{says}");
             assert_eq!(dir.path().join(".zoneward-kept-today").exists(), is_kept, "{says}");
-            let told = match fate {
+            let told = match planned_action {
                 PlannedAction::New => what == "missing",
                 PlannedAction::Same => what == "same",
                 PlannedAction::Replaces { kept } => is_made && what != "same" && kept.is_some() == is_kept,
@@ -375,8 +376,8 @@ proptest! {
                 [Extent::Data { offset, .. }] => *content == STORED[*offset as usize / 64],
                 _ => *content == w.entry.link,
             });
-            let fate = &fates[&w.entry.path];
-            let right = match fate {
+            let planned_action = &fates[&w.entry.path];
+            let right = match planned_action {
                 PlannedAction::New => is_stored,
                 // This rule compares only size and time. Other content stays, and reading it back names it.
                 PlannedAction::Same if matches!(rule, Overwrite::IfChanged) && !is_stored => {
@@ -396,7 +397,7 @@ proptest! {
                 PlannedAction::Cannot(_) => report.failed.iter().any(|(p, _)| *p == w.entry.path),
                 PlannedAction::Goes { .. } => false,
             };
-            prop_assert!(right, "{}: {fate:?}, {was:?} became {is:?}", path.display());
+            prop_assert!(right, "{}: {planned_action:?}, {was:?} became {is:?}", path.display());
         }
         let told: BTreeSet<_> = report.put_aside.iter().map(|m| (m.from.clone(), m.to.clone())).collect();
         prop_assert_eq!(kept, told);

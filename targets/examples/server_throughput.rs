@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
-use zoneward_targets::server::{NewToken, Running, ServerSettings, TargetServer, TokenFile};
+use zoneward_targets::server::{NewToken, RunningServer, ServerSettings, TargetServer, TokenFile};
 use zoneward_targets::{Credentials, DirectoryTarget, ExistingTargetPolicy, ServerTarget, ServerUrl, Target};
 
 const PIECE: usize = 1 << 20;
@@ -58,7 +58,7 @@ fn timed(name: &str, mib: usize, work: impl FnOnce()) {
     println!("{name:<34} {:>7.0} MB/s  {:>5.2} CPU-s per GB", gb * 1000.0 / s, (cpu_s() - cpu) / gb);
 }
 
-fn served(server: &std::sync::Arc<TargetServer>, plain: bool) -> Running {
+fn served(server: &std::sync::Arc<TargetServer>, plain: bool) -> RunningServer {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     if plain { server.start_plain_to_measure(listener) } else { server.start(listener) }.unwrap()
 }
@@ -81,7 +81,7 @@ fn main() {
         TargetServer::open(&dir, ServerSettings { lock_days: 0, ..ServerSettings::default() }, Box::new(|_| {}))
             .unwrap();
     let (tls, plain) = (served(&server, false), served(&server, true));
-    let url = |r: &Running, pin| ServerUrl { host: "127.0.0.1".into(), port: r.address.port(), pin };
+    let url = |r: &RunningServer, pin| ServerUrl { host: "127.0.0.1".into(), port: r.address.port(), pin };
     let credentials = Credentials::of([("token", token.as_str())]);
     let over_tls = ServerTarget::open(&url(&tls, Some(server.fingerprint())), None, Some(&credentials)).unwrap();
     let over_plain = ServerTarget::open_plain_to_measure(&url(&plain, None), &token).unwrap();

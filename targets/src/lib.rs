@@ -60,7 +60,7 @@ pub use crate::adapters::sftp::SftpTarget;
 pub use crate::adapters::webdav::WebDavTarget;
 pub use crate::transfer::net::how_to_certify;
 pub use crate::transfer::rate_limit::{Bandwidth, Flow, TransferRates};
-pub use crate::transfer::read_ahead::{Announced, ReadAhead};
+pub use crate::transfer::read_ahead::{ReadAhead, ReadAheadGuard};
 pub use credentials::{Credentials, CredentialsError};
 pub use deleted_files::{DeletedFilesUnavailable, KeptSector, UndeletedTarget};
 pub use errors::{Op, TargetError, TargetRetry};

@@ -85,7 +85,7 @@ pub const PAUSE_MS_MOST: u64 = 20_000;
 /// the caller.
 pub const PAUSE_MS_MAX: u64 = 10_000;
 /// How long "not now" is believed in a transfer that has begun: a router takes two or three minutes to start.
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const TIMEOUT: Duration = Duration::from_secs(300);
 /// A connection over which nothing was acknowledged for so long is dead.
 pub const SILENCE: Duration = Duration::from_secs(120);
 /// How often a server may send a request on to another address.

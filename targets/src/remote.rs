@@ -16,7 +16,7 @@ pub use self::resume::{OVERLAP_LEN, ReadBookmark, VersionedSink};
 use crate::Credentials;
 pub use crate::remote_client::reach::ConnectFailure;
 pub use crate::remote_client::{
-    Caveats, ItemKind, PIECE_LEN, RemoteFault, RemoteHead, RemoteItem, RemoteTime, RemoteVersion,
+    ItemKind, PIECE_LEN, RemoteFault, RemoteHead, RemoteItem, RemoteTime, RemoteVersion, ServerQuirks,
 };
 use crate::remote_client::{RemoteClient, below};
 

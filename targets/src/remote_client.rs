@@ -87,7 +87,7 @@ pub struct RemoteHead {
 
 /// Properties of a server that no listing shows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Caveats {
+pub struct ServerQuirks {
     /// Its listings lack what this account may not read: access-based enumeration.
     pub hides_closed: bool,
     pub is_unencrypted: bool,
@@ -120,8 +120,8 @@ pub(crate) trait RemoteClient: Send + Sync {
     /// The protocol and its protection, for a report.
     fn describe(&self) -> String;
 
-    fn caveats(&self) -> Caveats {
-        Caveats::default()
+    fn caveats(&self) -> ServerQuirks {
+        ServerQuirks::default()
     }
 
     /// See [`crate::remote::Remote::is_closed`]. Only a server that hides is asked.

@@ -137,7 +137,7 @@ impl ServeError {
     }
 }
 
-type Tell = Box<dyn Fn(ServerEvent) + Send + Sync>;
+type WarningSink = Box<dyn Fn(ServerEvent) + Send + Sync>;
 
 /// A data directory that is being served.
 pub struct TargetServer {
@@ -154,7 +154,7 @@ pub struct TargetServer {
     appends: tokio::sync::Semaphore,
     clock: Mutex<TrustedClock>,
     scrubbed: Mutex<ScrubFindings>,
-    tell: Tell,
+    tell: WarningSink,
     _alone: fsx::LockedFile,
 }
 
@@ -167,7 +167,7 @@ fn failed_thread(e: tokio::task::JoinError) -> ServerRefusal {
 
 impl TargetServer {
     /// Opens a data directory, which is made if it is not there. One server works in it at a time.
-    pub fn open(data: &Path, settings: ServerSettings, tell: Tell) -> Result<Arc<Self>, ServeError> {
+    pub fn open(data: &Path, settings: ServerSettings, tell: WarningSink) -> Result<Arc<Self>, ServeError> {
         let target = DirectoryTarget::create(data, TargetId::random(), ExistingTargetPolicy::Adopt)?;
         fsx::file_owner::follow(data, ".");
         let own = own_folder(data);
@@ -223,22 +223,26 @@ impl TargetServer {
     }
 
     /// Serves on a listener until it is stopped.
-    pub fn start(self: &Arc<Self>, listener: TcpListener) -> Result<Running, ServeError> {
+    pub fn start(self: &Arc<Self>, listener: TcpListener) -> Result<RunningServer, ServeError> {
         let tls = self.identity.tls()?;
         self.run(listener, Some(tls))
     }
 
     /// Serves without encryption, only to measure the cost of encryption.
     #[doc(hidden)]
-    pub fn start_plain_to_measure(self: &Arc<Self>, listener: TcpListener) -> Result<Running, ServeError> {
+    pub fn start_plain_to_measure(self: &Arc<Self>, listener: TcpListener) -> Result<RunningServer, ServeError> {
         self.run(listener, None)
     }
 
-    fn run(self: &Arc<Self>, listener: TcpListener, tls: Option<rustls::ServerConfig>) -> Result<Running, ServeError> {
+    fn run(
+        self: &Arc<Self>,
+        listener: TcpListener,
+        tls: Option<rustls::ServerConfig>,
+    ) -> Result<RunningServer, ServeError> {
         let failed = |source| ServeError::Io { path: t!("the listen address"), source };
         let address = listener.local_addr().map_err(failed)?;
         let server = self.clone();
-        let (tell, told) = std::sync::mpsc::sync_channel(1);
+        let (tell, reported) = std::sync::mpsc::sync_channel(1);
         let (alive, gone) = std::sync::mpsc::channel();
         let thread = std::thread::Builder::new().name("target-server".into()).spawn(move || {
             let serve = async {
@@ -270,8 +274,8 @@ impl TargetServer {
             actix_web::rt::System::new().block_on(serve)
         });
         let thread = thread.map_err(failed)?;
-        let handle = told.recv().map_err(|e| failed(std::io::Error::other(e)))?.map_err(failed)?;
-        Ok(Running { address, handle, thread: Some(thread), gone, chores: Some(ServerChores::start(self)) })
+        let handle = reported.recv().map_err(|e| failed(std::io::Error::other(e)))?.map_err(failed)?;
+        Ok(RunningServer { address, handle, thread: Some(thread), gone, chores: Some(ServerChores::start(self)) })
     }
 }
 
@@ -281,7 +285,7 @@ const SHUTDOWN_S: u64 = 5;
 const END_WAIT: Duration = Duration::from_secs(10);
 
 /// A server that serves. Dropping it ends it; once that is done nothing is answered any more.
-pub struct Running {
+pub struct RunningServer {
     pub address: SocketAddr,
     handle: actix_web::dev::ServerHandle,
     thread: Option<std::thread::JoinHandle<std::io::Result<()>>>,
@@ -290,7 +294,7 @@ pub struct Running {
     chores: Option<ServerChores>,
 }
 
-impl Running {
+impl RunningServer {
     /// Lets requests end for a few seconds, then stops.
     pub fn stop(mut self) {
         self.end(true);
@@ -307,7 +311,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningServer {
     fn drop(&mut self) {
         self.end(false);
     }

@@ -12,7 +12,7 @@ use zoneward_base::ids::NodeId;
 use crate::endpoint::{EndpointCore, LinkSide, widen};
 use crate::error::{CallError, CallRefusal, DialError, LinkFailure};
 use crate::hints::plain;
-use crate::limits::{DEADLINE_MS_MAX, HANDSHAKE_MS_MAX, KNOCK_LEN_MAX, RPC_BODY_MAX};
+use crate::limits::{BOOTSTRAP_LEN_MAX, DEADLINE_MS_MAX, HANDSHAKE_MS_MAX, RPC_BODY_MAX};
 use crate::members::close;
 use crate::rpc::{BoxFuture, FrameReadError, read_response, response_bytes};
 
@@ -21,7 +21,7 @@ const KNOCK: Duration = Duration::from_millis(DEADLINE_MS_MAX as u64);
 
 /// Somebody who knocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Visitor {
+pub struct BootstrapPeer {
     /// The key that TLS proved.
     pub key: [u8; 32],
     /// The member with that key, if there is one.
@@ -32,18 +32,18 @@ pub struct Visitor {
 /// Answers those who knock.
 pub trait BootstrapHandler: Send + Sync + 'static {
     /// Whether a stranger may finish a handshake now. Members always may.
-    fn hears_strangers(&self) -> bool;
+    fn accepts_unauthenticated(&self) -> bool;
 
-    /// Answers a question of at most [`KNOCK_LEN_MAX`] bytes. Anybody may have written it.
-    fn answer(&self, visitor: Visitor, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>>;
+    /// Answers a question of at most [`BOOTSTRAP_LEN_MAX`] bytes. Anybody may have written it.
+    fn answer(&self, visitor: BootstrapPeer, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>>;
 }
 
 /// Serves one knock. A stranger gets no more time for all of it than for a handshake.
 pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]) {
     let member = core.members.snapshot().node_of(&key);
-    let visitor = Visitor { key, member, from: plain(connection.remote_address()) };
+    let visitor = BootstrapPeer { key, member, from: plain(connection.remote_address()) };
     let wait = if member.is_some() { KNOCK } else { Duration::from_millis(HANDSHAKE_MS_MAX) };
-    let code = match core.door.get().filter(|door| member.is_some() || door.hears_strangers()) {
+    let code = match core.door.get().filter(|door| member.is_some() || door.accepts_unauthenticated()) {
         Some(door) => match timeout(wait, answer(door.as_ref(), connection, visitor)).await {
             Ok(Some(())) => close::DONE,
             _ => close::REFUSED,
@@ -54,9 +54,9 @@ pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, ke
     connection.close(code.into(), b"the door is closed");
 }
 
-async fn answer(door: &dyn BootstrapHandler, connection: &quinn::Connection, visitor: Visitor) -> Option<()> {
+async fn answer(door: &dyn BootstrapHandler, connection: &quinn::Connection, visitor: BootstrapPeer) -> Option<()> {
     let (mut send, mut recv) = connection.accept_bi().await.ok()?;
-    let body = recv.read_to_end(KNOCK_LEN_MAX).await.ok()?;
+    let body = recv.read_to_end(BOOTSTRAP_LEN_MAX).await.ok()?;
     send.write_all(&response_bytes(&door.answer(visitor, body).await)).await.ok()?;
     send.finish().ok()?;
     // The visitor leaves when it has all of the answer.

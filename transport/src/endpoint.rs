@@ -207,7 +207,7 @@ impl Endpoint {
     }
 
     /// Lets `door` answer all knocks from now on. Only the first one counts.
-    pub fn set_door(&self, door: Arc<dyn BootstrapHandler>) {
+    pub fn set_bootstrap_handler(&self, door: Arc<dyn BootstrapHandler>) {
         self.0.core.door.get_or_init(|| door);
     }
 

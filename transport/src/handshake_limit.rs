@@ -43,31 +43,31 @@ pub(crate) struct GatePass {
 impl HandshakeGate {
     /// Records that a member was met at this address.
     pub fn met(&self, ip: IpAddr) {
-        let mut room = self.lock();
-        room.known.retain(|k| *k != ip);
-        room.known.push_back(ip);
-        if room.known.len() > MEMBER_IPS_MAX {
-            room.known.pop_front();
+        let mut space = self.lock();
+        space.known.retain(|k| *k != ip);
+        space.known.push_back(ip);
+        if space.known.len() > MEMBER_IPS_MAX {
+            space.known.pop_front();
         }
     }
 
     /// Decides about a first packet from `ip`. `proven` means that the sender has answered from that address before.
     pub fn enter(&self, ip: IpAddr, proven: bool) -> GateVerdict {
-        let mut room = self.lock();
-        let member = room.known.contains(&ip);
-        if member && room.members < MEMBER_HANDSHAKES_MAX {
-            room.members += 1;
+        let mut space = self.lock();
+        let member = space.known.contains(&ip);
+        if member && space.members < MEMBER_HANDSHAKES_MAX {
+            space.members += 1;
             return GateVerdict::Enter(GatePass { gate: self.clone(), ip, member });
         }
-        if !proven && room.strangers >= STRANGER_HANDSHAKES_CHEAP {
+        if !proven && space.strangers >= STRANGER_HANDSHAKES_CHEAP {
             return GateVerdict::Prove;
         }
-        let here = room.by_ip.get(&ip).copied().unwrap_or(0);
-        if room.strangers >= STRANGER_HANDSHAKES_MAX || here >= STRANGER_HANDSHAKES_PER_IP_MAX {
+        let here = space.by_ip.get(&ip).copied().unwrap_or(0);
+        if space.strangers >= STRANGER_HANDSHAKES_MAX || here >= STRANGER_HANDSHAKES_PER_IP_MAX {
             return GateVerdict::Refuse;
         }
-        room.strangers += 1;
-        room.by_ip.insert(ip, here + 1);
+        space.strangers += 1;
+        space.by_ip.insert(ip, here + 1);
         GateVerdict::Enter(GatePass { gate: self.clone(), ip, member: false })
     }
 
@@ -83,16 +83,16 @@ impl HandshakeGate {
 
 impl Drop for GatePass {
     fn drop(&mut self) {
-        let mut room = self.gate.lock();
+        let mut space = self.gate.lock();
         if self.member {
-            room.members -= 1;
+            space.members -= 1;
             return;
         }
-        room.strangers -= 1;
-        match room.by_ip.get_mut(&self.ip) {
+        space.strangers -= 1;
+        match space.by_ip.get_mut(&self.ip) {
             Some(n) if *n > 1 => *n -= 1,
             _ => {
-                room.by_ip.remove(&self.ip);
+                space.by_ip.remove(&self.ip);
             }
         }
     }
@@ -120,8 +120,8 @@ mod tests {
         gate.met(ip(250));
         assert!(matches!(gate.enter(ip(250), false), GateVerdict::Enter(_)));
         drop(inside);
-        let room = gate.lock();
-        assert_eq!((room.strangers, room.members, room.by_ip.len()), (0, 0, 0));
+        let space = gate.lock();
+        assert_eq!((space.strangers, space.members, space.by_ip.len()), (0, 0, 0));
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl Interfaces {
     }
 
     /// Those of [`Self::serving`] that are worth telling: one of each IPv6 network, and none that needs a scope.
-    pub fn to_tell(&self, listen: IpAddr) -> Vec<IpAddr> {
+    pub fn to_report(&self, listen: IpAddr) -> Vec<IpAddr> {
         let mut all = Vec::new();
         for ip in self.serving(listen) {
             if !needs_scope(ip) && !all.iter().any(|other| same_v6_network(*other, ip)) {
@@ -136,9 +136,9 @@ mod tests {
 
     #[test]
     fn the_local_network_is_told_before_tunnels_and_containers() {
-        assert_eq!(laptop().to_tell(ip("::")), ["192.168.1.2", "fd01::2", "10.8.0.2", "172.17.0.1"].map(ip));
-        assert_eq!(laptop().to_tell(ip("0.0.0.0")), ["192.168.1.2", "10.8.0.2", "172.17.0.1"].map(ip));
-        assert_eq!(laptop().to_tell(ip("10.8.0.2")), [ip("10.8.0.2")]);
+        assert_eq!(laptop().to_report(ip("::")), ["192.168.1.2", "fd01::2", "10.8.0.2", "172.17.0.1"].map(ip));
+        assert_eq!(laptop().to_report(ip("0.0.0.0")), ["192.168.1.2", "10.8.0.2", "172.17.0.1"].map(ip));
+        assert_eq!(laptop().to_report(ip("10.8.0.2")), [ip("10.8.0.2")]);
         assert!(laptop().serving(ip("127.0.0.1")).is_empty());
     }
 

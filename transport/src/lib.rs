@@ -33,7 +33,7 @@ mod tests;
 mod tls;
 pub mod wire;
 
-pub use bootstrap_rpc::{BootstrapHandler, Visitor};
+pub use bootstrap_rpc::{BootstrapHandler, BootstrapPeer};
 pub use bulk::{BulkHandler, BulkReceiver, BulkSender};
 pub use dial::{PeerHints, PeerInfo};
 pub use endpoint::{BindError, Clock, Endpoint, EndpointConfig, system_clock};

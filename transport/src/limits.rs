@@ -104,7 +104,7 @@ pub const BACKOFF_MS_MAX: u64 = 1_000;
 pub const LAST_WORD_MS_MAX: u64 = 1_000;
 
 /// Bytes of a question at the door. A roster of seven nodes needs about 1,400.
-pub const KNOCK_LEN_MAX: usize = 4 << 10;
+pub const BOOTSTRAP_LEN_MAX: usize = 4 << 10;
 
 /// Open invites on one node.
 pub const INVITES_MAX: usize = 16;

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 use zoneward_base::ids::NodeId;
-use zoneward_base::log_throttle::{Repeats, count};
+use zoneward_base::log_throttle::{LogThrottle, count};
 
 use crate::bootstrap_rpc;
 use crate::bulk;
@@ -20,7 +20,7 @@ use crate::join;
 use crate::limits::{HANDSHAKE_MS_MAX, HEADER_MS_MAX, INCOMING_BYTES_MAX, INCOMING_MAX, LAST_WORD_MS_MAX};
 use crate::members::{ConnectionEntry, LinkDirection, NotAdmitted, close};
 use crate::rpc::{self, FrameReadError, PeerLimits, read_array, response_bytes};
-use crate::tls::{self, ALPN, ALPN_DOOR, ALPN_JOIN, Strangers, TlsError};
+use crate::tls::{self, ALPN, ALPN_BOOTSTRAP, ALPN_JOIN, TlsError, UnauthenticatedUses};
 use crate::wire::{
     BULK_OPEN, CallRetry, CallStatus, HELLO, HELLO_LEN, Hello, LinkFrameError, MAGIC_LEN, REQUEST, VERSION, VERSION_MIN,
 };
@@ -44,9 +44,9 @@ impl ServerConfigs {
             Ok(config)
         };
         Ok(Self {
-            members: make(Strangers::None)?,
-            knocks: make(Strangers::Knock)?,
-            joins: make(Strangers::KnockOrJoin)?,
+            members: make(UnauthenticatedUses::None)?,
+            knocks: make(UnauthenticatedUses::Knock)?,
+            joins: make(UnauthenticatedUses::KnockOrJoin)?,
         })
     }
 }
@@ -75,7 +75,7 @@ pub(crate) async fn accept(
         };
         let config = if core.desk.any_open((core.clock)()) {
             joins.clone()
-        } else if core.door.get().is_some_and(|door| door.hears_strangers()) {
+        } else if core.door.get().is_some_and(|door| door.accepts_unauthenticated()) {
             knocks.clone()
         } else {
             members.clone()
@@ -96,7 +96,7 @@ pub(crate) async fn accept(
                     join::host(&core, &connection, key).await;
                     drop(entered);
                 }
-                Some((protocol, key)) if protocol == ALPN_DOOR => {
+                Some((protocol, key)) if protocol == ALPN_BOOTSTRAP => {
                     bootstrap_rpc::host(&core, &connection, key).await;
                     drop(entered);
                 }
@@ -152,7 +152,7 @@ async fn meet(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]
 
 /// Logs that a peer was refused: once, and again when the reason changes or after an hour.
 pub(crate) fn told(core: &EndpointCore, connection: &quinn::Connection, what: &'static str, refusal: &CallRefusal) {
-    static SAID: Repeats = Repeats::new();
+    static SAID: LogThrottle = LogThrottle::new();
     let ip = connection.remote_address().ip().to_canonical();
     if let Some(more) = SAID.say((what, ip), &refusal.text, (core.clock)().saturating_mul(1000)) {
         warn!(%ip, error = %refusal.text, more = count(more), "{what}");

@@ -28,7 +28,7 @@ pub(crate) const ALPN: &[u8] = b"zoneward/1";
 /// The protocol of a node that wants to become a member.
 pub(crate) const ALPN_JOIN: &[u8] = b"zoneward-join/1";
 /// The protocol of a node that knocks, because it can get no link.
-pub(crate) const ALPN_DOOR: &[u8] = b"zoneward-door/1";
+pub(crate) const ALPN_BOOTSTRAP: &[u8] = b"zoneward-door/1";
 /// TLS requires a server name. This one is not sent and has no meaning.
 pub(crate) const SERVER_NAME: &str = "zoneward.invalid";
 
@@ -77,7 +77,7 @@ pub(crate) fn client(key: &NodeKey, expect: ExpectedServer) -> Result<Arc<QuicCl
     tls.enable_sni = false;
     tls.alpn_protocols = vec![match expect {
         ExpectedServer::Key(_) => ALPN.to_vec(),
-        ExpectedServer::Door(_) => ALPN_DOOR.to_vec(),
+        ExpectedServer::Door(_) => ALPN_BOOTSTRAP.to_vec(),
         ExpectedServer::AnyoneYet => ALPN_JOIN.to_vec(),
     }];
     Ok(Arc::new(QuicClientConfig::try_from(tls).map_err(|e| failed(&e))?))
@@ -85,7 +85,7 @@ pub(crate) fn client(key: &NodeKey, expect: ExpectedServer) -> Result<Arc<QuicCl
 
 /// The purposes for which a node hears strangers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Strangers {
+pub(crate) enum UnauthenticatedUses {
     None,
     Knock,
     KnockOrJoin,
@@ -96,10 +96,11 @@ pub(crate) enum Strangers {
 pub(crate) fn server(
     key: &NodeKey,
     members: &MemberView,
-    strangers: Strangers,
+    strangers: UnauthenticatedUses,
 ) -> Result<Arc<QuicServerConfig>, TlsError> {
     let failed = |e: &dyn std::fmt::Display| TlsError(Text::of(e));
-    let allowed = if strangers == Strangers::None { Allowed::Members(members.clone()) } else { Allowed::AnyClientYet };
+    let allowed =
+        if strangers == UnauthenticatedUses::None { Allowed::Members(members.clone()) } else { Allowed::AnyClientYet };
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| failed(&e))?
@@ -108,8 +109,8 @@ pub(crate) fn server(
     tls.session_storage = Arc::new(NoServerSessionStorage {});
     tls.send_tls13_tickets = 0;
     tls.max_early_data_size = 0;
-    tls.alpn_protocols = vec![ALPN.to_vec(), ALPN_DOOR.to_vec()];
-    if strangers == Strangers::KnockOrJoin {
+    tls.alpn_protocols = vec![ALPN.to_vec(), ALPN_BOOTSTRAP.to_vec()];
+    if strangers == UnauthenticatedUses::KnockOrJoin {
         tls.alpn_protocols.push(ALPN_JOIN.to_vec());
     }
     Ok(Arc::new(QuicServerConfig::try_from(tls).map_err(|e| failed(&e))?))

@@ -38,7 +38,7 @@ pub trait SourceFollower {
         zone: &Zone,
         source: &Source,
         recorder: &mut MomentRecorder,
-        told: &mut FollowStatus,
+        reported: &mut FollowStatus,
     ) -> Result<BackupNeed, ZoneError>;
 }
 

@@ -36,7 +36,7 @@ fn dek_of(root: &Secret32, alias: ZoneAlias) -> Secret32 {
 }
 
 /// Whether a checkpoint holds the moment with this number. `folded` has the first unfolded number of each run.
-fn is_folded(folded: &BTreeMap<LayerId, u32>, run: LayerId, number: u32) -> bool {
+fn is_compacted(folded: &BTreeMap<LayerId, u32>, run: LayerId, number: u32) -> bool {
     folded.get(&run).is_some_and(|first_unfolded| number < *first_unfolded)
 }
 

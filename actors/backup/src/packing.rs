@@ -373,8 +373,12 @@ fn pack_group(
     }
     let mut layers = Vec::from_iter(todo.iter().map(|(_, layer)| *layer));
     layers.extend(later_rounds.iter().flat_map(|rounds| rounds.layers()));
-    let folds =
-        journal_compaction::PendingFolds::open(zone, checkpoint, request.kind, todo.iter().map(|(p, _)| p).collect())?;
+    let folds = journal_compaction::PendingCompactions::open(
+        zone,
+        checkpoint,
+        request.kind,
+        todo.iter().map(|(p, _)| p).collect(),
+    )?;
     // The estimated bytes that follow the source which is being packed.
     let mut after = todo.iter().map(|(p, _)| estimate(&p.survey)).sum::<u64>() + merges.estimate();
     let min_priority = todo.iter().map(|(p, _)| p.source.priority).min().unwrap_or(0);

@@ -21,7 +21,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::log::{chain, dropped};
 
-pub use self::classification::{CorruptedFile, FileHarm, HistoryPoint, Ruin, may_be_corruption};
+pub use self::classification::{CorruptedFile, FileHarm, HistoryPoint, RansomwareDamage, may_be_corruption};
 use self::classification::{FILES_MIN, RansomwareInquiry};
 use crate::journal::changes::{TimelineSectors, of_catalog};
 
@@ -52,14 +52,14 @@ pub fn in_moments(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLin
 }
 
 /// The corruption in these changes, or none if it is too little for an alarm.
-fn alarming(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLine]) -> Result<Ruin, ZoneError> {
+fn alarming(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLine]) -> Result<RansomwareDamage, ZoneError> {
     let threshold = alarm_threshold(base.stats.files);
     let candidates = lines.iter().filter(|line| may_be_corruption(line)).count() as u64;
     if !has_files(source) || candidates < threshold {
-        return Ok(Ruin::default());
+        return Ok(RansomwareDamage::default());
     }
     let ruin = in_changes(zone, &base.layers, lines)?;
-    Ok(if ruin.evidence().count() as u64 >= threshold { ruin } else { Ruin::default() })
+    Ok(if ruin.evidence().count() as u64 >= threshold { ruin } else { RansomwareDamage::default() })
 }
 
 /// Ruin that came after a source's newest backup, and so has no alarm yet.
@@ -117,9 +117,9 @@ pub fn in_newest_moment(
 }
 
 /// The corruption in some changes of a catalog. They are in path order.
-pub fn in_changes(zone: &Zone, base: &[LayerId], changes: &[CatalogLine]) -> Result<Ruin, ZoneError> {
+pub fn in_changes(zone: &Zone, base: &[LayerId], changes: &[CatalogLine]) -> Result<RansomwareDamage, ZoneError> {
     if !changes.iter().any(may_be_corruption) {
-        return Ok(Ruin::default());
+        return Ok(RansomwareDamage::default());
     }
     let chain = zone.catalogs(&zone.opener()).seek(base)?;
     let mut then = Vec::new();
@@ -146,8 +146,8 @@ pub fn in_history(
     backups: &[StoredSource<'_>],
     moments: Option<&TimelineSectors>,
     now: &mut dyn Iterator<Item = Result<Entry, CatalogError>>,
-) -> Result<Ruin, ZoneError> {
-    let Some((_, first)) = backups.first() else { return Ok(Ruin::default()) };
+) -> Result<RansomwareDamage, ZoneError> {
+    let Some((_, first)) = backups.first() else { return Ok(RansomwareDamage::default()) };
     let mut then = zone.catalogs(&zone.opener()).entries(&first.layers)?;
     let mut inquiry = RansomwareInquiry::new(&mut then, now).map_err(of_catalog)?;
     let end = HistoryPoint { backup: backups.len(), moment_ms: None };

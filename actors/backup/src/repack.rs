@@ -32,7 +32,7 @@ use zoneward_targets::limits::RESERVE_LEN_MIN;
 use zoneward_zone::Zone;
 use zoneward_zone::catalogs::Catalogs;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use self::awaited_copies::UnavailableTargets;
@@ -199,7 +199,7 @@ fn staying(state: &State) -> impl Iterator<Item = &Checkpoint> {
 
 /// A snapshot of the zone: all that a prune needs to read catalogs and to choose, without borrowing the zone.
 struct RepackView {
-    home: Arc<Home>,
+    home: Arc<StateDir>,
     state: State,
     opener: SectorOpener,
     /// The targets that are not at hand.
@@ -221,8 +221,8 @@ impl RepackView {
         let has_targets = !zone.targets().is_empty();
         let absent = if has_targets { zone.absent() } else { BTreeSet::new() };
         let held = held_chains(zone.state(), &zone.absent_nodes());
-        let at_hand = zone.state().usable_targets().filter_map(|known| Some((known.id, zone.target(known.id)?)));
-        let free = BTreeMap::from_iter(at_hand.map(|(id, target)| (id, target.capabilities().free_bytes)));
+        let available = zone.state().usable_targets().filter_map(|known| Some((known.id, zone.target(known.id)?)));
+        let free = BTreeMap::from_iter(available.map(|(id, target)| (id, target.capabilities().free_bytes)));
         let least_free = free.values().flatten().min();
         let merge_space = match least_free {
             Some(free) => free / 2,
@@ -231,7 +231,7 @@ impl RepackView {
         let unwritable = zone.state().sources_ever().filter(|source| has_targets && lacks_target(zone, source));
         let unwritable = unwritable.map(|source| source.id).collect();
         let mut state = zone.state().clone();
-        state.drop_baseless_folds(&retention_policy::over(zone.state()));
+        state.drop_baseless_compactions(&retention_policy::over(zone.state()));
         let unavailable = UnavailableTargets::of(zone);
         let home = zone.home.clone();
         Self { home, state, opener: zone.opener(), absent, unavailable, free, unwritable, held, merge_space }
@@ -303,7 +303,7 @@ impl RepackView {
     ) -> Result<impl Iterator<Item = Result<CatalogLine, CatalogError>> + Send + 'static, ZoneError> {
         let catalogs = Catalogs { home: &self.home, state: &self.state, opener: &self.opener };
         let is_full = run.full;
-        let shadowed = shadowed::Shadowed::of(catalogs, run)?;
+        let shadowed = shadowed::ShadowedPaths::of(catalogs, run)?;
         Ok(catalogs.entries(&run.layers)?.lines().filter(move |line| match line {
             // A full layer needs no lines for deleted paths.
             Ok(CatalogLine::Gone(_)) => !is_full,
@@ -366,7 +366,7 @@ pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Res
     let mut view = RepackView::of(zone);
     let gone = BTreeSet::from_iter(gone);
     view.state.checkpoints.retain(|id, c| c.forgotten.is_none() && !gone.contains(id));
-    view.state.drop_baseless_folds(&[]);
+    view.state.drop_baseless_compactions(&[]);
     choose(&view, &LayerRuns::of(staying(&view.state)), max_waste)
 }
 

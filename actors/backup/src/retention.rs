@@ -140,7 +140,7 @@ fn is_kept(out: &[JudgedCheckpoint], at: usize) -> bool {
 
 /// Keeps the checkpoints that stay however old they are: tagged ones, and those that something else relies on.
 fn keep_protected(state: &State, rules: &RetentionPolicy, all: &[&Checkpoint], out: &mut [JudgedCheckpoint]) {
-    let before_sudden_change = spared(state);
+    let before_mass_change = spared(state);
     let last_on_a_target = held(state);
     let mirrored: BTreeSet<CheckpointId> = state.mirrored().collect();
     let for_alarms = held_for_alarms(state);
@@ -151,7 +151,7 @@ fn keep_protected(state: &State, rules: &RetentionPolicy, all: &[&Checkpoint], o
         if !checkpoint.tags.is_disjoint(&rules.tags) {
             keep(out, at, "tag");
         }
-        if before_sudden_change.contains_key(&checkpoint.id) {
+        if before_mass_change.contains_key(&checkpoint.id) {
             keep(out, at, "before a sudden change");
         } else if for_alarms.contains(&checkpoint.id) && !is_newest {
             keep(out, at, "for an alarm");
@@ -181,14 +181,14 @@ fn series_to_count(state: &State, all: &[&Checkpoint]) -> BTreeSet<(bool, Vec<us
     let mut reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
     // A part, or a backup that a sleep has cut, must not push out a whole one. So whole ones also count alone.
     let mut whole_reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
-    let mut repairs_and_folds = BTreeSet::new();
+    let mut repairs_and_compactions = BTreeSet::new();
     for (at, checkpoint) in all.iter().enumerate() {
         let is_import = checkpoint.taken_ms.is_some();
         if !checkpoint.is_prune() && !is_import {
             of_zone.push(at);
         }
         if checkpoint.tags.contains(REPAIR) || checkpoint.tags.contains(FOLD) {
-            repairs_and_folds.insert(at);
+            repairs_and_compactions.insert(at);
         }
         if checkpoint.kind == CheckpointKind::Synthetic {
             continue;
@@ -208,7 +208,7 @@ fn series_to_count(state: &State, all: &[&Checkpoint]) -> BTreeSet<(bool, Vec<us
     // A repair or a fold must not push out a backup, but it may be the only one of its day. So each series counts both
     // with and without them.
     for (is_removed, mut series) in all_series.clone() {
-        series.retain(|at| !repairs_and_folds.contains(at));
+        series.retain(|at| !repairs_and_compactions.contains(at));
         all_series.insert((is_removed, series));
     }
     all_series
@@ -253,8 +253,8 @@ fn judge_series(
     let within_ms = rules.within_s.saturating_mul(1000);
     for (at, checkpoint) in series {
         let is_recent_by_date = newest.date_ms().saturating_sub(checkpoint.date_ms()) <= within_ms;
-        let is_recent_by_credit = passed_ms(newest).saturating_sub(passed_ms(checkpoint)) <= within_ms;
-        if within_ms > 0 && (is_recent_by_date || is_recent_by_credit) {
+        let is_recent_by_trusted_time = passed_ms(newest).saturating_sub(passed_ms(checkpoint)) <= within_ms;
+        if within_ms > 0 && (is_recent_by_date || is_recent_by_trusted_time) {
             keep(*at, "within");
         }
     }
@@ -299,8 +299,8 @@ fn keep_one_per_period(
             }
             let is_import = checkpoint.taken_ms.is_some();
             let credited_ms = slot_credit_ms.saturating_sub(checkpoint.credit_ms);
-            let lacks_credit = !is_import && credited_ms < rule.ms / CREDIT_PART;
-            if is_same_period || lacks_credit {
+            let lacks_trusted_time = !is_import && credited_ms < rule.ms / CREDIT_PART;
+            if is_same_period || lacks_trusted_time {
                 keep(*at, rule.doubtful);
                 if !is_same_period {
                     kept_stamps.clear();
@@ -331,8 +331,8 @@ fn as_applied(rules: &RetentionPolicy) -> RetentionPolicy {
 /// Checkpoints that a zone with these rules does not keep, newest first. Without rules, old folds are thinned to one a
 /// day, and nothing else goes.
 fn due_by(state: &State, rules: Option<&RetentionPolicy>) -> Vec<CheckpointId> {
-    let is_only_a_fold = |c: &Checkpoint| c.tags.iter().eq([FOLD]);
-    let may_go = |c: &Checkpoint| rules.is_some() || is_only_a_fold(c);
+    let is_only_a_compaction = |c: &Checkpoint| c.tags.iter().eq([FOLD]);
+    let may_go = |c: &Checkpoint| rules.is_some() || is_only_a_compaction(c);
     if !state.checkpoints.values().any(may_go) {
         return Vec::new();
     }
@@ -387,7 +387,7 @@ pub fn would_keep(state: &State, rules: &RetentionPolicy, ids: &[CheckpointId]) 
 
 /// Checkpoints that the zone's rules no longer keep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Unkept {
+pub struct ExpiredCheckpoints {
     /// Any node may forget these.
     pub goes: Vec<CheckpointId>,
     /// How many wait for a person, and why.
@@ -396,22 +396,22 @@ pub struct Unkept {
 
 /// Divides the [`due`] checkpoints into those that go now and those that wait for the owner. If forgetting all of them
 /// takes the owner, all wait. But a zone that prunes by itself, or only thins its folds, goes as far as any node may.
-pub fn unkept(state: &State) -> Unkept {
+pub fn unkept(state: &State) -> ExpiredCheckpoints {
     let mut due = due(state);
     due.reverse();
     let hold = |ids: &[CheckpointId]| if ids.is_empty() { None } else { held_back(state, ids) };
-    let Some(why) = hold(&due) else { return Unkept { goes: due, waits: None } };
+    let Some(why) = hold(&due) else { return ExpiredCheckpoints { goes: due, waits: None } };
     let goes_as_far_as_allowed = state.policy.auto_prune || state.policy.retention.is_none();
     if goes_as_far_as_allowed {
         within_limits(&due, &hold)
     } else {
-        Unkept { goes: Vec::new(), waits: Some((due.len(), why)) }
+        ExpiredCheckpoints { goes: Vec::new(), waits: Some((due.len(), why)) }
     }
 }
 
 /// Takes as many checkpoints as `hold` allows, oldest first, and skips each one that causes a hold. Further checkpoints
 /// never lift a hold, so a binary search finds the first such one.
-fn within_limits(due: &[CheckpointId], hold: &dyn Fn(&[CheckpointId]) -> Option<RetentionHold>) -> Unkept {
+fn within_limits(due: &[CheckpointId], hold: &dyn Fn(&[CheckpointId]) -> Option<RetentionHold>) -> ExpiredCheckpoints {
     let mut goes = Vec::new();
     let mut rest = due;
     let mut reason: Option<RetentionHold> = None;
@@ -428,7 +428,7 @@ fn within_limits(due: &[CheckpointId], hold: &dyn Fn(&[CheckpointId]) -> Option<
         goes.extend(rest.iter().take(free_count));
         rest = rest.get(free_count + 1..).unwrap_or_default();
     }
-    Unkept { waits: reason.map(|why| (due.len() - goes.len(), why)), goes }
+    ExpiredCheckpoints { waits: reason.map(|why| (due.len() - goes.len(), why)), goes }
 }
 
 /// The result of the zone's own rules.

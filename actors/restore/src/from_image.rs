@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use zoneward_base::message::Text;
 use zoneward_sectors::extract::{
-    AsideFolders, EnteredFolder, ExtractError, ExtractResult, ExtractRoot, Extractor, Overwrite, PlacedFile,
+    DisplacedFolders, EnteredFolder, ExtractError, ExtractResult, ExtractRoot, Extractor, Overwrite, PlacedFile,
 };
 use zoneward_sectors::fsx;
 use zoneward_sectors::pack::is_zero;
@@ -44,7 +44,7 @@ pub fn restore(
     let is_new = !to.exists();
     let way = ParentAccess::to(to, b"", is_dir);
     let root = ExtractRoot::open(to).map_err(RestoreError::from)?.with_overwrite(overwrite).with_needed(in_use(zone));
-    let root = root.with_aside(Arc::new(AsideFolders::new(&date(now_ms()))), b"");
+    let root = root.with_aside(Arc::new(DisplacedFolders::new(&date(now_ms()))), b"");
     let mut copy = ImageCopy {
         inside,
         extractor: root.worker(),
@@ -59,7 +59,7 @@ pub fn restore(
     let ImageCopy { mut report, rights, .. } = copy;
     root.sync().map_err(RestoreError::from)?;
     report.limits.add(&rights.taken);
-    report.tell_aside(&root);
+    report.report_aside(&root);
     for moved in &mut report.put_aside {
         moved.from = below(to, &moved.from);
         moved.to = below(to, &moved.to);

@@ -51,7 +51,7 @@ pub use self::folder::FolderPage;
 use self::moments::HistoryMoments;
 pub use self::moments::followed;
 use self::parts::IndexedParts;
-pub use self::saves::{LastSighting, NameFilter, Save};
+pub use self::saves::{LastSighting, NameFilter, SavedChange};
 pub use self::search::{HistorySearch, SearchTerms};
 pub use self::subtree::Subtree;
 pub use self::threads::aside;

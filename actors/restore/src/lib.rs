@@ -267,7 +267,7 @@ fn restore_over_corruption(
     let mut run = RestoreRun::new(zone, request, &opener, &plan);
     run.ruined = ruined;
     let mut tell = |mut report: RestoreReport| {
-        report.bad_copies = opener.take_told();
+        report.bad_copies = opener.take_reported();
         for moved in &mut report.put_aside {
             moved.from = below(run.dir, &moved.from);
             moved.to = below(run.dir, &moved.to);

@@ -448,8 +448,8 @@ impl MirrorTrees {
         for subtree in &self.intent_log.begun {
             begun.add_below(&subtree.0);
         }
-        let fate = TreeAction::Spare { older, begun: &begun };
-        compare::sort_out(stored, (&place.next()?, content), &place.current()?, fate, &mut aside_folder)?;
+        let planned_action = TreeAction::Spare { older, begun: &begun };
+        compare::sort_out(stored, (&place.next()?, content), &place.current()?, planned_action, &mut aside_folder)?;
         aside_folder.sync()?;
         match stored.focus {
             Some(focus) => {
@@ -490,7 +490,7 @@ impl MirrorTrees {
             }
             if let Some(tree) = tree {
                 let mut aside_folder = place.aside_folder(aside);
-                let fate = if stays {
+                let planned_action = if stays {
                     TreeAction::Kept
                 } else if content.is_built && self.intent_log.follows && !place.has(NEXT) {
                     TreeAction::BecomesSpare
@@ -499,15 +499,15 @@ impl MirrorTrees {
                 };
                 let inode = tree.inode()?;
                 // A tree that is deleted is compared whole.
-                if matches!(fate, TreeAction::Deleted) {
+                if matches!(planned_action, TreeAction::Deleted) {
                     trail.apart.remove(&inode);
                 }
                 let focus = if trail.apart.contains_key(&inode) { stored.focus } else { None };
                 let stored = &SourceCatalogs { focus, ..*stored };
-                compare::sort_out(stored, (&tree, content), &current, fate, &mut aside_folder)?;
+                compare::sort_out(stored, (&tree, content), &current, planned_action, &mut aside_folder)?;
                 aside_folder.sync()?;
                 fsx::point("mirror-after-sorting");
-                let is_reused = matches!(fate, TreeAction::BecomesSpare) && place.make_next(name)?;
+                let is_reused = matches!(planned_action, TreeAction::BecomesSpare) && place.make_next(name)?;
                 if is_reused {
                     self.intent_log.spare = Some(content);
                     self.intent_log.begun.clear();

@@ -17,7 +17,7 @@ use zoneward_model::records::{Checkpoint, Source, State, Task};
 use zoneward_model::sources::continuous::TimeSpan;
 use zoneward_sectors::catalog::CatalogLine;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
 use zoneward_sources::source_path;
@@ -93,7 +93,7 @@ struct Choice<'a> {
 /// it. Sources that had no backup by then are left out, unless none had. The view holds no other source.
 pub fn at(zone: &Zone, sources: &[SourceId], at_ms: u64, stop: &Arc<AtomicBool>) -> Result<ZoneAtTime, ZoneError> {
     wait_until_confirmed(zone, sources, at_ms, stop);
-    view_beside_folds(zone, |zone, changes| view_at(zone, changes, sources, at_ms, stop))
+    view_beside_compactions(zone, |zone, changes| view_at(zone, changes, sources, at_ms, stop))
 }
 
 fn view_at(
@@ -155,7 +155,7 @@ pub fn newest(zone: &Zone, sources: &[SourceId], stop: &Arc<AtomicBool>) -> Resu
     if !last_backup.tasks.iter().any(is_followed) {
         return Ok(None);
     }
-    let mut view = view_beside_folds(zone, |zone, changes| {
+    let mut view = view_beside_compactions(zone, |zone, changes| {
         let mut chosen = Vec::new();
         if let Some(checkpoint) = zone.state().newest() {
             for task in &checkpoint.tasks {
@@ -189,7 +189,7 @@ pub(crate) fn open(zone: &Zone) -> Result<(Zone, TimelineSectors), ZoneError> {
 
 /// Builds a view. Long records are fetched only now, so a fold may have had their journal deleted since it was opened.
 /// The view is then built once more, from that fold.
-fn view_beside_folds(
+fn view_beside_compactions(
     zone: &Zone,
     build: impl Fn(&Zone, &TimelineSectors) -> Result<ZoneAtTime, ZoneError>,
 ) -> Result<ZoneAtTime, ZoneError> {
@@ -294,7 +294,8 @@ fn view(
         let mut until_ms = log.map(|log| log.until_ms);
         if let Some((run, span)) = run {
             let mut cutoff = Cutoff::new(at_ms, span.from_ms, log.is_some());
-            let replayed = changes.replay(zone, run, &mut |next: &Moment| cutoff.admits(next.from_ms, next.at_ms))?;
+            let replayed =
+                changes.replay(zone, run, &mut |next: &RecoveryPoint| cutoff.admits(next.from_ms, next.at_ms))?;
             moment = replayed.moment;
             match replayed.failure {
                 None => until_ms = Some(span.until_ms),
@@ -385,7 +386,7 @@ fn is_mostly_gone(zone: &Zone, task: &Task, lines: &[CatalogLine]) -> Result<boo
 mod tests {
     use serde_json::{from_value, json};
     use zoneward_model::records::TaskState;
-    use zoneward_model::sources::continuous::{FoldedRun, MomentBase, RunEnd, SourceFold};
+    use zoneward_model::sources::continuous::{FoldedRun, MomentBase, RunEnd, SourceCompaction};
     use zoneward_sectors::ids::{LayerId, NodeId};
     use zoneward_sectors::keys::owner::RsaSize;
     use zoneward_targets::Url;
@@ -437,7 +438,7 @@ mod tests {
                 FoldedRun { run: id, base: read.id, rank: 0, first: 0, next: moments, last: id, changed_ms, spans };
             // A timeline joins the moments of folds and of journals alike.
             let mut newest = backup(2, taken);
-            newest.folds.push(SourceFold { source: SOURCE, layers: Vec::new(), runs: vec![run] });
+            newest.folds.push(SourceCompaction { source: SOURCE, layers: Vec::new(), runs: vec![run] });
             let task = newest.tasks[0].clone();
             let mut state = zone.state().clone();
             state.sources.insert(SOURCE, Source::new(SOURCE, b"/notes".to_vec(), vec![laptop]));
@@ -482,7 +483,7 @@ mod tests {
         let spans = vec![span];
         let run = FoldedRun { run: id, base: first.id, rank: 0, first: 0, next: 3, last: id, changed_ms: 3000, spans };
         let mut folding = backup(2, second);
-        folding.folds.push(SourceFold { source: SOURCE, layers: Vec::new(), runs: vec![run] });
+        folding.folds.push(SourceCompaction { source: SOURCE, layers: Vec::new(), runs: vec![run] });
         state.checkpoints.insert(second.id, folding);
         state.revision += 1;
         *daemon.0.lock() = Arc::new(state);

@@ -114,7 +114,7 @@ struct Tree {
 }
 
 /// Gets warnings for the person who runs the mount. Programs that use it see only error numbers.
-pub type Tell = Box<dyn Fn(&Text) + Send + Sync>;
+pub type WarningSink = Box<dyn Fn(&Text) + Send + Sync>;
 
 /// Checkpoints as a tree.
 pub struct MountView {
@@ -124,7 +124,7 @@ pub struct MountView {
     trees: Vec<Tree>,
     seeker: Seeker,
     inodes: Lru<u64, Inode>,
-    tell: Arc<Tell>,
+    tell: Arc<WarningSink>,
     content: ContentReader,
     owner: (u32, u32),
 }
@@ -138,7 +138,13 @@ impl std::fmt::Debug for MountView {
 impl MountView {
     /// Shows these checkpoints, oldest first, each in its folder. With `alone`, the only one is the mount's root.
     /// Made-up directories belong to `owner`.
-    pub fn new(still: FrozenZone, shown: &[MountedCheckpoint], alone: bool, owner: (u32, u32), tell: Tell) -> Self {
+    pub fn new(
+        still: FrozenZone,
+        shown: &[MountedCheckpoint],
+        alone: bool,
+        owner: (u32, u32),
+        tell: WarningSink,
+    ) -> Self {
         let still = Arc::new(still);
         let content = ContentReader::new(still.clone());
         let mut view = Self {

@@ -46,7 +46,12 @@ impl OldName {
 }
 
 /// Puts the remains aside that have another name than their good version. `top` is the source's place below `/`.
-pub(crate) fn put_remains_aside(place: &ExtractRoot, top: &[u8], files: &[CorruptedFile], report: &mut RestoreReport) {
+pub(crate) fn move_leftovers_aside(
+    place: &ExtractRoot,
+    top: &[u8],
+    files: &[CorruptedFile],
+    report: &mut RestoreReport,
+) {
     let mut extractor = place.worker();
     let folder = Path::new("/").join(OsStr::from_bytes(top));
     for file in files {

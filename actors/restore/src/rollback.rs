@@ -29,7 +29,7 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeError, real};
+use zoneward_zone::home::{HomeError, StateDir, real};
 use zoneward_zone::util::clock::now_ms;
 
 pub use crate::rollback::intent_log::{RollbackLog, RollbackPhase, Swap, SwapStep};
@@ -99,7 +99,7 @@ pub struct RollbackLock {
 }
 
 /// Takes the state directory's rollback lock.
-pub fn lock(home: &Home) -> Result<RollbackLock, RollbackError> {
+pub fn lock(home: &StateDir) -> Result<RollbackLock, RollbackError> {
     Ok(RollbackLock { _file: home.lock_rollback()? })
 }
 

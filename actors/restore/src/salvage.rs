@@ -220,7 +220,7 @@ enum Age {
 }
 
 /// The fate of the member with a path: its age, and the folder above it. `None`: it is not wanted.
-type Fate<'a> = &'a dyn Fn(&[u8]) -> Option<(Age, Vec<u8>)>;
+type SalvageOutcome<'a> = &'a dyn Fn(&[u8]) -> Option<(Age, Vec<u8>)>;
 
 /// The suffix that a member's file gets. It is empty if the file may take or replace its own name. `None`: the existing
 /// file stays, and the member is skipped.
@@ -329,8 +329,8 @@ impl<'a> Output<'a> {
                 let mut plain = vec![0; reader.layout().segment_len(i)];
                 reader.read_segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
             };
-            let fate = |path: &[u8]| Some((Age::Replaces, folder_of(reader.trailer().packer, path)));
-            let has_files = self.take((reader.layout().segments(), &segment), &fate)?;
+            let outcome = |path: &[u8]| Some((Age::Replaces, folder_of(reader.trailer().packer, path)));
+            let has_files = self.take((reader.layout().segments(), &segment), &outcome)?;
             if has_files {
                 self.done.newer_sectors += 1;
             }
@@ -350,8 +350,8 @@ impl<'a> Output<'a> {
                 self.done.unopened.push(*copy);
                 continue;
             };
-            let fate = |path: &[u8]| Some((Age::Unknown(*copy), folder_of(device, path)));
-            self.take((records.layout().segments(), &|i| segment_of(&records, i)), &fate)?;
+            let outcome = |path: &[u8]| Some((Age::Unknown(*copy), folder_of(device, path)));
+            self.take((records.layout().segments(), &|i| segment_of(&records, i)), &outcome)?;
         }
         Ok(())
     }
@@ -360,7 +360,7 @@ impl<'a> Output<'a> {
     fn take(
         &mut self,
         (count, segment): (u64, &dyn Fn(u64) -> Option<Vec<u8>>),
-        fate: Fate<'_>,
+        outcome: SalvageOutcome<'_>,
     ) -> Result<bool, ZoneError> {
         let lost = RefCell::new(HashSet::new());
         let stop = self.stop;
@@ -381,7 +381,7 @@ impl<'a> Output<'a> {
                 return Ok(());
             }
             let mut path = all.join(&b'/');
-            let Some((age, folder)) = fate(&path) else { return Ok(()) };
+            let Some((age, folder)) = outcome(&path) else { return Ok(()) };
             if !folder.is_empty() {
                 path = [folder, path].join(&b'/');
             }
@@ -483,7 +483,7 @@ fn take_known(output: &mut Output<'_>, zone: &Zone, wanted: &[SourceToSalvage]) 
         let copies = state.copies.of(sector.id).filter(|copy| !copy.is_open());
         let copies = Vec::from_iter(copies.filter_map(|copy| opener.records(copy).ok()));
         let segment = |i| copies.iter().find_map(|copy| segment_of(copy, i));
-        let fate = |path: &[u8]| {
+        let outcome = |path: &[u8]| {
             let source = inside.iter().find(|source| is_in(path, &source.wanted.path))?;
             if sector.created_ms >= source.wanted.restored_ms {
                 Some((Age::Replaces, source.label.clone()))
@@ -499,7 +499,7 @@ fn take_known(output: &mut Output<'_>, zone: &Zone, wanted: &[SourceToSalvage]) 
             None if sector.raw_len > 0 => 1,
             None => 0,
         };
-        output.take((segment_count, &segment), &fate)?;
+        output.take((segment_count, &segment), &outcome)?;
     }
     Ok(())
 }

@@ -40,7 +40,7 @@ pub(super) fn in_use(zone: &Zone) -> Vec<PathBuf> {
     for target in zone.state().targets.values() {
         let Ok(Url::File(folder)) = target.url.parse() else { continue };
         // A target that is away may be on a share that hangs, so its path is not resolved.
-        let is_away = zone.not_at_hand().any(|u| u.target == target.id);
+        let is_away = zone.unavailable_targets().any(|u| u.target == target.id);
         if is_away { away.push(folder) } else { all.push(folder) }
     }
     let links = |folder: &PathBuf| folder.ancestors().filter(|p| p.is_symlink()).map(itself).collect::<Vec<_>>();

@@ -17,7 +17,7 @@ use std::sync::atomic::AtomicBool;
 
 use zoneward_backup::journal::changes::TimelineSectors;
 use zoneward_backup::ransomware;
-pub use zoneward_backup::ransomware::{CorruptedFile, FileHarm, Ruin};
+pub use zoneward_backup::ransomware::{CorruptedFile, FileHarm, RansomwareDamage};
 use zoneward_model::records::{Checkpoint, Source, State, TaskStats};
 use zoneward_model::retention::alarms::{AlarmVerdict, LastGood};
 use zoneward_model::retention::retention_policy::PINNED_MS;
@@ -44,7 +44,7 @@ pub struct Undo {
     /// The source's name as this device shows it.
     pub name: Vec<u8>,
     /// Its files are in the order of their old paths.
-    pub ruin: Ruin,
+    pub ruin: RansomwareDamage,
     /// Files that were deleted since the last good backup. They stay so.
     pub gone: Vec<Vec<u8>>,
     pub other_change: Option<OtherChange>,
@@ -92,8 +92,8 @@ impl Undo {
     /// Finds the corrupted files of a source, and their good versions.
     pub fn examine(own: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
         // An infected device is taken off the network, and its newest good versions may be in offline backups.
-        let with_side = own.with_private(own.state().clone(), Default::default())?.with_offline_backups()?;
-        let (zone, moments) = moment::open(if with_side.is_offline() { &with_side } else { own })?;
+        let with_offline = own.with_private(own.state().clone(), Default::default())?.with_offline_backups()?;
+        let (zone, moments) = moment::open(if with_offline.is_offline() { &with_offline } else { own })?;
         let state = zone.shared_state();
         let name = state.name_on(zone.node(), source);
         let backups = ransomware::backups_since(&state, source, first_seq(&state, source));
@@ -235,7 +235,12 @@ impl Undo {
 
 /// Points the good versions from journals to their present sectors. They may share content with their base, which a
 /// prune may have moved since.
-fn place_content(zone: &Zone, source: &Source, moments: &TimelineSectors, found: &mut Ruin) -> Result<(), ZoneError> {
+fn place_content(
+    zone: &Zone,
+    source: &Source,
+    moments: &TimelineSectors,
+    found: &mut RansomwareDamage,
+) -> Result<(), ZoneError> {
     for run in moments.timeline.runs(source.id) {
         let times: HashSet<_> = run.unfolded.iter().map(|(_, moment)| Some(moment.at_ms)).collect();
         let of_run = found.files.iter_mut().filter(|file| times.contains(&file.good_at.moment_ms));

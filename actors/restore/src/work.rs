@@ -14,7 +14,7 @@ use zoneward_base::message::Text;
 use zoneward_model::sources::names;
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::extract::{AsideFolders, ExtractRoot, Extractor};
+use zoneward_sectors::extract::{DisplacedFolders, ExtractRoot, Extractor};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{
     RestoreError, RestoreProgress, RestoreReport, RestoreSettings, WantedEntry, WithoutRights,
@@ -32,7 +32,7 @@ use zoneward_zone::util::paths::absolute;
 use crate::pipeline::{Destination, ForeignParts, Safeguards};
 use crate::planning::filter::RequestedPart;
 use crate::planning::plan::RestorePlan;
-use crate::ransomware_leftovers::put_remains_aside;
+use crate::ransomware_leftovers::move_leftovers_aside;
 use crate::safeguards::origin;
 use crate::safeguards::owners::{Owners, mapping_for};
 use crate::safeguards::parent_access::ParentAccess;
@@ -50,7 +50,7 @@ pub(crate) struct RestoreRun<'a> {
     request: &'a RestoreRequest<'a>,
     opener: &'a SectorOpener,
     plan: &'a RestorePlan,
-    aside: Arc<AsideFolders>,
+    aside: Arc<DisplacedFolders>,
     /// The zone's state directory and local targets, which the restore must not move.
     needed: Vec<PathBuf>,
     targets: Vec<PathBuf>,
@@ -76,7 +76,7 @@ impl<'a> RestoreRun<'a> {
     ) -> Self {
         let dir = request.to.as_deref().unwrap_or(Path::new("/"));
         let was_empty = request.to.is_some() && is_empty_dir(dir);
-        let aside = Arc::new(AsideFolders::new(&date(now_ms())));
+        let aside = Arc::new(DisplacedFolders::new(&date(now_ms())));
         let keeps_dir = request.base.is_some() && request.to.is_some() && dir.exists();
         let mut access = Vec::new();
         if request.to.is_some() && !request.options.as_stored {
@@ -266,9 +266,9 @@ impl<'a> RestoreRun<'a> {
         let to = Destination { root: &place, top, settings: settings(zone, request, fresh), has: &|_| false };
         let done = safeguards.restore(entries, to, self.opener, progress).map(|all| *report = all);
         // Also after a failure: once a file is back, nothing ties its remains to it.
-        put_remains_aside(&place, top, self.ruined, report);
+        move_leftovers_aside(&place, top, self.ruined, report);
         if done.is_err() || !self.ruined.is_empty() {
-            report.tell_aside(&place);
+            report.report_aside(&place);
         }
         done?;
         if let Some(e) = unread {
@@ -319,7 +319,7 @@ impl<'a> RestoreRun<'a> {
         };
         let unknown = &self.plan.unknown[..];
         let shut = strays_of(self.zone, catalogs, self.request, (branch, unknown), self.dir, place, put_aside);
-        report.tell_aside(place);
+        report.report_aside(place);
         for (at, why) in shut? {
             report.leave_out(&at, Text::of(&why));
         }

@@ -45,7 +45,7 @@ const DOCKER_S: u64 = 5;
 
 /// A running database server.
 #[derive(Clone, Debug)]
-pub struct Running {
+pub struct RunningDatabase {
     scheme: &'static str,
     /// The ways to it, the best first. There is at least one.
     addresses: Vec<ServerAddress>,
@@ -58,19 +58,19 @@ pub struct Running {
 }
 
 /// The servers whose processes this user may look into.
-pub fn servers() -> Arc<[Running]> {
-    static LAST: Mutex<Option<(Instant, Arc<[Running]>)>> = Mutex::new(None);
+pub fn servers() -> Arc<[RunningDatabase]> {
+    static LAST: Mutex<Option<(Instant, Arc<[RunningDatabase]>)>> = Mutex::new(None);
     let mut last = LAST.lock();
     last.take_if(|(at, _)| at.elapsed() > FRESH);
     last.get_or_insert_with(|| (Instant::now(), servers_now().into())).1.clone()
 }
 
 /// The same without the list of the last minutes.
-pub fn servers_now() -> Vec<Running> {
+pub fn servers_now() -> Vec<RunningDatabase> {
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| server_in(&entry.path())).collect()
 }
 
-fn server_in(process: &Path) -> Option<Running> {
+fn server_in(process: &Path) -> Option<RunningDatabase> {
     let text = |name: &str| {
         fs::read(process.join(name)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
     };
@@ -105,7 +105,7 @@ fn server_in(process: &Path) -> Option<Running> {
     // The owner of the folder in `/proc` is root for any process that has made itself undumpable.
     let status = text("status");
     let uid = status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().next()?.parse().ok()?;
-    Some(Running { scheme, addresses, folder, holders, uid })
+    Some(RunningDatabase { scheme, addresses, folder, holders, uid })
 }
 
 /// The listening sockets of a process, from the kernel's lists.
@@ -155,7 +155,7 @@ fn on_host(container: &Container, inside: &Path) -> Option<(PathBuf, Vec<String>
     Some((path, project.map(str::to_owned).into_iter().chain(mount.name.clone()).collect()))
 }
 
-impl Running {
+impl RunningDatabase {
     /// The text for `--from`.
     pub fn from(&self) -> String {
         match &self.addresses[0] {
@@ -186,7 +186,7 @@ impl Running {
     /// Whether a source of this device stores it in a form that is sure to start.
     pub fn is_covered(&self, state: &State, me: NodeId) -> bool {
         state.sources.values().filter(|s| s.is_on(me)).any(|s| match s.workload() {
-            None => self.lies_in(state, me, s) && (s.reading.before.is_some() || is_of_one_moment(s.reading.snapshot)),
+            None => self.is_under(state, me, s) && (s.reading.before.is_some() || is_of_one_moment(s.reading.snapshot)),
             Some(Workload::Docker) => self.holders.contains(&name_of(s)) && s.reading.snapshot != SnapshotKind::Off,
             Some(_) => self.is_dumped_by(s),
         })
@@ -209,7 +209,7 @@ impl Running {
 
     /// The innermost folder source of this device that reads its data folder.
     pub fn folder_source<'a>(&self, state: &'a State, me: NodeId) -> Option<&'a Source> {
-        let around = state.sources.values().filter(|source| self.lies_in(state, me, source));
+        let around = state.sources.values().filter(|source| self.is_under(state, me, source));
         around.max_by_key(|source| state.folder_read_by(me, source))
     }
 
@@ -219,7 +219,7 @@ impl Running {
     }
 
     /// Whether a folder source reads its data folder.
-    pub fn lies_in(&self, state: &State, me: NodeId, source: &Source) -> bool {
+    pub fn is_under(&self, state: &State, me: NodeId, source: &Source) -> bool {
         let Some(folder) = &self.folder else { return false };
         let Some(top) = state.folder_read_by(me, source) else { return false };
         if !folder.starts_with(&top) {
@@ -298,7 +298,7 @@ mod tests {
         ] {
             let list = String::from_iter(bound.iter().map(|ip| format!("0: {ip}:18EB 0:0 0A 0:0 0:0 0 0 0 7\n")));
             let addresses = listeners("", &list, |inode| inode == "7");
-            let server = Running { scheme: "redis", addresses, folder: None, holders: Vec::new(), uid: 0 };
+            let server = RunningDatabase { scheme: "redis", addresses, folder: None, holders: Vec::new(), uid: 0 };
             let covers =
                 |host: &str| server.addresses.iter().any(|own| leads_to(&ServerAddress::Tcp(host.into(), 6379), own));
             assert_eq!((&*server.from(), covers(covering), covers(other)), (advised, true, false));

@@ -16,7 +16,7 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::companions::database_id;
 use crate::consent::allowed;
-use crate::discovery::{self, Running};
+use crate::discovery::{self, RunningDatabase};
 use crate::{ReadingDevice, admit, probe};
 
 /// Seconds that a server gets to answer. The backup of the folder may be waiting.
@@ -47,7 +47,12 @@ pub fn add_each<E: From<ZoneError>>(
     Ok(())
 }
 
-fn source_for(here: ReadingDevice<'_>, folders: &[SourceId], server: &Running, all: &[Running]) -> Option<Source> {
+fn source_for(
+    here: ReadingDevice<'_>,
+    folders: &[SourceId],
+    server: &RunningDatabase,
+    all: &[RunningDatabase],
+) -> Option<Source> {
     let ReadingDevice { state, node: me, .. } = here;
     let folder = server.folder_source(state, me).filter(|folder| folders.contains(&folder.id))?;
     let was_removed = state.former.values().any(|source| source.is_on(me) && server.is_dumped_by(source));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use rustix::fs::{Mode, OFlags, open};
 use zoneward_model::records::{Checkpoint, Source, State, TaskState};
-use zoneward_sectors::extract::{AsideFolders, ExtractRoot, FolderPresence};
+use zoneward_sectors::extract::{DisplacedFolders, ExtractRoot, FolderPresence};
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::input_file::is_read_only;
 use zoneward_zone::errors::ZoneError;
@@ -114,7 +114,7 @@ fn stands_for_folder(dir: &Path, name: &OsStr) -> bool {
     // To look, no right to list the folder is needed.
     let Ok(fd) = open(dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()) else { return false };
     // Links are followed where something could be put aside. Nothing is.
-    let place = ExtractRoot::at(fd).with_aside(Arc::new(AsideFolders::new("")), b"");
+    let place = ExtractRoot::at(fd).with_aside(Arc::new(DisplacedFolders::new("")), b"");
     let found = place.worker().find_dir(name.as_bytes());
     matches!(found, Ok(FolderPresence::There))
 }
@@ -203,8 +203,8 @@ mod tests {
         assert_eq!(all(), [true; 3]);
         mode(&top.join("open"), 0o777);
         assert_eq!(all(), [true, false, false]);
-        let told = follow(&top.join("open/folder/x")).unwrap_err();
-        let why = std::error::Error::source(&told).unwrap().to_string();
+        let reported = follow(&top.join("open/folder/x")).unwrap_err();
+        let why = std::error::Error::source(&reported).unwrap().to_string();
         assert!(why.contains("open/folder") && why.contains("../private"), "{why}");
         // There nobody can rename what is another's.
         mode(&top.join("open"), 0o1777);

@@ -80,7 +80,7 @@ pub fn look(
         None => {
             let survey = tree.survey(stored.whole()?, THREADS, stop)?;
             check_scan(pass, source, &survey)?;
-            watch.tell_backups(&survey);
+            watch.report_backups(&survey);
             survey
         }
     };

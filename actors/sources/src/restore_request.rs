@@ -101,7 +101,7 @@ pub struct DrillRequest<'a> {
     pub checkpoint: &'a Checkpoint,
     pub source: &'a Source,
     pub read: Arc<AtomicU64>,
-    pub patience: WaitLimits,
+    pub timeouts: WaitLimits,
 }
 
 /// Splits `KIND://NAME/REST` after the name. The rest stays as it is, because a database may have any name.
@@ -212,6 +212,6 @@ impl DrillRequest<'_> {
         if let Some(path) = console {
             shell.env("ZONEWARD_CONSOLE", path);
         }
-        Some(Tool::start_personal("--drill", &mut shell, &self.patience).and_then(Tool::text).map(drop))
+        Some(Tool::start_personal("--drill", &mut shell, &self.timeouts).and_then(Tool::text).map(drop))
     }
 }

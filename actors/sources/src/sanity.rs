@@ -53,7 +53,7 @@ struct Record {
 
 /// The percent of a source that is lost at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sudden {
+enum MassChange {
     Shrunk(u64),
     /// By its chunks.
     Rewritten(u64),
@@ -72,13 +72,13 @@ impl Record {
         sizes: Option<(u64, u64)>,
         bytes: Option<Turnover>,
         at_ms: u64,
-    ) -> Option<Sudden> {
+    ) -> Option<MassChange> {
         let shrunk = self.note_shrinking(sizes, at_ms);
         let rewritten = self.note_rewriting(nature, bytes, at_ms);
         shrunk.or(rewritten)
     }
 
-    fn note_shrinking(&mut self, sizes: Option<(u64, u64)>, at_ms: u64) -> Option<Sudden> {
+    fn note_shrinking(&mut self, sizes: Option<(u64, u64)>, at_ms: u64) -> Option<MassChange> {
         let (before, now) = sizes?;
         let percent = lost_percent(before, now);
         if percent < 90 {
@@ -86,10 +86,10 @@ impl Record {
         }
         let is_uptime_class = self.shrunk_ms.abs_diff(at_ms) <= UPTIME_CLASS_MS;
         self.shrunk_ms = at_ms;
-        if is_uptime_class { None } else { Some(Sudden::Shrunk(percent)) }
+        if is_uptime_class { None } else { Some(MassChange::Shrunk(percent)) }
     }
 
-    fn note_rewriting(&mut self, nature: SourceNature, bytes: Option<Turnover>, at_ms: u64) -> Option<Sudden> {
+    fn note_rewriting(&mut self, nature: SourceNature, bytes: Option<Turnover>, at_ms: u64) -> Option<MassChange> {
         let bytes = bytes?;
         let has_stable_bytes = matches!(nature, SourceNature::Images | SourceNature::Dump);
         if !has_stable_bytes || bytes.before < REWRITTEN_LEN_MIN {
@@ -104,7 +104,7 @@ impl Record {
         self.rewritten_ms = at_ms;
         // Many dumps differ all over each time, so one must have been calm before.
         let is_usually_calm = self.was_calm || nature == SourceNature::Images;
-        if percent > 50 && is_usually_calm && !is_uptime_class { Some(Sudden::Rewritten(percent)) } else { None }
+        if percent > 50 && is_usually_calm && !is_uptime_class { Some(MassChange::Rewritten(percent)) } else { None }
     }
 }
 
@@ -214,7 +214,7 @@ pub struct Judgement {
     /// This device's new memory of the source, for `Source::grounds`.
     pub record: String,
     /// The percent of its data that has suddenly changed or gone.
-    pub sudden_percent: Option<u64>,
+    pub mass_change_percent: Option<u64>,
 }
 
 /// Refuses a source that is no folder by what was packed of it, or tells of a mass change.
@@ -224,10 +224,10 @@ pub fn judge(zone: &Zone, reading: PackedSource<'_>) -> Result<Judgement, ZoneEr
     let known = Record::of(zone, source);
     let has_other_patterns = known.as_ref().is_some_and(|record| record.excludes != excludes_of(source));
     let mut record = known.unwrap_or_default();
-    let mut sudden_percent = None;
+    let mut mass_change_percent = None;
     let is_comparable = !has_other_patterns && !checkpoint.allow_empty;
     if is_comparable && let Some((_, last)) = last_backup(zone, source) {
-        sudden_percent = compare_with_last(zone, nature, last, reading, &mut record)?;
+        mass_change_percent = compare_with_last(zone, nature, last, reading, &mut record)?;
     } else {
         record.facts = None;
     }
@@ -236,7 +236,7 @@ pub fn judge(zone: &Zone, reading: PackedSource<'_>) -> Result<Judgement, ZoneEr
     }
     record.excludes = excludes_of(source);
     // The record has only numbers as keys, so it always fits into JSON.
-    Ok(Judgement { record: serde_json::to_string(&record).unwrap_or_default(), sudden_percent })
+    Ok(Judgement { record: serde_json::to_string(&record).unwrap_or_default(), mass_change_percent })
 }
 
 /// Refuses a source that lacks the data of its `last` backup. Otherwise notes the change in `record`, and returns the
@@ -262,10 +262,10 @@ fn compare_with_last(
     }
     let sizes = sizes_to_compare(nature, facts, bytes);
     Ok(match record.note(nature, sizes, bytes, now_ms()) {
-        Some(Sudden::Rewritten(percent)) if nature == SourceNature::Dump => {
+        Some(MassChange::Rewritten(percent)) if nature == SourceNature::Dump => {
             confirm_by_content(zone, last, reading, percent)
         }
-        Some(Sudden::Rewritten(percent) | Sudden::Shrunk(percent)) => Some(percent),
+        Some(MassChange::Rewritten(percent) | MassChange::Shrunk(percent)) => Some(percent),
         None => None,
     })
 }
@@ -362,7 +362,7 @@ mod tests {
         let backup = |(day, (kept, now)): (u64, &(u64, u64))| {
             let bytes = Turnover { before: 100 << 20, now: *now << 20, kept: Some(*kept << 20) };
             let sudden = record.note(nature, Some((bytes.before, bytes.now)), Some(bytes), day * 24 * 3_600_000);
-            sudden.map(|(Sudden::Shrunk(percent) | Sudden::Rewritten(percent))| percent)
+            sudden.map(|(MassChange::Shrunk(percent) | MassChange::Rewritten(percent))| percent)
         };
         (20_000..).zip(days).map(backup).collect()
     }

@@ -118,7 +118,7 @@ pub fn exchange(node: &RunningNode) -> Result<(), ZoneError> {
 }
 
 pub(crate) fn is_look_due(node: &RunningNode) -> bool {
-    node.records.0.lock().looked.is_none_or(|at| at.elapsed() > node.hear_every())
+    node.records.0.lock().looked.is_none_or(|at| at.elapsed() > node.poll_every())
 }
 
 /// Brings this node's record up to date, and compares all settings with those on the targets.

@@ -17,7 +17,7 @@ use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, RpcHandler, kind};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, files, io_at};
+use zoneward_zone::home::{StateDir, files, io_at};
 use zoneward_zone::keys::sealed_key::{has_new_words, newer, retire};
 
 use crate::handler::alive;
@@ -26,7 +26,7 @@ use crate::node::RunningNode;
 /// How long another node may take to hand it over, ms.
 const ASK_MS: u64 = 2_000;
 
-fn read(home: &Home) -> Result<Vec<u8>, ZoneError> {
+fn read(home: &StateDir) -> Result<Vec<u8>, ZoneError> {
     Ok(files::OWNER_KEY.read(home.dir()).map_err(io_at("read", &home.owner_key()))?)
 }
 
@@ -59,7 +59,7 @@ impl RpcHandler for KeyFileHandler {
 }
 
 /// A kit with old words must not wait to be printed.
-fn retire_kit(home: &Home) -> Result<(), ZoneError> {
+fn retire_kit(home: &StateDir) -> Result<(), ZoneError> {
     let kit = home.recovery_kit();
     match fsx::rename(&kit, &files::OLD_RECOVERY_KIT.path(home.dir())) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),

@@ -176,13 +176,13 @@ impl RunningNode {
     }
 
     /// The leader asks the nodes without a target whether they use one through another node.
-    pub(crate) fn hear_borrowers(&self) {
+    pub(crate) fn poll_borrowers(&self) {
         let view = self.cluster.view();
         let leads = self.cluster.leads();
         let lacks = |id: &NodeId| leads && *id != self.id() && view.reaches_none(*id);
         self.routes.of_others.lock().retain(|id, _| view.nodes.contains_key(id) && lacks(id));
-        let is_heard = |id: &NodeId| self.cluster.silence(*id).is_some_and(|s| s < LOOK_TIME);
-        let nodes: Vec<NodeId> = sharers(&view).into_iter().filter(lacks).filter(is_heard).collect();
+        let is_reachable = |id: &NodeId| self.cluster.silence(*id).is_some_and(|s| s < LOOK_TIME);
+        let nodes: Vec<NodeId> = sharers(&view).into_iter().filter(lacks).filter(is_reachable).collect();
         for (id, answer) in self.cluster.ask_all(&nodes, kind::REPORT, &[], LOOK_TIME) {
             // Without an answer, the last one stands.
             let Some(report) = answer.ok().and_then(|a| serde_json::from_slice::<NodeReport>(&a).ok()) else {

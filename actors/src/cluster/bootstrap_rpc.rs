@@ -15,7 +15,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 use tracing::{debug, error, info};
 use zoneward_base::message::Text;
-use zoneward_consensus::raft::{BootstrapPeer, BootstrapResponse, Knock, Peer};
+use zoneward_consensus::raft::{BootstrapPeer, BootstrapRequest, BootstrapResponse, Peer};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{BootstrapHandler, BoxFuture, CallError, CallRefusal, CallRetry, Endpoint};
 use zoneward_zone::home::{HomeError, files, io_at};
@@ -27,7 +27,7 @@ use crate::cluster::resync;
 use crate::handler::{alive, question};
 
 /// The pause between two knocks at a node that refuses this one's key.
-const KNOCK_EVERY: Duration = Duration::from_secs(2);
+const POLL_EVERY: Duration = Duration::from_secs(2);
 /// The pause between two checks whether `known.json` is still right.
 const KEEP_EVERY: Duration = Duration::from_millis(500);
 
@@ -38,26 +38,26 @@ const DOUBLED_FOR: Duration = resync::DOUBLED_EVERY.saturating_mul(3);
 pub(super) struct BootstrapService(pub Weak<ClusterParts>);
 
 impl BootstrapHandler for BootstrapService {
-    fn hears_strangers(&self) -> bool {
-        self.0.upgrade().is_some_and(|p| p.consensus.hears_strangers())
+    fn accepts_unauthenticated(&self) -> bool {
+        self.0.upgrade().is_some_and(|p| p.consensus.accepts_unauthenticated())
     }
 
     fn answer(
         &self,
-        visitor: zoneward_transport::Visitor,
+        visitor: zoneward_transport::BootstrapPeer,
         body: Vec<u8>,
     ) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let p = alive(&self.0)?;
-            let knock = question::<Knock>(&body, "the bootstrap request")?;
+            let knock = question::<BootstrapRequest>(&body, "the bootstrap request")?;
             let peer = Peer { address: visitor.from.to_string(), public_key: STANDARD.encode(visitor.key) };
             let knocking = BootstrapPeer { peer, member: visitor.member };
-            let answer = if let Some(member) = p.consensus.member_at_door(&knocking)
+            let answer = if let Some(member) = p.consensus.bootstrap_member(&knocking)
                 && let Some(answer) = p.answer_upgrade(member, &knock).await
             {
                 answer
             } else {
-                p.consensus.answer_door(knocking, knock, p.stamp()).await
+                p.consensus.answer_bootstrap(knocking, knock, p.stamp()).await
             };
             match (&answer, visitor.member) {
                 (BootstrapResponse::Welcome, None) => {
@@ -77,7 +77,11 @@ impl BootstrapHandler for BootstrapService {
 }
 
 /// Asks at the door of a node. An answer that this release cannot read means that it should ask again.
-pub(crate) async fn knock(endpoint: &Endpoint, node: NodeId, knock: &Knock) -> Result<BootstrapResponse, CallError> {
+pub(crate) async fn knock(
+    endpoint: &Endpoint,
+    node: NodeId,
+    knock: &BootstrapRequest,
+) -> Result<BootstrapResponse, CallError> {
     let answer = endpoint.knock(node, &serde_json::to_vec(knock).unwrap_or_default()).await?;
     Ok(serde_json::from_slice(&answer).unwrap_or(BootstrapResponse::Later))
 }
@@ -87,7 +91,7 @@ pub(crate) async fn knock(endpoint: &Endpoint, node: NodeId, knock: &Knock) -> R
 pub(super) async fn watch_refusals(parts: Weak<ClusterParts>) {
     let mut knocks: BTreeMap<NodeId, (Instant, JoinHandle<()>)> = BTreeMap::new();
     while let Some(p) = parts.upgrade() {
-        knocks.retain(|_, (begun, task)| !task.is_finished() || begun.elapsed() < KNOCK_EVERY);
+        knocks.retain(|_, (begun, task)| !task.is_finished() || begun.elapsed() < POLL_EVERY);
         for id in p.consensus.known().into_keys().filter(|id| *id != p.me) {
             let Some(failure) = p.endpoint.hints(id).failure else { continue };
             if failure.start_refused() {
@@ -128,9 +132,9 @@ impl ClusterParts {
             let mut asked = JoinSet::new();
             for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {
                 let endpoint = self.endpoint.clone();
-                asked.spawn(
-                    async move { timeout(KNOCK_EVERY, knock(&endpoint, id, &Knock::Start { incarnation })).await },
-                );
+                asked.spawn(async move {
+                    timeout(POLL_EVERY, knock(&endpoint, id, &BootstrapRequest::Start { incarnation })).await
+                });
             }
             while let Some(answer) = asked.join_next().await {
                 match answer {

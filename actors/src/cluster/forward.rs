@@ -108,7 +108,7 @@ impl RpcHandler for Propose {
 /// for others.
 async fn propose_here(parts: &ClusterParts, mut entry: CommandEntry) -> Result<EntryResult, ProposeError> {
     if parts.consensus.leader() == Some(parts.me) && needs_clocks(parts, &entry) {
-        hear_clocks(parts).await;
+        poll_clocks(parts).await;
     }
     entry.time_ms = parts.stamp();
     parts.consensus.propose_entry(entry).await
@@ -132,7 +132,7 @@ struct ReportedClock {
     incarnation: u64,
 }
 
-async fn hear_clocks(parts: &ClusterParts) {
+async fn poll_clocks(parts: &ClusterParts) {
     let others: Vec<NodeId> = parts.consensus.known().into_keys().filter(|id| *id != parts.me).collect();
     let mut clocks = BTreeMap::new();
     for (id, answer) in parts.ask_all(&others, kind::REPORT, &[], Duration::from_millis(CLOCKS_MS)).await {

@@ -16,7 +16,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{error, info};
 use zoneward_base::message::Text;
-use zoneward_consensus::raft::{BootstrapResponse, Knock, LogId, Peer, Refetch, ResyncError, SnapshotMeta};
+use zoneward_consensus::raft::{
+    BootstrapRequest, BootstrapResponse, LogId, Peer, ResyncError, ResyncState, SnapshotMeta,
+};
 use zoneward_consensus::store::{Store, StoreError};
 use zoneward_model::limits::NODES_MAX;
 use zoneward_model::records::State;
@@ -24,7 +26,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, Endpoint, NodeIdentity};
 use zoneward_zone::errors::{ClusterError, ZoneError};
-use zoneward_zone::home::{Home, HomeError, HomeFile, count_start, files, io_at, next_incarnation};
+use zoneward_zone::home::{HomeError, HomeFile, StateDir, count_start, files, io_at, next_incarnation};
 use zoneward_zone::keys::at_rest::identity;
 use zoneward_zone::util::log::chain;
 
@@ -128,7 +130,7 @@ pub fn replace_missing(home: &Path) -> Result<(), ZoneError> {
 
 /// Opens the store for a daemon. If that is damaged, empty or old, and the zone has other nodes, this waits for their
 /// state. `tell` gets each new reason for the wait.
-pub fn open_store(home: &Home, stop: &AtomicBool, tell: impl Fn(&ResyncWait)) -> Result<Store, ZoneError> {
+pub fn open_store(home: &StateDir, stop: &AtomicBool, tell: impl Fn(&ResyncWait)) -> Result<Store, ZoneError> {
     let dir = home.dir();
     let opened = Store::open(&home.state());
     let is_noted = waits(dir).is_some();
@@ -195,7 +197,7 @@ fn is_only_voter(store: &Store) -> bool {
 }
 
 struct Repairing<'a> {
-    home: &'a Home,
+    home: &'a StateDir,
     known: KnownZone,
     /// The members that the answer with the newest log named.
     named: BTreeMap<NodeId, Peer>,
@@ -209,20 +211,20 @@ type Answers = BTreeMap<NodeId, Result<BootstrapResponse, CallError>>;
 
 impl Repairing<'_> {
     async fn run(&mut self, tell: impl Fn(&ResyncWait)) -> Result<(), ZoneError> {
-        let mut told = ResyncWait::Begun;
+        let mut reported = ResyncWait::Begun;
         let mut pause = PAUSE.0;
         loop {
             let Some(waits) = self.round().await? else { return Ok(end(self.home.dir())?) };
-            if waits != told {
+            if waits != reported {
                 note(self.home.dir()).store(&waits)?;
                 tell(&waits);
-                told = waits;
+                reported = waits;
             }
-            match told {
+            match reported {
                 // Otherwise this copy would take the other one's place as soon as that restarts or sleeps.
                 ResyncWait::Doubled { .. } => loop {
                     sleep(DOUBLED_EVERY).await;
-                    self.ask_all(&Knock::Double).await?;
+                    self.ask_all(&BootstrapRequest::Double).await?;
                 },
                 ResyncWait::Failed { .. } => pause = pause.min(PAUSE_AFTER_OFFER_MAX),
                 _ => pause = pause.min(PAUSE.1),
@@ -232,7 +234,7 @@ impl Repairing<'_> {
         }
     }
 
-    async fn ask_all(&self, question: &Knock) -> Result<(Endpoint, Answers), ZoneError> {
+    async fn ask_all(&self, question: &BootstrapRequest) -> Result<(Endpoint, Answers), ZoneError> {
         let nodes = self.nodes();
         let endpoint = probe::endpoint(self.known.anchor.zone, self.identity.clone(), self.starts, &nodes)?;
         probe::add_hints(&endpoint, self.home.dir(), &self.named);
@@ -247,7 +249,7 @@ impl Repairing<'_> {
 
     /// Asks all nodes once. `None`: the new store is in its place.
     async fn round(&mut self) -> Result<Option<ResyncWait>, ZoneError> {
-        let (endpoint, answers) = self.ask_all(&Knock::Refetch { starts: self.starts }).await?;
+        let (endpoint, answers) = self.ask_all(&BootstrapRequest::Refetch { starts: self.starts }).await?;
         if let Some((_, _, members)) = newest(&answers) {
             self.named = members.iter().take(NODES_MAX).map(|(id, peer)| (*id, peer.clone())).collect();
         }
@@ -286,7 +288,7 @@ impl Repairing<'_> {
         fsx::remove_file(&new).map_err(io_at("remove", &new))?;
         let settings = raft_settings(home.snapshots(), home.dir().to_owned());
         let resync =
-            Refetch { me: self.identity.node(), anchor: &self.known.anchor, old: &self.old, settings: &settings };
+            ResyncState { me: self.identity.node(), anchor: &self.known.anchor, old: &self.old, settings: &settings };
         let filled =
             resync.fill(Store::create(&new)?, meta, async |read| knock(endpoint, from, &read).await.ok()).await;
         let starts = match filled {

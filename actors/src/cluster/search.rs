@@ -100,7 +100,7 @@ impl Position {
         if listen_ip.is_unspecified() {
             own.extend(interfaces.facing(linked));
         }
-        own.extend(interfaces.to_tell(listen_ip));
+        own.extend(interfaces.to_report(listen_ip));
         if !listen_ip.is_unspecified() {
             own.push(listen_ip);
         }

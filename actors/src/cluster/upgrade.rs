@@ -16,14 +16,16 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use zoneward_base::message::Text;
-use zoneward_consensus::raft::{BootstrapResponse, Knock, LogId, Refetch, UpgradeObstacle, UpgradeStatus};
+use zoneward_consensus::raft::{
+    BootstrapRequest, BootstrapResponse, LogId, ResyncState, UpgradeObstacle, UpgradeStatus,
+};
 use zoneward_consensus::store::{LogPosition, Store};
 use zoneward_model::membership::roster::Anchor;
 use zoneward_model::records::MemberState;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeFile, files, io_at};
+use zoneward_zone::home::{HomeFile, StateDir, files, io_at};
 use zoneward_zone::util::log::{self, chain};
 
 use super::bootstrap_rpc::knock;
@@ -73,13 +75,13 @@ fn failed(e: impl Into<ZoneError>) -> UpgradeObstacle {
 
 impl ClusterParts {
     /// Answers a member's question about the upgrade. `None` for any other question.
-    pub(super) async fn answer_upgrade(&self, from: NodeId, question: &Knock) -> Option<BootstrapResponse> {
+    pub(super) async fn answer_upgrade(&self, from: NodeId, question: &BootstrapRequest) -> Option<BootstrapResponse> {
         let status = match question {
-            Knock::Upgrade { without_absent } => {
+            BootstrapRequest::Upgrade { without_absent } => {
                 return Some(BootstrapResponse::Upgrade(self.upgrade_zone(*without_absent).await));
             }
-            Knock::UpgradeStatus => self.upgrade_status(None),
-            Knock::Promise { last } => self.upgrade_status(Some((from, *last))),
+            BootstrapRequest::UpgradeStatus => self.upgrade_status(None),
+            BootstrapRequest::Promise { last } => self.upgrade_status(Some((from, *last))),
             _ => return None,
         };
         Some(match status {
@@ -115,7 +117,7 @@ impl ClusterParts {
     }
 
     /// The statuses of the other members that answer this question.
-    async fn ask_for_statuses(&self, question: &Knock) -> BTreeMap<NodeId, UpgradeStatus> {
+    async fn ask_for_statuses(&self, question: &BootstrapRequest) -> BTreeMap<NodeId, UpgradeStatus> {
         let mut asked = JoinSet::new();
         for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {
             let endpoint = self.endpoint.clone();
@@ -147,12 +149,12 @@ impl ClusterParts {
         let Ok(_one) = timeout(ANSWER_WAIT, self.upgrade.changing_store.lock()).await else {
             return Err(UpgradeObstacle::Failed(t!("another upgrade is in progress")));
         };
-        let mut statuses = self.ask_for_statuses(&Knock::UpgradeStatus).await;
+        let mut statuses = self.ask_for_statuses(&BootstrapRequest::UpgradeStatus).await;
         statuses.insert(self.me, self.upgrade_status(None).map_err(failed)?);
         let Some(candidate) = candidate(&statuses) else { return Ok(()) };
         if candidate != self.me {
             // Its log has the newest members, so it decides who is missing.
-            return match knock(&self.endpoint, candidate, &Knock::Upgrade { without_absent }).await {
+            return match knock(&self.endpoint, candidate, &BootstrapRequest::Upgrade { without_absent }).await {
                 Ok(BootstrapResponse::Upgrade(outcome)) => outcome,
                 _ => Err(UpgradeObstacle::Needed(vec![self.consensus.view().label(candidate)])),
             };
@@ -177,7 +179,7 @@ impl ClusterParts {
     /// Wins the election. Returns the highest term of the nodes that promised.
     async fn collect_promises(&self, own: LogPosition) -> Result<u64, UpgradeObstacle> {
         let own_status = self.upgrade_status(Some((self.me, own.last))).map_err(failed)?;
-        let mut statuses = self.ask_for_statuses(&Knock::Promise { last: own.last }).await;
+        let mut statuses = self.ask_for_statuses(&BootstrapRequest::Promise { last: own.last }).await;
         statuses.insert(self.me, own_status);
         let mut terms = BTreeMap::new();
         for (id, status) in statuses {
@@ -196,7 +198,7 @@ impl ClusterParts {
     /// Replaces this node's store with a snapshot of a node that is ahead. False if there is none yet.
     async fn catch_up(&self, own: LogPosition) -> Result<bool, ZoneError> {
         let mut ahead = Vec::new();
-        for (id, status) in self.ask_for_statuses(&Knock::UpgradeStatus).await {
+        for (id, status) in self.ask_for_statuses(&BootstrapRequest::UpgradeStatus).await {
             if let UpgradeStatus::Upgraded { applied } = status
                 && applied >= own.last
             {
@@ -204,22 +206,22 @@ impl ClusterParts {
             }
         }
         let Some((_, from)) = ahead.into_iter().max() else { return Ok(false) };
-        let Ok(BootstrapResponse::Offer(meta)) = knock(&self.endpoint, from, &Knock::Snapshot).await else {
+        let Ok(BootstrapResponse::Offer(meta)) = knock(&self.endpoint, from, &BootstrapRequest::Snapshot).await else {
             return Ok(false);
         };
         let _one = self.upgrade.changing_store.lock().await;
         if self.upgrade.has_new_store.load(Ordering::SeqCst) {
             return Ok(true);
         }
-        let home = Home::guest(&self.home);
+        let home = StateDir::guest(&self.home);
         let old = self.consensus.view();
         let anchor = Anchor::of(&old).ok_or(ZoneError::Unfinished)?;
         let settings = raft_settings(home.snapshots(), self.home.clone());
         let new = home.unfinished_state();
         fsx::remove_file(&new).map_err(io_at("remove", &new))?;
-        let resync = Refetch { me: self.me, anchor: &anchor, old: &old, settings: &settings };
+        let resync = ResyncState { me: self.me, anchor: &anchor, old: &old, settings: &settings };
         let endpoint = self.endpoint.clone();
-        let read = move |piece: Knock| {
+        let read = move |piece: BootstrapRequest| {
             let endpoint = endpoint.clone();
             async move { knock(&endpoint, from, &piece).await.ok() }
         };

@@ -84,7 +84,7 @@ impl RunningNode {
         if self.parts.is_none() {
             return Ok(());
         }
-        match verify_head(&mut self.zone_at_hand(None)?, target) {
+        match verify_head(&mut self.available_zone(None)?, target) {
             Ok(_) => {
                 self.forks.targets.lock().remove(&target);
             }

@@ -37,7 +37,7 @@ const BACKUP_REQUEST_MS: u64 = 12 * 3_600_000;
 const MOVE_REQUEST_MS: u64 = 60_000;
 const REQUESTS_MAX: usize = 64;
 /// How long another node may take to accept a request.
-const TELL_TIME: Duration = Duration::from_secs(5);
+const REPORT_TIME: Duration = Duration::from_secs(5);
 
 /// The work that a node holds back, for its report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,7 +141,7 @@ impl RunningNode {
         if own.is_free() && !heard.values().any(|load| load.restraints(conditions).is_metered) {
             return None;
         }
-        let is_present = |id| self.is_heard(id) && self.cluster.endpoint().linked_at(id).is_some();
+        let is_present = |id| self.is_reachable(id) && self.cluster.endpoint().linked_at(id).is_some();
         heard.retain(|id, _| *id != self.id() && is_present(*id));
         let mut others = std::collections::BTreeMap::new();
         for (id, load) in heard {
@@ -248,7 +248,7 @@ impl RunningNode {
             // Nobody waits for a node that is off. It meets the conditions when it is back.
             self.cluster
                 .runtime()
-                .spawn(async move { drop(endpoint.call(id, kind::REPORT, body.as_bytes(), TELL_TIME).await) });
+                .spawn(async move { drop(endpoint.call(id, kind::REPORT, body.as_bytes(), REPORT_TIME).await) });
         }
     }
 

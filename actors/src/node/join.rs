@@ -33,7 +33,7 @@ use zoneward_transport::wire::CallRetry;
 use zoneward_transport::{BoxFuture, CallRefusal, InviteCode, JoinError, JoinHost, Joiner, TokenHash};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::home::{Home, allowlist, files, io_at};
+use zoneward_zone::home::{StateDir, allowlist, files, io_at};
 
 use crate::calls::change_members;
 pub use crate::cluster::introduction::Introduction;
@@ -267,14 +267,14 @@ async fn signature(
     let gone = || refusal("the person who invited you has cancelled the invite: ask for a new one");
     let taken = || refusal("another computer used this invite first: if it is not yours, do not approve it");
     let mut signed = slot.ok_or_else(gone)?.ok_or_else(taken)?;
-    let patience = Duration::from_millis(SIGN_MS);
+    let timeouts = Duration::from_millis(SIGN_MS);
     let until = Instant::now() + Duration::from_millis(JOIN_CONFIRM_MS_MAX);
-    let mut end = Instant::now() + patience;
+    let mut end = Instant::now() + timeouts;
     while Instant::now() < end {
         if let Ok(text) = tokio::time::timeout_at(end.into(), signed.wait_for(Option::is_some)).await {
             return text.ok().and_then(|text| text.clone()).ok_or_else(gone);
         }
-        end = node.desk.with(token, |s| until.min(s.looked + patience)).ok_or_else(gone)?;
+        end = node.desk.with(token, |s| until.min(s.looked + timeouts)).ok_or_else(gone)?;
     }
     Err(refusal("the join was not approved in time: is the command that created the invite still running?"))
 }
@@ -381,7 +381,7 @@ pub struct Joined {
 /// counts, but needs a new invite, because the old one lets nobody else in. `show` gets the words that the inviting
 /// person compares.
 pub fn join(dir: &Path, invite: &InviteCode, allowed: &[PathBuf], show: impl Fn(String)) -> Result<Joined, JoinFailed> {
-    let home = Home::create(dir)?;
+    let home = StateDir::create(dir)?;
     let bad = |what: &Text| JoinFailed::Payload(what.to_owned());
     let id = NodeId::random();
     let file = home.unfinished_state();
@@ -444,6 +444,6 @@ fn resolves_to(address: &str, wanted: SocketAddr) -> bool {
 }
 
 /// The identity in a state directory, which the owner certified.
-pub fn identity(home: &Home, owner: &[u8; 32]) -> Result<NodeIdentity, ZoneError> {
+pub fn identity(home: &StateDir, owner: &[u8; 32]) -> Result<NodeIdentity, ZoneError> {
     zoneward_zone::keys::at_rest::identity(home, owner)
 }

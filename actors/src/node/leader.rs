@@ -20,7 +20,7 @@ const AWAKE_DISK_PAUSE: Duration = Duration::from_secs(12 * 3600);
 /// A leader's records. Each start begins without them.
 #[derive(Default)]
 pub(super) struct LeaderRecords {
-    leading: Mutex<Leading>,
+    leading: Mutex<LeaderSince>,
     /// When this node last tried to move votes or the lead.
     moved: Mutex<Option<Instant>>,
     /// When this node checks the copies on each target again.
@@ -33,9 +33,9 @@ pub(super) struct LeaderRecords {
 
 /// Since when this node leads, by its own clock.
 #[derive(Debug, Default)]
-pub(crate) struct Leading(Option<Instant>);
+pub(crate) struct LeaderSince(Option<Instant>);
 
-impl Leading {
+impl LeaderSince {
     /// For how long it has led; `None` if it does not.
     pub fn look(&mut self, leads: bool) -> Option<Duration> {
         if !leads {
@@ -48,13 +48,13 @@ impl Leading {
 
 impl RunningNode {
     /// Since when this node leads.
-    pub(crate) fn leading<T>(&self, look: impl FnOnce(&mut Leading) -> T) -> T {
+    pub(crate) fn leading<T>(&self, look: impl FnOnce(&mut LeaderSince) -> T) -> T {
         look(&mut self.leader.leading.lock())
     }
 
     /// True if the last try to move votes is long enough ago. Each try may cost an election.
     pub(crate) fn may_move(&self) -> bool {
-        self.leader.moved.lock().is_none_or(|at| at.elapsed() > self.hear_every())
+        self.leader.moved.lock().is_none_or(|at| at.elapsed() > self.poll_every())
     }
 
     pub(crate) fn moved(&self) {

@@ -14,7 +14,7 @@ use zoneward_zone::errors::ZoneError;
 
 /// A node's report that it found no space for a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoRoom {
+pub struct NoSpaceReport {
     checkpoint: CheckpointId,
     /// Its sealed sectors then. One more shows that there is space again.
     sealed: usize,
@@ -24,7 +24,7 @@ fn sealed(state: &State, checkpoint: CheckpointId) -> usize {
     state.sectors.of(checkpoint).filter(|s| s.is_sealed()).count()
 }
 
-impl NoRoom {
+impl NoSpaceReport {
     /// `None` unless this work packs, and failed for a full target.
     pub(crate) fn of(state: &State, work: &[Work], e: &ZoneError) -> Option<Self> {
         let Some(&Work::Pack { checkpoint, .. }) = work.first() else { return None };
@@ -36,8 +36,8 @@ impl NoRoom {
 }
 
 /// The backups that still wait for space, by these reports.
-pub fn waiting(state: &State, words: impl IntoIterator<Item = NoRoom>) -> Vec<&Checkpoint> {
-    let words: Vec<NoRoom> = words.into_iter().collect();
+pub fn waiting(state: &State, words: impl IntoIterator<Item = NoSpaceReport>) -> Vec<&Checkpoint> {
+    let words: Vec<NoSpaceReport> = words.into_iter().collect();
     let waits = |c: &&Checkpoint| words.iter().any(|w| w.checkpoint == c.id && w.sealed == sealed(state, c.id));
     state.running_all().into_iter().filter(|c| c.rewrite.is_none()).filter(waits).collect()
 }

@@ -210,7 +210,7 @@ impl RunningNode {
     pub(crate) fn takes(&self, state: &State) -> TargetCapacities {
         let mut takes = self.memory.refused.narrow(state, TargetCapacities::default());
         let is_read = |t: &records::TargetRecord| {
-            self.reaches(t.id) || t.reached_by.iter().any(|id| *id != self.id() && self.is_heard(*id))
+            self.reaches(t.id) || t.reached_by.iter().any(|id| *id != self.id() && self.is_reachable(*id))
         };
         takes.absent = Some(state.targets.values().filter(|t| !is_read(t)).map(|t| t.id).collect());
         takes.free = self.reach.lock().told.iter().filter_map(|(id, told)| Some((*id, told.free_bytes?))).collect();

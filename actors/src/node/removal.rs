@@ -17,7 +17,7 @@ use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, kind};
 use zoneward_zone::errors::{CommandError, ZoneError};
-use zoneward_zone::home::{Home, HomeFile, files, next_incarnation};
+use zoneward_zone::home::{HomeFile, StateDir, files, next_incarnation};
 
 use crate::cluster::probe;
 use crate::node::RunningNode;
@@ -61,7 +61,7 @@ pub fn ask_peers(dir: &Path) -> Result<Peers, ZoneError> {
 /// Makes one call to each other node, from a state directory without a daemon. Returns the state directory's state and
 /// the answers.
 pub fn call_peers(dir: &Path, kind: u16, body: &[u8]) -> Result<(State, Vec<probe::ProbeAnswer>), ZoneError> {
-    let home = Home::open(dir)?;
+    let home = StateDir::open(dir)?;
     let store = Store::open(&home.state())?;
     let state = State::clone(store.state());
     let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;

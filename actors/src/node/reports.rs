@@ -37,7 +37,7 @@ use crate::node::RunningNode;
 use crate::node::forks::ForkSigns;
 use crate::node::gate::HeldWork;
 use crate::node::machine_load::MachineLoad;
-use crate::node::no_space::NoRoom;
+use crate::node::no_space::NoSpaceReport;
 use crate::node::reachability::TargetRetries;
 use crate::node::running_steps::StepReport;
 use crate::roles::health_checker::backlog::SourceBacklog;
@@ -46,7 +46,7 @@ use crate::services::garage::EngineReport;
 /// The timeout for another node's report, ms.
 const REPORT_MS: u64 = 1_000;
 /// How often a node asks the others at least.
-const HEAR_EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Freed files are kept this long for a node that fell silent while it was reading, ms.
 const READER_SILENT_MS: u64 = 3_600_000;
@@ -106,7 +106,7 @@ pub struct NodeReport {
     pub dead_data: Option<DeadData>,
     /// The last backup for which it found no space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub no_room: Option<NoRoom>,
+    pub no_room: Option<NoSpaceReport>,
     /// It reads stored data, so the zone's own prune waits, and so does the deletion of freed files.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads: bool,
@@ -222,8 +222,8 @@ impl RunningNode {
 
     /// True if this node reads stored data, or another one said so last. Asks nobody.
     pub(crate) fn hears_of_reader(&self) -> bool {
-        let is_told = self.others.heard.lock().values().any(|r| r.node != self.id() && r.is_waited_for(now_ms()));
-        is_told || self.reads_stored()
+        let is_reported = self.others.heard.lock().values().any(|r| r.node != self.id() && r.is_waited_for(now_ms()));
+        is_reported || self.reads_stored()
     }
 
     fn readiness(&self) -> BTreeMap<SourceId, Readiness> {
@@ -261,7 +261,7 @@ impl RunningNode {
     }
 
     /// The backups for which nodes last found no space. Asks nobody.
-    pub(crate) fn no_room(&self) -> Vec<NoRoom> {
+    pub(crate) fn no_room(&self) -> Vec<NoSpaceReport> {
         let own = self.memory.pruning(|p| p.no_room);
         self.others.heard.lock().values().filter_map(|r| r.no_room).chain(own).collect()
     }
@@ -278,22 +278,22 @@ impl RunningNode {
         let view = self.cluster.view();
         let mut readers = view.sources.values().filter(|s| s.continuous).flat_map(|s| view.readers(s));
         let is_old = self.others.asked.lock().is_none_or(|at| at.elapsed() > Duration::from_millis(REPORT_MS));
-        if is_old && readers.any(|id| id != self.id() && self.is_heard(id)) {
+        if is_old && readers.any(|id| id != self.id() && self.is_reachable(id)) {
             self.reports();
         }
         self.followed()
     }
 
     /// True if another node answered in one of the last three rounds of reports. Asks nobody.
-    pub fn is_heard(&self, id: NodeId) -> bool {
+    pub fn is_reachable(&self, id: NodeId) -> bool {
         let age = |r: &NodeReport| Duration::from_millis(now_ms().saturating_sub(r.at_ms));
-        self.others.heard.lock().get(&id).is_some_and(|r| age(r) < 3 * HEAR_EVERY)
+        self.others.heard.lock().get(&id).is_some_and(|r| age(r) < 3 * POLL_INTERVAL)
     }
 
     /// The digest of the records of each other node that is heard. Asks nobody.
     pub(crate) fn records_of_others(&self) -> BTreeMap<NodeId, Digest> {
         let all = Vec::from_iter(self.others.heard.lock().values().filter_map(|r| Some((r.node, r.records?))));
-        all.into_iter().filter(|(id, _)| *id != self.id() && self.is_heard(*id)).collect()
+        all.into_iter().filter(|(id, _)| *id != self.id() && self.is_reachable(*id)).collect()
     }
 
     /// The habit that each node reported last. Asks nobody.
@@ -305,8 +305,8 @@ impl RunningNode {
     }
 
     /// How often the others are asked: at least once in each hour of a short day.
-    pub(crate) fn hear_every(&self) -> Duration {
-        HEAR_EVERY.min(self.awake.day() / 24)
+    pub(crate) fn poll_every(&self) -> Duration {
+        POLL_INTERVAL.min(self.awake.day() / 24)
     }
 
     /// Whether one of these nodes answers now.
@@ -347,12 +347,12 @@ impl RunningNode {
     pub(crate) fn hears_of_fork(&self) -> bool {
         let told: Vec<NodeId> =
             self.others.heard.lock().values().filter(|r| r.signs.has_fork()).map(|r| r.node).collect();
-        self.signs().has_fork() || told.into_iter().any(|id| id != self.id() && self.is_heard(id))
+        self.signs().has_fork() || told.into_iter().any(|id| id != self.id() && self.is_reachable(id))
     }
 
     /// Asks all others now and then, so that the start of a node's silence is known.
-    pub(crate) fn hear_others(&self) {
-        let due = self.others.asked.lock().is_none_or(|at| at.elapsed() > self.hear_every());
+    pub(crate) fn poll_others(&self) {
+        let due = self.others.asked.lock().is_none_or(|at| at.elapsed() > self.poll_every());
         if due || self.misses_a_start() || self.cluster.lacks_clocks() {
             self.reports();
         }

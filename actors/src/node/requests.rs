@@ -69,12 +69,12 @@ impl RunningNode {
         self.need_majority()?;
         let node = self.clone();
         let span = Span::current();
-        let (tell, told) = sync_channel(1);
+        let (tell, reported) = sync_channel(1);
         // The send fails only if nobody waits any more.
         let work = move || drop(tell.send(span.in_scope(|| change(&node))));
         let thread = std::thread::Builder::new().name("request".into()).spawn(work);
         thread.map_err(|e| CommandError::Stopped(t!("cannot start a thread for the command: {e}")))?;
-        outcome(&told, RESTART, || self.call_voters(true))
+        outcome(&reported, RESTART, || self.call_voters(true))
     }
 
     fn call_voters(&self, sent: bool) -> Result<(), ZoneError> {
@@ -104,10 +104,10 @@ impl RunningNode {
 
 /// True if a fork is still there after a wait. A leader on an old copy of its disk finds another history on all its
 /// followers. Two further voters end that by an election, and then nobody has to reunite the zone.
-fn fork_lasts(voters: usize, patience: Duration, mut is_forked: impl FnMut() -> bool) -> bool {
+fn fork_lasts(voters: usize, timeout: Duration, mut is_forked: impl FnMut() -> bool) -> bool {
     let begun = Instant::now();
     while is_forked() {
-        if voters < 3 || begun.elapsed() >= patience {
+        if voters < 3 || begun.elapsed() >= timeout {
             return true;
         }
         std::thread::sleep(LOOK);
@@ -117,14 +117,14 @@ fn fork_lasts(voters: usize, patience: Duration, mut is_forked: impl FnMut() -> 
 
 /// Waits for a change that is on its way. It stays with its one proposer, who knows whether to send it again.
 fn outcome<T>(
-    told: &Receiver<Result<T, ZoneError>>,
+    reported: &Receiver<Result<T, ZoneError>>,
     restart: Duration,
     mut call_voters: impl FnMut() -> Result<(), ZoneError>,
 ) -> Result<T, ZoneError> {
     let begun = Instant::now();
     let mut missed = None;
     loop {
-        match told.recv_timeout(LOOK) {
+        match reported.recv_timeout(LOOK) {
             Ok(done) => return done,
             Err(RecvTimeoutError::Timeout) if begun.elapsed() < WAIT => {}
             Err(_) => return Err(CommandError::Unknown.into()),
@@ -134,7 +134,7 @@ fn outcome<T>(
             Err(_) if missed.get_or_insert_with(Instant::now).elapsed() < restart => {}
             Err(lost) => {
                 // The change may have succeeded during the roll call.
-                return match told.try_recv() {
+                return match reported.try_recv() {
                     Ok(Ok(done)) => Ok(done),
                     _ => Err(lost),
                 };
@@ -164,13 +164,13 @@ mod tests {
 
     #[test]
     fn a_change_on_its_way_outlasts_a_restart_of_the_voter_but_not_its_loss() {
-        let ((tell, told), mut calls) = (sync_channel(1), 0);
+        let ((tell, reported), mut calls) = (sync_channel(1), 0);
         let back_at_the_second_call = || {
             calls += 1;
             if calls == 1 { lost() } else { tell.send(Ok(7)).map_err(|_| ZoneError::Interrupted) }
         };
-        assert_eq!(outcome(&told, RESTART, back_at_the_second_call).unwrap(), 7);
-        let ended = outcome(&told, Duration::ZERO, lost);
+        assert_eq!(outcome(&reported, RESTART, back_at_the_second_call).unwrap(), 7);
+        let ended = outcome(&reported, Duration::ZERO, lost);
         assert!(matches!(ended, Err(ZoneError::Command(CommandError::NoMajority { sent: true, .. }))));
     }
 }

@@ -14,12 +14,12 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId};
 use zoneward_sectors::system::free_space;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, io_at};
+use zoneward_zone::home::{StateDir, io_at};
 
 use crate::node::RunningNode;
 
 /// The file of a copy while it is fetched.
-pub(crate) fn unfinished(home: &Home, copy: CopyId) -> PathBuf {
+pub(crate) fn unfinished(home: &StateDir, copy: CopyId) -> PathBuf {
     home.staged(copy).with_extension("part")
 }
 
@@ -62,7 +62,7 @@ impl RunningNode {
         for sector in view.sectors.unsettled() {
             let Some(copy) = sector.staged.get(&self.id()) else { continue };
             // If the sector's maker has died, this may be its last readable copy.
-            let has_other = view.holders(sector.id).into_iter().any(|id| id != self.id() && self.is_heard(id));
+            let has_other = view.holders(sector.id).into_iter().any(|id| id != self.id() && self.is_reachable(id));
             let gives_way = has_other && free_space::spare(home.dir()) == 0;
             let is_missing = || !home.staged(*copy).exists();
             if gives_way || in_vain.contains(&sector.id) || is_missing() {
@@ -83,7 +83,7 @@ impl RunningNode {
     }
 
     /// True if a file is staged, is being fetched, or can be continued.
-    fn needs_spooled(&self, state: &State, home: &Home, path: &Path) -> bool {
+    fn needs_spooled(&self, state: &State, home: &StateDir, path: &Path) -> bool {
         let Some(copy) = copy_of(path).and_then(|id| state.copies.get(&id)) else { return false };
         if let Some(sector) = state.sectors.get(&copy.sector)
             && sector.staged.get(&self.id()) == Some(&copy.id)

@@ -21,7 +21,7 @@ use zoneward_sources::kinds::shared::scratch::Scratch;
 use zoneward_sources::{Cleaning, CleaningDepth, ReadingDevice};
 use zoneward_zone::Zone;
 use zoneward_zone::home::files::{self, WipeStep, wiped};
-use zoneward_zone::home::{Home, HomeError, io_at};
+use zoneward_zone::home::{HomeError, StateDir, io_at};
 use zoneward_zone::util::log::dropped;
 
 use super::LET_GO;
@@ -32,7 +32,7 @@ const PIECE: usize = 64 << 10;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Writes the marker. From here on, the folder is never a node's state directory again.
-pub fn begin(home: &Home) -> Result<(), HomeError> {
+pub fn begin(home: &StateDir) -> Result<(), HomeError> {
     files::WIPE_MARK.write(home.dir(), b"this home is being wiped: zoneward up finishes it\n")?;
     fsx::point("wipe-begun");
     Ok(())
@@ -73,10 +73,10 @@ pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
 }
 
 /// Some threads of a daemon hold its state directory for a moment after it has stopped.
-fn lock_when_free(dir: &Path) -> Result<Home, HomeError> {
+fn lock_when_free(dir: &Path) -> Result<StateDir, HomeError> {
     let begun = Instant::now();
     loop {
-        match Home::lock_for_wiping(dir) {
+        match StateDir::lock_for_wiping(dir) {
             Err(HomeError::Busy { .. }) if begun.elapsed() < LET_GO => std::thread::sleep(PAUSE),
             taken => return taken,
         }
@@ -187,11 +187,11 @@ mod tests {
             let dir = home();
             symlink(outside.path(), dir.path().join("catalogs/link")).unwrap();
             fs::hard_link(outside.path().join("twice"), dir.path().join("index/name")).unwrap();
-            begin(&Home::guest(dir.path())).unwrap();
+            begin(&StateDir::guest(dir.path())).unwrap();
             erase_all(dir.path(), &all[..cut]).unwrap();
             assert!(zoneward_zone::home::is_being_wiped(dir.path()));
-            assert!(matches!(Home::open(dir.path()), Err(HomeError::Wiping(_) | HomeError::NoZone(_))), "{cut}");
-            assert!(matches!(Home::create(dir.path()), Err(HomeError::Wiping(_))), "{cut}");
+            assert!(matches!(StateDir::open(dir.path()), Err(HomeError::Wiping(_) | HomeError::NoZone(_))), "{cut}");
+            assert!(matches!(StateDir::create(dir.path()), Err(HomeError::Wiping(_))), "{cut}");
             assert_eq!(finish(dir.path()).unwrap(), [dir.path().join("mine")], "{cut}");
             assert!(!zoneward_zone::home::is_being_wiped(dir.path()));
             assert_eq!(fs::read(dir.path().join("mine/letter")).unwrap(), b"stays");
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn a_wipe_waits_for_the_last_thread_of_its_daemon() {
         let dir = home();
-        let held = Home::lock_for_wiping(dir.path()).unwrap();
+        let held = StateDir::lock_for_wiping(dir.path()).unwrap();
         begin(&held).unwrap();
         let (end, ended) = std::sync::mpsc::channel();
         let path = dir.path().to_owned();

@@ -61,12 +61,12 @@ fn run(node: &Arc<RunningNode>, work: Vec<Work>) -> Result<bool, ZoneError> {
 /// True if [`check`] has something to do.
 fn check_is_due(state: &State, node: &Arc<RunningNode>) -> bool {
     has_suspects(node)
-        || !repaired_at_hand(state, node).is_empty()
+        || !repaired_locally(state, node).is_empty()
         || !copies_are_due(state, node).is_empty()
         || waiting_source(state, node).is_some()
 }
 
-fn repaired_at_hand(state: &State, node: &RunningNode) -> Vec<TargetId> {
+fn repaired_locally(state: &State, node: &RunningNode) -> Vec<TargetId> {
     parity_repair::due(state).into_iter().filter(|id| node.reaches(*id) && !node.is_restrained()).collect()
 }
 
@@ -102,9 +102,9 @@ fn check(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
         node.gated(|stop| zoneward_backup::health::suspects::examine(&mut zone, &suspects, stop))??;
     }
     let state = node.view();
-    let repaired = repaired_at_hand(&state, node);
+    let repaired = repaired_locally(&state, node);
     if !repaired.is_empty() {
-        parity_repair::tend(&node.zone_at_hand(None)?, ParityWork::Rewrite, |id| repaired.contains(&id));
+        parity_repair::tend(&node.available_zone(None)?, ParityWork::Rewrite, |id| repaired.contains(&id));
     }
     if let Some(source) = waiting_source(&state, node) {
         measure_backlog(node, source)?;

@@ -45,7 +45,7 @@ const SEARCH_EVERY: Duration = Duration::from_secs(3600);
 const SEARCH_PAUSE: Duration = Duration::from_secs(5);
 /// Offline backups begin after this many rounds of reports without a leader: five minutes, longer than a NAS takes to
 /// restart.
-const PATIENCE_ROUNDS: u32 = 10;
+const TIMEOUT_ROUNDS: u32 = 10;
 
 /// The adopter's memory.
 #[derive(Debug, Default)]
@@ -139,10 +139,10 @@ fn due(node: &RunningNode) -> Option<Due> {
     let silent = node.silent(&state);
     let reached = node.reached();
     let may_adopt = may_adopt(node, &state);
-    let mut seen = node.adopter.seen.lock();
+    let mut seen = node.importer.seen.lock();
     if !node.cluster.takes_part() {
         let apart_since = *seen.apart.get_or_insert(now);
-        let has_waited = now - apart_since >= node.hear_every() * PATIENCE_ROUNDS;
+        let has_waited = now - apart_since >= node.poll_every() * TIMEOUT_ROUNDS;
         let can_back_up = node.parts.is_some() && is_full_member(&state, node.id());
         let is_check_due = seen.next_look.is_none_or(|at| at <= now);
         if has_waited && can_back_up && is_check_due {
@@ -187,8 +187,8 @@ fn step(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
 
 fn adopt(node: &Arc<RunningNode>, on: Vec<TargetId>) -> Result<(), ZoneError> {
     let Some(parts) = &node.parts else { return Ok(()) };
-    let mut passed = node.adopter.passed.lock();
-    node.adopter.seen.lock().last_search = Some(Instant::now());
+    let mut passed = node.importer.passed.lock();
+    node.importer.seen.lock().last_search = Some(Instant::now());
     let state = node.confirmed_view()?;
     let targets = node.reached();
     let begun = Instant::now();
@@ -203,7 +203,7 @@ fn adopt(node: &Arc<RunningNode>, on: Vec<TargetId>) -> Result<(), ZoneError> {
         }
         return Err(e);
     }
-    node.adopter.seen.lock().searched.extend(on.into_iter().map(|id| (id, begun)));
+    node.importer.seen.lock().searched.extend(on.into_iter().map(|id| (id, begun)));
     Ok(())
 }
 
@@ -224,7 +224,7 @@ fn wanted(node: &RunningNode, private: &State) -> Vec<SourceId> {
 
 /// Makes an offline backup if one is due. After a try, the next one waits as long as the first did.
 fn back_up(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
-    let look_in = |rounds: u32| node.adopter.seen.lock().next_look = Some(Instant::now() + node.hear_every() * rounds);
+    let look_in = |rounds: u32| node.importer.seen.lock().next_look = Some(Instant::now() + node.poll_every() * rounds);
     look_in(1);
     node.look_for_work();
     let zone = node.zone(None)?;
@@ -237,7 +237,7 @@ fn back_up(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     if sources.is_empty() && !has_unpublished {
         return Ok(false);
     }
-    look_in(PATIENCE_ROUNDS);
+    look_in(TIMEOUT_ROUNDS);
     let mut zone = zone.aside()?;
     let shown = node.board.show(RunningStep::new(0, "pack", Vec::new()));
     let kind = CheckpointKind::Incremental;

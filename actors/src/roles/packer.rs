@@ -64,7 +64,8 @@ fn wake_indexer(node: &Arc<RunningNode>) {
 fn index(node: &Arc<RunningNode>) {
     loop {
         let watch = Arc::new(QueryProgress { stop: node.stop.clone(), ..QueryProgress::default() });
-        let all = || node.zone_at_hand(None).map(|zone| History::watched(&zone, watch).index_ahead(node.threads_now()));
+        let all =
+            || node.available_zone(None).map(|zone| History::watched(&zone, watch).index_ahead(node.threads_now()));
         match catch_unwind(AssertUnwindSafe(all)) {
             Ok(done) => dropped("index the catalogs of a checkpoint", done),
             Err(panic) => drop(node.actors.note_panic(ROLE.name, &*panic)),

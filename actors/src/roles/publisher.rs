@@ -51,7 +51,7 @@ fn target_for_settings(state: &State, node: &RunningNode) -> Option<TargetId> {
 /// is only logged: `status` reports settings that stay unsaved.
 fn save_settings(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let Some(target) = target_for_settings(&node.cluster.view(), node) else { return Ok(false) };
-    let saved = node.zone_at_hand(None).and_then(|mut zone| {
+    let saved = node.available_zone(None).and_then(|mut zone| {
         under_lease(&mut zone, node.incarnation, &[Work::Publish { target }], |zone, _| settings::save(zone))
     });
     let saved = match saved {

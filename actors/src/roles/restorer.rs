@@ -42,7 +42,7 @@ use crate::node::RunningNode;
 use crate::node::running_steps::{RunningStep, StepReport};
 pub use admit::{RestoreRefusal, check_new};
 use files::QueueFiles;
-pub use work::{foresee, held_paths};
+pub use work::{held_paths, predict};
 
 pub(super) const ROLE: ActorRole = ActorRole {
     name: "restorer",
@@ -147,7 +147,7 @@ pub enum RestoreStage {
 /// Figures of a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Figures {
+pub struct RestoreStats {
     pub files: u64,
     pub dirs: u64,
     pub others: u64,
@@ -179,7 +179,7 @@ pub struct RestoreJob {
     /// Wanted entries that are no folders, once they are counted.
     #[serde(default)]
     pub total_files: Option<u64>,
-    pub figures: Figures,
+    pub figures: RestoreStats,
     /// Paths that could not be restored, and why; the first ones.
     pub failures: Vec<Text>,
     /// The same, with the path and the reason apart.
@@ -267,7 +267,7 @@ impl RestoreJob {
     /// Takes the result of a run. The bytes that earlier runs wrote, and the files that they put aside, still count.
     fn record(&mut self, run: &RestoreReport) {
         let put_aside = self.figures.put_aside + run.put_aside_count + run.left_by_cut.len() as u64;
-        self.figures = Figures { bytes: self.figures.bytes + run.bytes, put_aside, ..figures(run) };
+        self.figures = RestoreStats { bytes: self.figures.bytes + run.bytes, put_aside, ..figures(run) };
         let moved = run.put_aside.iter().map(|m| (&m.from, &m.to));
         let all = run.left_by_cut.iter().map(|folder| (folder, folder)).chain(moved);
         self.put_aside.extend(all.map(|(from, to)| (show_path(from), show_path(to))));
@@ -448,8 +448,8 @@ fn forget_oldest(jobs: &mut RestoreJobs) -> Vec<RestoreId> {
     oldest
 }
 
-fn figures(r: &RestoreReport) -> Figures {
-    Figures {
+fn figures(r: &RestoreReport) -> RestoreStats {
+    RestoreStats {
         files: r.files,
         dirs: r.dirs,
         others: r.others,

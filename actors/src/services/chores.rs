@@ -36,7 +36,7 @@ const DISKS_MS: u64 = 5 * 60_000;
 
 type ChoreFn = fn(&Arc<RunningNode>) -> Result<(), ZoneError>;
 
-struct Chore {
+struct PeriodicTask {
     name: &'static str,
     is_due: fn(&RunningNode) -> bool,
     run: ChoreFn,
@@ -44,34 +44,38 @@ struct Chore {
 
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be
 /// slow.
-const ROUND: [Chore; 19] = [
-    each_round("receive updates from the other nodes", |node| infallible(node, RunningNode::hear_others)),
-    Chore { name: "raise the feature level", is_due: may_raise_level, run: raise_level },
+const ROUND: [PeriodicTask; 19] = [
+    each_round("receive updates from the other nodes", |node| infallible(node, RunningNode::poll_others)),
+    PeriodicTask { name: "raise the feature level", is_due: may_raise_level, run: raise_level },
     each_round("check this node's membership", |node| node.look_for_removal()),
     each_round("measure the machine's load", |node| infallible(node, RunningNode::look_around)),
     each_round("probe the targets", |node| infallible(node, RunningNode::look_at_targets)),
     each_round("report the reachable targets", |node| node.report_reach()),
     each_round("look for the targets of other nodes", |node| infallible(node, RunningNode::look_for_lenders)),
-    each_round("receive updates from nodes without a target", |node| infallible(node, RunningNode::hear_borrowers)),
+    each_round("receive updates from nodes without a target", |node| infallible(node, RunningNode::poll_borrowers)),
     each_round("close sectors left open by other nodes", |node| infallible(node, RunningNode::close_left_sectors)),
     each_round("determine the locations of targets", |node| infallible(node, RunningNode::look_at_places)),
-    Chore { name: "track elapsed time", is_due: RunningNode::credit_is_due, run: |node| node.report_credit() },
+    PeriodicTask {
+        name: "track elapsed time",
+        is_due: RunningNode::trusted_time_is_due,
+        run: |node| node.report_trusted_time(),
+    },
     each_round("maintain the zone secrets", |node| secrets::step(node)),
     each_round("maintain the owner key file", keyfile::step),
-    Chore { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
-    Chore { name: "look for changed settings", is_due: device_records::is_look_due, run: device_records::look },
+    PeriodicTask { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
+    PeriodicTask { name: "look for changed settings", is_due: device_records::is_look_due, run: device_records::look },
     each_round("exchange node records", |node| device_records::exchange(node)),
     each_round("clean up the spool", |node| node.tidy_spool()),
-    Chore { name: SWEEP, is_due: |node| node.chores.is_due(SWEEP, SWEEP_MS, now_ms()), run: trim_cache },
-    Chore {
+    PeriodicTask { name: SWEEP, is_due: |node| node.chores.is_due(SWEEP, SWEEP_MS, now_ms()), run: trim_cache },
+    PeriodicTask {
         name: DISKS,
         is_due: |node| node.chores.is_due(DISKS, DISKS_MS, now_ms()),
         run: |node| infallible(node, ask_disks),
     },
 ];
 
-const fn each_round(name: &'static str, run: ChoreFn) -> Chore {
-    Chore { name, is_due: |_| true, run }
+const fn each_round(name: &'static str, run: ChoreFn) -> PeriodicTask {
+    PeriodicTask { name, is_due: |_| true, run }
 }
 
 fn infallible(node: &RunningNode, run: fn(&RunningNode)) -> Result<(), ZoneError> {
@@ -169,13 +173,13 @@ impl ChoreBoard {
 
 /// Runs the chores. They have their own thread, because a dead mount may block a call for minutes.
 #[derive(Default)]
-pub(super) struct Chores {
+pub(super) struct PeriodicTasks {
     /// Chores that were begun. After a panic the round goes on with the next one.
     begun: AtomicUsize,
     has_tidied: AtomicBool,
 }
 
-impl Service for Chores {
+impl Service for PeriodicTasks {
     fn name(&self) -> &'static str {
         "chores"
     }

@@ -38,7 +38,7 @@ pub use self::count::StoreCensus;
 pub use self::supervisor::{Garage, GarageAddresses};
 use crate::services::garage::engine::admin::GarageAdmin;
 use crate::services::garage::engine::folder::{EngineFolder, EngineSettings};
-use crate::services::garage::engine::program::Unfit;
+use crate::services::garage::engine::program::GarageUnavailable;
 
 /// An engine that has not answered for this long counts for nothing, and is restarted.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -70,7 +70,7 @@ pub struct EngineReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GarageFault {
-    Program(Unfit),
+    Program(GarageUnavailable),
     /// Folders without their mark.
     DisksMissing(Vec<String>),
     Other(Text),

@@ -104,7 +104,7 @@ fn spool(node: &Arc<RunningNode>, stop: &StopSignal) -> Option<Arc<JournalSpool>
     while node.journaler.spool.get().is_none() {
         let has_source = node.parts.is_some() && node.view().sources.values().any(|source| is_ours(node, source));
         if had_journals || has_source {
-            match node.zone_at_hand(None).and_then(|zone| JournalSpool::open(&zone)) {
+            match node.available_zone(None).and_then(|zone| JournalSpool::open(&zone)) {
                 Ok(spool) => return Some(node.journaler.spool.get_or_init(|| Arc::new(spool)).clone()),
                 Err(e) => failed("open_journals", &e),
             }

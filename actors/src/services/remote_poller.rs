@@ -16,7 +16,7 @@ use crate::node::RunningNode;
 use crate::roles::scheduler::{begin_due, calendar};
 
 /// A source that is due is probed this many times a day: every ten minutes.
-const KNOCKS_A_DAY: u32 = 144;
+const POLLS_A_DAY: u32 = 144;
 /// The pause if the computer answered, but another backup began first. A laptop may be open for only a few minutes.
 const RETRY: Duration = Duration::from_secs(10);
 
@@ -28,22 +28,22 @@ impl Service for RemotePoller {
     }
 
     fn run(&self, node: &Arc<RunningNode>, stop: &StopSignal) -> Result<(), ZoneError> {
-        let mut next_knocks = BTreeMap::new();
+        let mut next_polls = BTreeMap::new();
         while stop.nap(node, TICK) {
             let state = node.cluster.view();
-            next_knocks.retain(|_, at: &mut Instant| *at > Instant::now());
+            next_polls.retain(|_, at: &mut Instant| *at > Instant::now());
             for source in state.sources.values().filter(|source| source.is_remote() && source.is_on(node.id())) {
-                if next_knocks.contains_key(&source.id) || due(node, source).is_none() {
+                if next_polls.contains_key(&source.id) || due(node, source).is_none() {
                     continue;
                 }
-                let knocked_at = Instant::now();
-                let mut pause = node.awake.day() / KNOCKS_A_DAY;
+                let polled_at = Instant::now();
+                let mut pause = node.awake.day() / POLLS_A_DAY;
                 // The backup itself reports a wrong address.
-                let may_be_on = address_of(source).is_none_or(|address| address.answers_knock());
+                let may_be_on = address_of(source).is_none_or(|address| address.answers_bootstrap());
                 if may_be_on && !begin(node, source) {
                     pause = pause.min(RETRY);
                 }
-                next_knocks.insert(source.id, knocked_at + pause);
+                next_polls.insert(source.id, polled_at + pause);
             }
         }
         Ok(())

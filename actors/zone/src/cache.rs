@@ -22,7 +22,7 @@ use zoneward_sectors::ids::{SourceId, TargetId};
 use zoneward_sectors::system::free_space::{self, DiskSpace};
 
 pub use self::eviction::{TrimEffort, sweep_indexes, trim};
-use crate::home::{Home, HomeFile, files, is_being_wiped};
+use crate::home::{HomeFile, StateDir, files, is_being_wiped};
 use crate::util::log::dropped;
 
 /// The budget is a quarter of the disk, up to these bytes.
@@ -52,11 +52,11 @@ struct CacheLedger {
 }
 
 impl CacheLedger {
-    fn load(home: &Home) -> Self {
+    fn load(home: &StateDir) -> Self {
         HomeFile::of(&files::CACHE_LEDGER, home.dir()).load_if_readable().unwrap_or_default()
     }
 
-    fn update(home: &Home, change: impl FnOnce(&mut Self)) {
+    fn update(home: &StateDir, change: impl FnOnce(&mut Self)) {
         static TURN: Mutex<()> = Mutex::new(());
         let _turn = TURN.lock();
         let mut ledger = Self::load(home);
@@ -76,7 +76,7 @@ pub struct CacheUsage {
 }
 
 impl CacheUsage {
-    pub fn of(home: &Home) -> Self {
+    pub fn of(home: &StateDir) -> Self {
         let ledger = CacheLedger::load(home);
         let was_never_listed = ledger.listed_ms == 0;
         if was_never_listed || ledger.files <= FEW_FILES {
@@ -85,7 +85,7 @@ impl CacheUsage {
         Self::with_catalogs(home, ledger.bytes)
     }
 
-    fn with_catalogs(home: &Home, bytes: u64) -> Self {
+    fn with_catalogs(home: &StateDir, bytes: u64) -> Self {
         let others = folder_bytes(&home.index()) + folder_bytes(&files::BLOCKS.path(home.dir()));
         Self::on(DiskSpace::at(home.dir()), bytes.saturating_add(others))
     }
@@ -131,7 +131,7 @@ pub enum CacheLimit {
 }
 
 /// Writes a file into `catalogs/`, or nothing of it. Beyond the limit, it fails like a full disk.
-pub fn store(home: &Home, path: &Path, bytes: &[u8], limit: CacheLimit) -> io::Result<()> {
+pub fn store(home: &StateDir, path: &Path, bytes: &[u8], limit: CacheLimit) -> io::Result<()> {
     if is_wiped(home) {
         return Ok(());
     }
@@ -164,14 +164,14 @@ pub fn store(home: &Home, path: &Path, bytes: &[u8], limit: CacheLimit) -> io::R
 }
 
 /// Whether the state directory is being wiped. A guest holds no lock, so a whole wipe may also have run beside it.
-fn is_wiped(home: &Home) -> bool {
+fn is_wiped(home: &StateDir) -> bool {
     if is_being_wiped(home.dir()) {
         return true;
     }
     home.is_guest() && !home.state().exists()
 }
 
-pub fn is_local(home: &Home, layer: &Layer, part: &LayerPart) -> bool {
+pub fn is_local(home: &StateDir, layer: &Layer, part: &LayerPart) -> bool {
     home.catalog_part(layer.id, part.part).exists()
 }
 
@@ -186,7 +186,7 @@ pub fn is_write_only(state: &State, layer: &Layer, part: &LayerPart) -> bool {
 }
 
 /// Names of a write-only source are indexed only in a state directory that has them anyway.
-pub fn may_keep_index(home: &Home, state: &State, layer: &Layer, part: &LayerPart) -> bool {
+pub fn may_keep_index(home: &StateDir, state: &State, layer: &Layer, part: &LayerPart) -> bool {
     !is_write_only(state, layer, part) || is_local(home, layer, part)
 }
 
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn only_needed_parts_pass_the_budget() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::create(dir.path()).unwrap();
+        let home = StateDir::create(dir.path()).unwrap();
         let path = home.catalogs().join("part");
         CacheLedger::update(&home, |ledger| ledger.bytes = BUDGET_MAX);
         assert_eq!(store(&home, &path, b"x", CacheLimit::Budget).unwrap_err().kind(), io::ErrorKind::StorageFull);

@@ -27,7 +27,7 @@ use zoneward_sectors::tree::entry::Entry;
 use crate::Zone;
 use crate::cache::{self, CacheLimit};
 pub use crate::errors::CatalogsError;
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::storage::copy_reader::SectorOpener;
 use crate::util::log::dropped;
 
@@ -51,7 +51,7 @@ impl Zone {
 /// Reads catalogs.
 #[derive(Clone, Copy, Debug)]
 pub struct Catalogs<'a> {
-    pub home: &'a Home,
+    pub home: &'a StateDir,
     pub state: &'a State,
     pub opener: &'a SectorOpener,
 }
@@ -183,7 +183,13 @@ fn read_part(opener: &SectorOpener, layer: LayerId, part: &LayerPart) -> Result<
     Ok(plain)
 }
 
-fn keep_part(home: &Home, layer: LayerId, part: &LayerPart, plain: &[u8], limit: CacheLimit) -> std::io::Result<()> {
+fn keep_part(
+    home: &StateDir,
+    layer: LayerId,
+    part: &LayerPart,
+    plain: &[u8],
+    limit: CacheLimit,
+) -> std::io::Result<()> {
     let packed = local_form(&zstd::bulk::compress(plain, 1)?);
     cache::store(home, &home.catalog_part(layer, part.part), &packed, limit)
 }

@@ -31,16 +31,16 @@ use self::targets::open_targets;
 pub use self::targets::{UnreachableTarget, open_credentials, open_target, seal_credentials};
 use crate::errors::ZoneError;
 use crate::follow_status::FollowStatus;
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::home::allowlist::Consent;
 use crate::state::authority::{Authority, DryRunDepth};
 use crate::state::local_authority::LocalAuthority;
-use crate::storage::copy_reader::{OpenerContext, PrivateCopies, SectorOpener, Suspects, Targets};
+use crate::storage::copy_reader::{OpenerContext, PrivateCopies, SectorOpener, SuspectCopies, Targets};
 use crate::storage::speed_limits::SpeedLimiter;
 
 /// A zone, opened by this process.
 pub struct Zone {
-    pub home: Arc<Home>,
+    pub home: Arc<StateDir>,
     pub(crate) authority: Arc<dyn Authority>,
     pub(crate) state: Arc<State>,
     /// The lease under which this handle works.
@@ -56,7 +56,7 @@ pub struct Zone {
     /// Targets that are used through another device, and why they could not be opened here.
     pub(crate) borrowed: Vec<UnreachableTarget>,
     pub(crate) table: SectorTable,
-    pub(crate) suspects: Arc<Suspects>,
+    pub(crate) suspects: Arc<SuspectCopies>,
     /// See [`Self::left_behind`].
     pub(crate) left_behind: Option<PublishedHead>,
     /// The owner's private keys, if a person gave them for this command.
@@ -74,13 +74,13 @@ impl std::fmt::Debug for Zone {
 impl Zone {
     /// Opens the zone in this state directory. Targets that cannot be reached are listed, not fatal.
     pub fn open(dir: &Path) -> Result<Self, ZoneError> {
-        let home = Home::open(dir)?;
+        let home = StateDir::open(dir)?;
         let store = Store::open(&home.state())?;
         Self::with(home, store)
     }
 
     /// Like [`Self::open`], for a state directory and a store that are open already.
-    pub fn with(home: Home, store: Store) -> Result<Self, ZoneError> {
+    pub fn with(home: StateDir, store: Store) -> Result<Self, ZoneError> {
         let parts = ZoneParts::of(Arc::new(home), store.state())?;
         // With other nodes this state may be stale. Then the daemon creates the list of allowed sources.
         if store.state().nodes.len() == 1 {
@@ -91,13 +91,13 @@ impl Zone {
     }
 
     /// A handle on a state directory that is being created, with the targets that are open already.
-    pub fn unfinished(home: Arc<Home>, store: Store, targets: Targets) -> Result<Self, ZoneError> {
+    pub fn unfinished(home: Arc<StateDir>, store: Store, targets: Targets) -> Result<Self, ZoneError> {
         let parts = ZoneParts::of(home, store.state())?;
         parts.handle(Arc::new(LocalAuthority::new(store, parts.identity.node())), None, targets)
     }
 
     /// Opens the zone of a state directory whose state the given authority keeps.
-    pub fn with_authority(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
+    pub fn with_authority(home: Arc<StateDir>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         let parts = ZoneParts::of(home, &authority.view())?;
         if authority.has_workers() {
             parts.pace.follow(&authority);
@@ -312,7 +312,7 @@ impl Zone {
     }
 
     /// The copies that readers found damaged. All handles of a daemon share them.
-    pub fn suspects(&self) -> &Arc<Suspects> {
+    pub fn suspects(&self) -> &Arc<SuspectCopies> {
         &self.suspects
     }
 
@@ -355,7 +355,7 @@ impl Zone {
 }
 
 /// Creates the store of a new zone under a temporary name. It is renamed when the zone is complete.
-pub fn create_store(home: &Home) -> Result<Store, ZoneError> {
+pub fn create_store(home: &StateDir) -> Result<Store, ZoneError> {
     Ok(Store::create(&home.unfinished_state())?)
 }
 

@@ -66,7 +66,7 @@ pub fn io_at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HomeE
 
 /// An opened home. Unless this is a guest, it holds the state directory's lock for as long as it lives.
 #[derive(Debug)]
-pub struct Home {
+pub struct StateDir {
     dir: PathBuf,
     /// Set while the state directory is being created. It is dropped before the lock.
     fresh: Option<FreshHome>,
@@ -101,7 +101,7 @@ pub fn target_around<'u>(path: &Path, targets: &'u [Url]) -> Option<&'u Path> {
     folders.find(|folder| path.starts_with(real(folder)))
 }
 
-impl Home {
+impl StateDir {
     /// Opens the state directory of an existing zone.
     pub fn open(dir: &Path) -> Result<Self, HomeError> {
         let state = files::STATE.path(dir);
@@ -238,8 +238,8 @@ impl Home {
 
     /// Taken to work on the offline backups. [`Self::makes_offline_backup`] holds it for a moment, so this waits a
     /// little.
-    pub fn lock_side(&self) -> Result<LockedFile, HomeError> {
-        let take = || Self::take(&self.dir, &files::SIDE_LOCK.path(&self.dir));
+    pub fn lock_offline_state(&self) -> Result<LockedFile, HomeError> {
+        let take = || Self::take(&self.dir, &files::OFFLINE_LOCK.path(&self.dir));
         for _ in 0..20 {
             match take() {
                 Err(HomeError::Busy { .. }) => std::thread::sleep(std::time::Duration::from_millis(100)),
@@ -251,7 +251,7 @@ impl Home {
 
     /// Whether a process works on the offline backups now.
     pub fn makes_offline_backup(&self) -> bool {
-        let shared = std::fs::File::open(files::SIDE_LOCK.path(&self.dir)).and_then(LockedFile::share);
+        let shared = std::fs::File::open(files::OFFLINE_LOCK.path(&self.dir)).and_then(LockedFile::share);
         matches!(shared, Ok(None))
     }
 

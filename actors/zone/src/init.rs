@@ -26,7 +26,7 @@ use zoneward_targets::{Credentials, ExistingTargetPolicy, ObjectName, Target, Ta
 use zoneward_transport::identity::NodeIdentity;
 
 use crate::errors::ZoneError;
-use crate::home::{Home, files, io_at};
+use crate::home::{StateDir, files, io_at};
 use crate::init::new_target::NewTargetGuard;
 use crate::util::clock::now_ms;
 use crate::{Zone, create_store, open_credentials, seal_credentials};
@@ -76,7 +76,7 @@ pub fn init<E: From<ZoneError>>(
 
 /// Builds the whole zone, with its state still under the temporary name.
 fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Words, Vec<NewTargetGuard>), ZoneError> {
-    let home = Home::create(home_dir)?;
+    let home = StateDir::create(home_dir)?;
     clear_unfinished(&home)?;
     let mut targets: Vec<(&TargetAccess, Arc<dyn Target>)> = Vec::new();
     let mut made: Vec<NewTargetGuard> = Vec::new();
@@ -192,7 +192,7 @@ pub fn never_used(target: &dyn Target) -> Result<bool, TargetError> {
 }
 
 /// Deletes the leftovers of an interrupted `init`, which were never used.
-pub fn clear_unfinished(home: &Home) -> Result<(), ZoneError> {
+pub fn clear_unfinished(home: &StateDir) -> Result<(), ZoneError> {
     let exists = |path: &Path| path.try_exists().map_err(io_at("look for", path));
     let keys = [home.zone_secret(), home.owner_key(), files::NODE_IDENTITY.path(home.dir())];
     if !exists(&home.unfinished_state())? {
@@ -328,8 +328,8 @@ pub fn edit_target(zone: &mut Zone, id: TargetId, edit: TargetEdit) -> Result<()
 pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: bool) -> Result<(), ZoneError> {
     let bytes = if with_passphrase { keyfile.to_bytes() } else { keyfile.without_passphrase().to_bytes() };
     let hash = sha256(&[&bytes]);
-    let at_hand = zone.targets().iter().filter(|(_, t)| t.connection().through().is_none());
-    let targets: Vec<_> = at_hand.map(|(id, t)| (*id, t.clone())).collect();
+    let available = zone.targets().iter().filter(|(_, t)| t.connection().through().is_none());
+    let targets: Vec<_> = available.map(|(id, t)| (*id, t.clone())).collect();
     let mut outcome: Result<(), TargetError> = Ok(());
     for (id, target) in targets {
         // Record the new hash first, so that nobody puts the old key back meanwhile. If the write fails, a check

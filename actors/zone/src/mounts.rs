@@ -69,7 +69,7 @@ pub struct Mount {
 
 impl Mount {
     /// Whether its file events name each changed file. Where case is ignored, they have only the writer's spelling.
-    pub fn tells_changes(&self) -> bool {
+    pub fn reports_changes(&self) -> bool {
         !self.may_hang() && !matches!(&*self.fs_type, "vfat" | "exfat")
     }
 

@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use zoneward_targets::server::{Running, ServerSettings, TargetServer};
+use zoneward_targets::server::{RunningServer, ServerSettings, TargetServer};
 
 /// The kind of a request (`docs/dev/target-protocol.md` section 3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -243,7 +243,7 @@ pub struct Mallory {
     way: Arc<Mutex<Way>>,
     ended: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<()>>,
-    _behind: Vec<Running>,
+    _behind: Vec<RunningServer>,
 }
 
 impl Drop for Mallory {

@@ -24,7 +24,7 @@ pub struct BootstrapPeer {
 
 /// A question at the door.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Knock {
+pub enum BootstrapRequest {
     /// Asks to be let in, by a roster that has the visitor. `generation` is that of the visitor's zone.
     Meet { roster: Roster, generation: u32 },
     /// Asks for a state that has all that the visitor may have forgotten. Its state directory has counted `starts`
@@ -69,7 +69,7 @@ pub enum BootstrapResponse {
     /// Only the last piece of a snapshot is short.
     Piece(Base64Bytes),
     UpgradeStatus(UpgradeStatus),
-    /// The outcome of [`Knock::Upgrade`].
+    /// The outcome of [`BootstrapRequest::Upgrade`].
     Upgrade(Result<(), UpgradeObstacle>),
     /// The question should be asked again, from the beginning.
     Later,
@@ -81,7 +81,7 @@ fn generation(state: &State) -> u32 {
 
 impl Consensus {
     /// True if a stranger may knock. Without a roster it could prove nothing, and a leader knows all members.
-    pub fn hears_strangers(&self) -> bool {
+    pub fn accepts_unauthenticated(&self) -> bool {
         self.0.storage.admission().has_roster() && !self.leads_majority()
     }
 
@@ -90,32 +90,43 @@ impl Consensus {
     }
 
     /// The question with which this node meets one that refuses its key.
-    pub fn introduction(&self) -> Option<Knock> {
-        Some(Knock::Meet { roster: self.0.storage.admission().roster()?, generation: generation(&self.view()) })
+    pub fn introduction(&self) -> Option<BootstrapRequest> {
+        Some(BootstrapRequest::Meet {
+            roster: self.0.storage.admission().roster()?,
+            generation: generation(&self.view()),
+        })
     }
 
     /// The member that knocks. A newcomer counts as none until this node's own log has it.
-    pub fn member_at_door(&self, visitor: &BootstrapPeer) -> Option<NodeId> {
+    pub fn bootstrap_member(&self, visitor: &BootstrapPeer) -> Option<NodeId> {
         visitor.member.filter(|id| self.admits(*id) && self.view().nodes.contains_key(id))
     }
 
     /// Answers a visitor. `time_ms` is the time for a command.
-    pub async fn answer_door(&self, visitor: BootstrapPeer, knock: Knock, time_ms: u64) -> BootstrapResponse {
-        let member = self.member_at_door(&visitor);
+    pub async fn answer_bootstrap(
+        &self,
+        visitor: BootstrapPeer,
+        knock: BootstrapRequest,
+        time_ms: u64,
+    ) -> BootstrapResponse {
+        let member = self.bootstrap_member(&visitor);
         match (knock, member) {
-            (Knock::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
+            (BootstrapRequest::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
             (_, None) => BootstrapResponse::Stranger,
-            (Knock::Double, Some(_)) => BootstrapResponse::Doubled,
-            (Knock::Start { incarnation }, Some(node)) => match self.view().nodes.get(&node) {
+            (BootstrapRequest::Double, Some(_)) => BootstrapResponse::Doubled,
+            (BootstrapRequest::Start { incarnation }, Some(node)) => match self.view().nodes.get(&node) {
                 Some(known) if known.incarnation >= incarnation => BootstrapResponse::Counted,
                 _ => BootstrapResponse::Welcome,
             },
             // The election of an upgrade needs the state directory, so the caller answers those questions.
-            (Knock::UpgradeStatus | Knock::Upgrade { .. } | Knock::Promise { .. }, Some(_)) => BootstrapResponse::Later,
-            (Knock::Snapshot, Some(_)) if self.0.waits_at.is_some() => BootstrapResponse::Later,
-            (Knock::Snapshot, Some(_)) => self.offer_applied().await,
-            (Knock::Refetch { starts }, Some(node)) => self.offer_state(node, starts, time_ms).await,
-            (Knock::Read { snapshot, offset }, Some(_)) => {
+            (
+                BootstrapRequest::UpgradeStatus | BootstrapRequest::Upgrade { .. } | BootstrapRequest::Promise { .. },
+                Some(_),
+            ) => BootstrapResponse::Later,
+            (BootstrapRequest::Snapshot, Some(_)) if self.0.waits_at.is_some() => BootstrapResponse::Later,
+            (BootstrapRequest::Snapshot, Some(_)) => self.offer_applied().await,
+            (BootstrapRequest::Refetch { starts }, Some(node)) => self.offer_state(node, starts, time_ms).await,
+            (BootstrapRequest::Read { snapshot, offset }, Some(_)) => {
                 let piece = self.0.storage.snapshot_piece(snapshot, offset).await;
                 piece.map_or(BootstrapResponse::Later, |piece| BootstrapResponse::Piece(Base64Bytes(piece)))
             }
@@ -125,7 +136,7 @@ impl Consensus {
     fn meet(&self, visitor: Peer, roster: &Roster, theirs: u32) -> BootstrapResponse {
         let state = self.view();
         // Nodes that were abandoned may have gone on as a zone of their own.
-        if !self.hears_strangers() || theirs < generation(&state) {
+        if !self.accepts_unauthenticated() || theirs < generation(&state) {
             return BootstrapResponse::Stranger;
         }
         self.0

@@ -204,7 +204,7 @@ impl Contacts {
         self.seen.lock().called.is_some_and(|at| at.elapsed() < Duration::from_millis(zoneward_model::limits::WAIT_MS))
     }
 
-    pub fn hears_leader(&self) -> bool {
+    pub fn reaches_leader(&self) -> bool {
         self.seen.lock().leader.is_some_and(|(_, at)| at.elapsed() < self.lease)
     }
 
@@ -376,7 +376,7 @@ impl ElectionWatchdog {
         if membership.voter_ids().eq([self.me]) {
             return true;
         }
-        if leads || self.contacts.hears_leader() || self.contacts.has_forgotten() {
+        if leads || self.contacts.reaches_leader() || self.contacts.has_forgotten() {
             *stranded = None;
             let awaits_leader = self.contacts.seen.lock().awaits_leader;
             if awaits_leader && !leads {
@@ -396,7 +396,7 @@ impl ElectionWatchdog {
         }
         let ahead = if self.contacts.is_called() { 0 } else { ahead(self.me, last, &answers) };
         // A leader may have spoken while the others answered.
-        !self.contacts.hears_leader()
+        !self.contacts.reaches_leader()
             && membership.voter_ids().any(|id| id == self.me)
             && agree(self.me, membership, &answers)
             && self.quiet(began) >= self.contacts.turn(ahead)

@@ -63,7 +63,7 @@ impl Liveness {
                 let beat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
                 self.send(*id, peer, RaftRequest::Append(beat));
             }
-        } else if leader.is_some_and(|id| id != self.me) && self.contacts.hears_leader() {
+        } else if leader.is_some_and(|id| id != self.me) && self.contacts.reaches_leader() {
             for (id, peer) in others.filter(|(id, _)| Some(**id) == leader) {
                 self.send(*id, peer, RaftRequest::Writing(vote));
             }

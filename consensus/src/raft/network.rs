@@ -156,7 +156,7 @@ impl Drop for UnderWay {
 const APPEND_WAIT: Duration = Duration::from_millis(CHUNK_WAIT_MS);
 
 /// Longest time for telling a node that it has lost entries.
-const TELL_WAIT: Duration = Duration::from_secs(2);
+const REPORT_WAIT: Duration = Duration::from_secs(2);
 
 fn last_of(rpc: &AppendEntriesRequest<RaftTypes>) -> Option<LogId> {
     rpc.entries.last().map(|e| e.log_id)
@@ -228,13 +228,13 @@ impl Link {
 
     /// Tells a node that it lacks entries which it acknowledged. openraft must not learn of that: it would stop, or
     /// send the same entries for ever.
-    fn tell_of_loss(&self) -> Unreachable {
+    fn report_loss(&self) -> Unreachable {
         let peers = Arc::clone(&self.links.peers);
         let to = self.to;
         let peer = self.peer.clone();
         // If this is lost, the next try of openraft says it again.
         tokio::spawn(
-            async move { drop(timeout(TELL_WAIT, ask(peers.as_ref(), to, &peer, &RaftRequest::Forgot)).await) },
+            async move { drop(timeout(REPORT_WAIT, ask(peers.as_ref(), to, &peer, &RaftRequest::Forgot)).await) },
         );
         Unreachable::new(&SendError::Refused(to, t!("it is missing log entries that it had acknowledged")))
     }
@@ -262,7 +262,7 @@ impl RaftNetwork<RaftTypes> for Link {
         };
         match answer {
             AppendEntriesResponse::HigherVote(_) => return Ok(answer),
-            AppendEntriesResponse::Conflict if prev <= had => return Err(self.tell_of_loss().into()),
+            AppendEntriesResponse::Conflict if prev <= had => return Err(self.report_loss().into()),
             AppendEntriesResponse::Conflict => {}
             AppendEntriesResponse::Success => self.links.contacts.acknowledges(self.to, vote, last.or(prev)),
             AppendEntriesResponse::PartialSuccess(upto) => self.links.contacts.acknowledges(self.to, vote, upto),

@@ -405,7 +405,7 @@ impl Consensus {
         let m = metrics.borrow();
         let members = m.membership_config.membership();
         let leads = m.current_leader == Some(self.0.me) && self.0.contacts.has_majority(self.0.me, members);
-        leads || self.0.contacts.hears_leader()
+        leads || self.0.contacts.reaches_leader()
     }
 
     /// Waits until an entry after `applied` is applied here. Returns the entry's number, or `None` once the node has

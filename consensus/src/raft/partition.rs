@@ -14,7 +14,7 @@ impl Consensus {
     /// Asks the leader for the lead, because this node is reached by one that the leader does not reach.
     pub(super) fn stand_in_for(&self, stranded: NodeId) -> RaftResponse {
         let votes = has_vote(&self.0.raft.metrics().borrow(), self.0.me);
-        let leader = self.leader().filter(|id| votes && *id != self.0.me && self.0.contacts.hears_leader());
+        let leader = self.leader().filter(|id| votes && *id != self.0.me && self.0.contacts.reaches_leader());
         let Some((leader, peer)) = leader.and_then(|id| self.known().remove_entry(&id)) else {
             return RaftResponse::Refused(t!("this node cannot become the leader"));
         };
@@ -28,18 +28,18 @@ impl Consensus {
     }
 
     /// Hands the lead to a voter, if the stranded node is silent here too, and the lead has not just moved for that.
-    pub(super) fn yield_for(&self, heir: NodeId, stranded: NodeId) -> RaftResponse {
+    pub(super) fn yield_for(&self, successor: NodeId, stranded: NodeId) -> RaftResponse {
         let is_silent = self.silence(stranded).is_none_or(|s| s >= Duration::from_millis(STRANDED_MS));
         // A node of another history hears no leader either, and none can help it.
         let is_cut_off = is_silent && self.known().contains_key(&stranded) && self.forked_members().is_empty();
-        let may_lead = self.leads_majority() && has_vote(&self.0.raft.metrics().borrow(), heir);
+        let may_lead = self.leads_majority() && has_vote(&self.0.raft.metrics().borrow(), successor);
         if !is_cut_off || !may_lead || !self.0.contacts.may_yield() {
             return RaftResponse::Refused(t!("this node remains the leader"));
         }
         tracing::info!(node = self.view().label(stranded), "the lead moves to a node that this one reaches");
         let leader = self.clone();
         // If this fails, the stranded node asks again.
-        tokio::spawn(async move { drop(leader.make_move(VoteMove::Lead(heir)).await) });
+        tokio::spawn(async move { drop(leader.make_move(VoteMove::Lead(successor)).await) });
         RaftResponse::Noted
     }
 }

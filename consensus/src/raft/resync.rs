@@ -17,7 +17,7 @@ use zoneward_model::membership::roster::{Anchor, Forgery};
 use zoneward_model::planted::{Bug, planted};
 use zoneward_model::records::{MemberState, State};
 
-use super::bootstrap_rpc::{BootstrapResponse, Knock};
+use super::bootstrap_rpc::{BootstrapRequest, BootstrapResponse};
 use super::network::ask;
 use super::node::{Consensus, RaftSettings};
 use super::wire::{RaftRequest, RaftResponse};
@@ -125,7 +125,7 @@ impl From<StoreError> for ResyncError {
 
 /// All that a node without a usable store still knows.
 #[derive(Debug)]
-pub struct Refetch<'a> {
+pub struct ResyncState<'a> {
     pub me: NodeId,
     pub anchor: &'a Anchor,
     /// The state of the old store. It is empty if that does not open.
@@ -133,14 +133,14 @@ pub struct Refetch<'a> {
     pub settings: &'a RaftSettings,
 }
 
-impl Refetch<'_> {
+impl ResyncState<'_> {
     /// Reads an offered snapshot into an empty store, and checks it. After an error the store must be thrown away.
     /// Otherwise it is durable, and this returns the number of the node's last start.
     pub async fn fill(
         &self,
         store: Store,
         meta: &SnapshotMeta,
-        knock: impl AsyncFn(Knock) -> Option<BootstrapResponse>,
+        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<u64, ResyncError> {
         // A node never leads by another one's word.
         let last = meta.last_log_id.filter(|id| id.leader_id.node_id != self.me).ok_or(ResyncError::Cut)?;
@@ -156,7 +156,7 @@ impl Refetch<'_> {
         store: Store,
         meta: &SnapshotMeta,
         own: LogPosition,
-        knock: impl AsyncFn(Knock) -> Option<BootstrapResponse>,
+        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<u64, ResyncError> {
         let last = meta.last_log_id.filter(|id| Some(*id) >= own.last).ok_or(ResyncError::Forged(Forgery::Behind))?;
         let voted_for = own.vote.map_or(last.leader_id, |vote| last.leader_id.max(*vote.leader_id()));
@@ -168,7 +168,7 @@ impl Refetch<'_> {
         mut store: Store,
         meta: &SnapshotMeta,
         vote: Vote,
-        knock: impl AsyncFn(Knock) -> Option<BootstrapResponse>,
+        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<u64, ResyncError> {
         let last = meta.last_log_id.ok_or(ResyncError::Cut)?;
         if last.index < self.old.revision {
@@ -190,12 +190,12 @@ impl Refetch<'_> {
         &self,
         mut file: File,
         meta: &SnapshotMeta,
-        knock: impl AsyncFn(Knock) -> Option<BootstrapResponse>,
+        knock: impl AsyncFn(BootstrapRequest) -> Option<BootstrapResponse>,
     ) -> Result<File, ResyncError> {
         let failed = |source| StoreError::Snapshot { what: "written", path: self.settings.snapshots.clone(), source };
         let mut offset = 0;
         while offset <= SNAPSHOT_LEN_MAX {
-            let read = Knock::Read { snapshot: meta.snapshot_id.clone(), offset };
+            let read = BootstrapRequest::Read { snapshot: meta.snapshot_id.clone(), offset };
             let Some(BootstrapResponse::Piece(piece)) = knock(read).await else { break };
             file.write_all(&piece.0).map_err(failed)?;
             // Only the last piece is short, so their number is bounded too.

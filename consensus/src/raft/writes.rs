@@ -13,13 +13,13 @@ use crate::raft_types::Vote;
 /// The writes of one core. It makes one at a time.
 #[derive(Default)]
 pub(crate) struct CoreWrites {
-    now: Mutex<Writing>,
+    now: Mutex<WriteStats>,
     begun: Notify,
 }
 
 /// The writes at one moment.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Writing {
+pub(crate) struct WriteStats {
     /// When the write began that is under way.
     since: Option<Instant>,
     /// The node's newest vote. It may not be on disk yet.
@@ -28,7 +28,7 @@ pub(crate) struct Writing {
     pub voting: bool,
 }
 
-impl Writing {
+impl WriteStats {
     /// True if a write takes so long that the disk counts as broken.
     pub fn is_stuck(&self) -> bool {
         self.since.is_some_and(|at| at.elapsed() > Duration::from_millis(WRITE_MS_MAX))
@@ -41,11 +41,11 @@ impl Writing {
 }
 
 impl CoreWrites {
-    fn lock(&self) -> MutexGuard<'_, Writing> {
+    fn lock(&self) -> MutexGuard<'_, WriteStats> {
         self.now.lock()
     }
 
-    pub fn now(&self) -> Writing {
+    pub fn now(&self) -> WriteStats {
         *self.lock()
     }
 

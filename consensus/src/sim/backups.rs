@@ -37,7 +37,7 @@ pub fn due(voice: &Reporter, facts: &LeaderFacts) -> Vec<Command> {
             if facts.silent_for(id) > Duration::from_millis(ms) { DeviceFitness::Off } else { DeviceFitness::Able }
         }
     };
-    let let_go = |c| backup_queue::let_go(&state, c, &seen(backup_queue::patience_ms(&state, c)));
+    let let_go = |c| backup_queue::let_go(&state, c, &seen(backup_queue::timeout_ms(&state, c)));
     let next = backup_queue::following(&state, &seen(OFF_MS), true).map(
         |FollowUpCheckpoint { sources, kind, allow_empty }| Command::OpenCheckpoint {
             checkpoint: CheckpointId(voice.fresh()),

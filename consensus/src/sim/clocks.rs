@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use zoneward_model::records::time::SLACK_MS;
 
-use super::device::{HEAR_EVERY, START_MS};
+use super::device::{POLL_INTERVAL, START_MS};
 use super::eyes;
 use super::net::n;
 use super::world::World;
@@ -17,7 +17,7 @@ use super::world::World;
 pub const DAY_MS: i64 = 86_400_000;
 const YEAR_MS: i64 = 365 * DAY_MS;
 /// All nodes have heard a changed clock after this time.
-const HEARD: Duration = Duration::from_secs(HEAR_EVERY.as_secs() + 5);
+const HEARD: Duration = Duration::from_secs(POLL_INTERVAL.as_secs() + 5);
 /// The time of a zone that was ahead has gone back after this time.
 pub const HEALED: Duration = Duration::from_secs(170);
 

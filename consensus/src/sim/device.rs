@@ -14,7 +14,7 @@ use crate::raft::{Consensus, ZoneClock};
 pub const START_MS: u64 = 2_000_000_000_000;
 /// A daemon's pause between two rounds of chores, and between two rounds of reports.
 const CHORES_EVERY: Duration = Duration::from_secs(3);
-pub const HEAR_EVERY: Duration = Duration::from_secs(30);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// One start of a device.
 pub struct Device {
@@ -53,7 +53,7 @@ pub async fn hear(voice: Reporter) {
     let Reporter { node, net, device, .. } = &voice;
     let mut asked: Option<Instant> = None;
     loop {
-        if asked.is_none_or(|at| at.elapsed() >= HEAR_EVERY) || device.clock.should_ask(node) {
+        if asked.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) || device.clock.should_ask(node) {
             let others = node.known().into_keys().filter(|id| *id != voice.me() && net.answers(voice.me(), *id));
             let answers = others.filter_map(|id| Some((id, net.device(id)?.report()))).collect();
             device.clock.hear(&answers, device.here());

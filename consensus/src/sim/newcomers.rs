@@ -12,7 +12,7 @@ use zoneward_model::samples as s;
 
 use super::net::{Cluster, FAIR, n, until};
 use super::{Broken, Plan, Report};
-use crate::raft::{BootstrapPeer, BootstrapResponse, Consensus, Knock, Peer};
+use crate::raft::{BootstrapPeer, BootstrapRequest, BootstrapResponse, Consensus, Peer};
 
 /// The device that is off. It has no vote.
 const LAPTOP: u8 = 2;
@@ -33,7 +33,7 @@ struct Zone {
     /// The device with the only vote.
     nas: u8,
     /// The devices that were removed, each with the last question that it could ask.
-    removed: Vec<(u8, Knock)>,
+    removed: Vec<(u8, BootstrapRequest)>,
     report: Report,
 }
 
@@ -123,7 +123,7 @@ impl Zone {
         *self.report.faults.entry("all known devices replaced").or_default() += 1;
         let (laptop, nas) = (self.start(LAPTOP).await, self.nas());
         let meets = async |number, knock| {
-            let answer = laptop.answer_door(BootstrapPeer { peer: peer(number), member: None }, knock, 5000).await;
+            let answer = laptop.answer_bootstrap(BootstrapPeer { peer: peer(number), member: None }, knock, 5000).await;
             matches!(answer, BootstrapResponse::Welcome)
         };
         let shown = nas.introduction().unwrap();

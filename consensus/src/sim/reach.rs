@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{CopyId, SectorId};
 use zoneward_model::commands::Command;
 use zoneward_model::records::State;
-use zoneward_model::retention::retention_policy::{self, Needed};
+use zoneward_model::retention::retention_policy::{self, ReferencedData};
 
 use super::eyes::{First, Found, inner};
 
@@ -44,7 +44,7 @@ impl Reach {
     }
 }
 
-fn complete(state: &State) -> Needed {
+fn complete(state: &State) -> ReferencedData {
     retention_policy::needed(state, state.checkpoints.values().filter(|c| c.is_complete()))
 }
 

@@ -14,7 +14,7 @@ use super::eyes;
 use super::net::{Cluster, n};
 use super::world::World;
 use crate::raft::{
-    BootstrapPeer, BootstrapResponse, Consensus, Knock, LogId, Peer, Refetch, ResyncError, SnapshotMeta,
+    BootstrapPeer, BootstrapRequest, BootstrapResponse, Consensus, LogId, Peer, ResyncError, ResyncState, SnapshotMeta,
 };
 use crate::store::Store;
 use crate::store::faulty_disk::Trial;
@@ -23,8 +23,8 @@ use crate::store::faulty_disk::Trial;
 const ROUNDS: u32 = 30;
 
 /// Knocks in a member's name.
-pub(crate) async fn knock(at: &Consensus, member: NodeId, knock: Knock) -> BootstrapResponse {
-    at.answer_door(BootstrapPeer { peer: Peer::default(), member: Some(member) }, knock, 1000).await
+pub(crate) async fn knock(at: &Consensus, member: NodeId, knock: BootstrapRequest) -> BootstrapResponse {
+    at.answer_bootstrap(BootstrapPeer { peer: Peer::default(), member: Some(member) }, knock, 1000).await
 }
 
 impl Cluster {
@@ -36,7 +36,7 @@ impl Cluster {
         (anchor, old): (&Anchor, &State),
     ) -> Result<(Trial, u64), ResyncError> {
         let disk = Trial::default();
-        let resync = Refetch { me, anchor, old, settings: &self.settings(me) };
+        let resync = ResyncState { me, anchor, old, settings: &self.settings(me) };
         let store = Store::open_on(disk.clone()).unwrap();
         let starts = resync.fill(store, meta, async |read| Some(knock(from, me, read).await)).await?;
         // The power fails right after it.
@@ -82,7 +82,7 @@ impl World {
     /// Asks all other running nodes for the state.
     async fn offer(&self, id: u64) -> Option<(Consensus, SnapshotMeta)> {
         for node in self.cluster.running().into_iter().filter(|node| node.node() != n(id)) {
-            if let BootstrapResponse::Offer(meta) = knock(&node, n(id), Knock::Refetch { starts: 0 }).await {
+            if let BootstrapResponse::Offer(meta) = knock(&node, n(id), BootstrapRequest::Refetch { starts: 0 }).await {
                 return Some((node, meta));
             }
         }

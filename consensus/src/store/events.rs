@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::{Level, debug, enabled, error, info, warn};
 use zoneward_base::ids::{CheckpointId, CopyId, NodeId, TargetId};
-use zoneward_base::log_throttle::{Repeats, count};
+use zoneward_base::log_throttle::{LogThrottle, count};
 use zoneward_model::commands::Command;
 use zoneward_model::commands::apply::{CommandOutcome, StateRow};
 use zoneward_model::health::audits::AuditResult;
@@ -16,10 +16,10 @@ use zoneward_model::records::{Checkpoint, CopyState, RefusedSource, State, TaskS
 /// Older entries are logged at `debug` only: a node that was off applies all that it missed.
 static SINCE_MS: AtomicU64 = AtomicU64::new(0);
 /// Keeps messages in check that may come a thousand times at once, as when a target loses all its copies.
-static SAID: Repeats = Repeats::new();
+static SAID: LogThrottle = LogThrottle::new();
 
 /// From now on, only entries that were proposed at this time or later are logged above `debug`.
-pub fn tell_since(ms: u64) {
+pub fn report_since(ms: u64) {
     SINCE_MS.store(ms, Ordering::Relaxed);
 }
 
@@ -88,8 +88,8 @@ pub(crate) fn tell(state: &State, a: &AppliedEntry<'_>) {
     {
         command = inner;
     }
-    let told = of_checkpoints(state, a, command) || of_copies(state, a, command) || of_members(state, a, command);
-    if !told && is_a_persons(command) {
+    let reported = of_checkpoints(state, a, command) || of_copies(state, a, command) || of_members(state, a, command);
+    if !reported && is_a_persons(command) {
         info!(revision, kind = command.kind(), node = node_name(state, a.by), "settings changed");
     }
     let gone = |row: &&StateRow| matches!(row, StateRow::Checkpoint(id) if !state.checkpoints.contains_key(id));

@@ -16,7 +16,7 @@ use zoneward_model::retention::alarms::{AlarmCause, AlarmVerdict};
 use zoneward_ops::Caller;
 use zoneward_ops::errors::typed;
 
-use super::visit::{PATIENCE, encoded};
+use super::visit::{TIMEOUT, encoded};
 use super::{MenuEntry, Page, PageResult, Visit};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::form::{Fields, exact};
@@ -40,7 +40,7 @@ pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<Str
     let may_be_corruption = source.alarm.as_ref().is_none_or(|alarm| alarm.cause == AlarmCause::Ruined);
     if source.is_judged && (may_be_corruption || fields.has("after")) {
         let cursor = exact(&fields, "after");
-        search = Some(ruin((&api, &share), &id, (cursor.as_deref(), FILES_MAX), PATIENCE).await);
+        search = Some(ruin((&api, &share), &id, (cursor.as_deref(), FILES_MAX), TIMEOUT).await);
     }
     v.show(&api, page(&v, &source, &search)).await
 }

@@ -50,7 +50,7 @@ pub struct Computer {
     /// Its daemon runs.
     pub runs: bool,
     /// No channel of notifications can be used.
-    pub is_nobody_told: bool,
+    pub has_no_recipient: bool,
 }
 
 pub fn respond(v: &Visit, page: Page) -> actix_web::HttpResponse {
@@ -156,7 +156,7 @@ pub fn tasks(v: &Visit, c: &Computer, warned: &[Text]) -> Page {
             say!(v, "For disaster recovery you need the address and credentials of each target. Print the kit again."),
             button(v, "kit", say!(v, "Print the kit")),
         ),
-        Computer { is_nobody_told: true, .. } => (
+        Computer { has_no_recipient: true, .. } => (
             StatusColor::Warn,
             say!(v, "@ is set up, except for alerts"),
             say!(v, "No one is notified if its backups fail."),

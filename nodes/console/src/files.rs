@@ -23,7 +23,7 @@ use zoneward_model::sources::names::SourceName;
 use zoneward_ops::errors::typed;
 use zoneward_sources::kinds::shared::image::inside::InnerPath;
 
-use super::visit::{PATIENCE, encoded};
+use super::visit::{TIMEOUT, encoded};
 use super::{MenuEntry, Page, PageResult, Visit};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::addresses;
@@ -36,7 +36,7 @@ pub use self::examples::examples;
 pub use self::rows::fitting;
 
 /// How long a page waits for the numbers of versions. Later ones are filled in.
-const COUNT_PATIENCE: Duration = Duration::from_millis(25);
+const COUNT_TIMEOUT: Duration = Duration::from_millis(25);
 /// Folders above this one that are linked.
 const CRUMBS_MAX: usize = 6;
 
@@ -137,7 +137,7 @@ fn manner(v: &Visit, own: &SignedIn, fields: &Fields) -> Result<BrowseOptions, P
         deleted: fields.has("deleted"),
         only_deleted: fields.text("deleted") == "only",
         moments: true,
-        patience: (PATIENCE, COUNT_PATIENCE),
+        timeouts: (TIMEOUT, COUNT_TIMEOUT),
     })
 }
 

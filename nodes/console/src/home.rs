@@ -183,7 +183,7 @@ fn not_back(v: &Visit, rows: &[TroubleView]) -> Markup {
 
 fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
     // Before the first backup, the first lines ask for a target too.
-    let is_told = |t: &TroubleView| {
+    let is_reported = |t: &TroubleView| {
         if matches!(t.trouble.kind, HealthIssueKind::MassChange { .. } | HealthIssueKind::MaybeOlder { .. }) {
             return o.alarms.iter().any(|alarm| Some(&alarm.source) == t.subject_id.as_ref());
         }
@@ -199,7 +199,7 @@ fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
         }
         // An open alarm is shown also if it was deferred, or if other things come first.
         (alarm::notices(v, &o.alarms))
-        @for trouble in o.to_do.iter().filter(|t| !is_told(t)) { (to_do::short(v, trouble, o.may_put_off)) }
+        @for trouble in o.to_do.iter().filter(|t| !is_reported(t)) { (to_do::short(v, trouble, o.may_put_off)) }
         @if o.more_to_do > 0 {
             @let more = v.many(o.more_to_do as u64, "more issue", "more issues");
             p.hush { a href=(v.to("safety")) { (say!(v, "{more} to review")) } }

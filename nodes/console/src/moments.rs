@@ -15,7 +15,7 @@ use zoneward_ops::moments::coverage::in_seconds;
 use zoneward_ops::text::time_input::parse_at;
 use zoneward_ops::text::units::utc_time;
 
-use super::visit::{PATIENCE, encoded};
+use super::visit::{TIMEOUT, encoded};
 use super::{MenuEntry, Page, PageResult, Visit};
 use crate::access::signed_in::SignedIn;
 use crate::widgets::addresses;
@@ -78,7 +78,7 @@ impl TimelineRange {
 #[get("/sources/{id}/moments")]
 pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>, fields: Fields) -> PageResult {
     let asked = Asked { time: fields.text("time"), range: TimelineRange::of(&fields) };
-    let view = covered((&api, &own.share()), &id, Some(asked.range.span(v.now_ms)), PATIENCE).await?;
+    let view = covered((&api, &own.share()), &id, Some(asked.range.span(v.now_ms)), TIMEOUT).await?;
     v.show(&api, page(&v, &asked, &view)).await
 }
 

@@ -86,14 +86,15 @@ fn page(v: &Visit, setup: &Setup) -> Page {
     let is_away = |disk: &DiskView| matches!(disk.state, StoreDiskState::Missing | StoreDiskState::Off);
     let is_troubled =
         |s: &StoreView| s.reliability.number > 3 || s.availability.number > 3 || s.disks.iter().any(is_away);
-    let lacks_only_notices = setup.is_nobody_told && troubled.is_empty() && !sources.is_empty() && !targets.is_empty();
+    let lacks_only_notices =
+        setup.has_no_recipient && troubled.is_empty() && !sources.is_empty() && !targets.is_empty();
     let first = match (troubled.as_slice(), sources.is_empty(), targets.is_empty()) {
         (_, true, _) => html! { (say!(v, "Choose what to back up")) },
         (_, _, true) => html! { (say!(v, "Add a target to store your backups")) },
         ([], ..) if setup.store.as_ref().is_some_and(is_troubled) => {
             html! { (say!(v, "The zone's own store needs attention")) }
         }
-        ([], ..) if setup.is_nobody_told => {
+        ([], ..) if setup.has_no_recipient => {
             html! { (say!(v, "No one is notified if backups fail")) }
         }
         ([], ..) => html! { (say!(v, "Everything is set up")) },

@@ -12,13 +12,13 @@ use crate::widgets::addresses;
 use crate::widgets::parts::{StatusColor, callout, command, gap, named, post, sentence};
 
 /// How the console helps with a problem.
-enum Cure {
+enum Remedy {
     BackUp,
     Open(String, String),
 }
 
-fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
-    let open = |page: &str, label| Some(Cure::Open(page.to_owned(), label));
+fn cure(v: &Visit, t: &TroubleView) -> Option<Remedy> {
+    let open = |page: &str, label| Some(Remedy::Open(page.to_owned(), label));
     let add_target = || open("targets/new", say!(v, "Add a target"));
     let open_alarm =
         |is_of_corruption| open(&alarm::address(t.subject_id.as_ref()?), alarm::label(v, is_of_corruption));
@@ -33,7 +33,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
             | NextStep::AddTargetOnOtherDisk => {
                 return add_target();
             }
-            NextStep::Backup | NextStep::FillTarget | NextStep::StoreAgain => return Some(Cure::BackUp),
+            NextStep::Backup | NextStep::FillTarget | NextStep::StoreAgain => return Some(Remedy::BackUp),
             NextStep::InviteNode => return open("devices/new", say!(v, "Add a node")),
             NextStep::Restore { .. } | NextStep::SaveWhatIsLeft { .. } | NextStep::SaveAllThatIsLeft => {
                 return open("files", say!(v, "Restore files"));
@@ -45,7 +45,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
             NextStep::FixPaths { .. } => return open("activity#past", say!(v, "See which files")),
             _ => {}
         },
-        HealthIssueKind::BackupCut {} | HealthIssueKind::Backlog { .. } => return Some(Cure::BackUp),
+        HealthIssueKind::BackupCut {} | HealthIssueKind::Backlog { .. } => return Some(Remedy::BackUp),
         HealthIssueKind::TargetFull { .. } => return add_target(),
         HealthIssueKind::TargetMended { .. } => return open("checks", say!(v, "Check now")),
         HealthIssueKind::NobodyTold {} | HealthIssueKind::NoticeUndelivered { .. } => {
@@ -93,8 +93,8 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
 /// The button for a problem, if the console can do or show something.
 pub fn button(v: &Visit, t: &TroubleView, quiet: bool) -> Option<Markup> {
     Some(match cure(v, t)? {
-        Cure::BackUp => post(v, "backups", say!(v, "Back up now"), quiet, &[]),
-        Cure::Open(page, label) => html! { a.button.quiet[quiet] href=(v.to(page)) { (label) } },
+        Remedy::BackUp => post(v, "backups", say!(v, "Back up now"), quiet, &[]),
+        Remedy::Open(page, label) => html! { a.button.quiet[quiet] href=(v.to(page)) { (label) } },
     })
 }
 

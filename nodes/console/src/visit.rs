@@ -19,7 +19,7 @@ use zoneward_zone::util::clock::now_ms;
 use crate::access::signed_in::{SignedIn, cookies};
 
 /// How long a page waits for its list, before it says that this is being read.
-pub const PATIENCE: Duration = Duration::from_millis(1000);
+pub const TIMEOUT: Duration = Duration::from_millis(1000);
 /// The cookie that keeps the language that was last chosen.
 pub const LANG_COOKIE: &str = "zoneward-lang";
 

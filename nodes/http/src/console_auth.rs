@@ -32,7 +32,7 @@ use zoneward_zone::home::{HomeFile, files};
 use self::audit_log::AuditLog;
 use self::browsers::Browsers;
 use self::codes::SignInCodes;
-use self::login_throttle::Guesses;
+use self::login_throttle::LoginAttempts;
 use self::watchers::BrowserStreams;
 
 /// An idle browser is locked after this part of a day: 15 minutes.
@@ -62,7 +62,7 @@ impl ConsoleAddresses {
             return Some(format!("https://{host}:{}/", listens.port()));
         }
         // Without a network, only this device can be meant.
-        let outside = Interfaces::now().ok().and_then(|all| all.to_tell(listens.ip()).first().copied());
+        let outside = Interfaces::now().ok().and_then(|all| all.to_report(listens.ip()).first().copied());
         let ip = outside.unwrap_or(if listens.ip().is_unspecified() { [127, 0, 0, 1].into() } else { listens.ip() });
         Some(format!("https://{}/", SocketAddr::new(ip, listens.port())))
     }
@@ -103,7 +103,7 @@ pub struct ConsoleAuth {
     writing: Mutex<()>,
     codes: Mutex<SignInCodes>,
     /// Counted for each account. Otherwise a member's right password would end the wait for guessing another's.
-    guesses: Mutex<BTreeMap<LoginAccount, Guesses>>,
+    guesses: Mutex<BTreeMap<LoginAccount, LoginAttempts>>,
 }
 
 /// Makes a code in a state directory that has no daemon yet. The next one to start accepts it.

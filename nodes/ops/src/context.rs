@@ -72,7 +72,7 @@ enum Access<'a> {
 }
 
 pub struct OpContext<'a> {
-    pub asker: Caller,
+    pub caller: Caller,
     access: Access<'a>,
     me: NodeId,
     home: PathBuf,
@@ -85,23 +85,23 @@ impl<'a> OpContext<'a> {
     pub fn of_zone(zone: &'a mut Zone, reports: impl Fn() -> Option<NodeReports> + 'a) -> Self {
         let me = zone.node();
         let home = zone.home.dir().to_owned();
-        Self { asker: Caller::Typed, access: Access::Zone(RefCell::new(zone)), me, home, reports: Box::new(reports) }
+        Self { caller: Caller::Typed, access: Access::Zone(RefCell::new(zone)), me, home, reports: Box::new(reports) }
     }
 
     /// The context of a request to a running node.
     pub fn of_node(
         node: &'a Arc<RunningNode>,
         home: &Path,
-        asker: Caller,
+        caller: Caller,
         reports: impl Fn() -> NodeReports + 'a,
     ) -> Self {
         let reports = Box::new(move || Some(reports()));
-        Self { asker, access: Access::Node(node), me: node.id(), home: home.to_owned(), reports }
+        Self { caller, access: Access::Node(node), me: node.id(), home: home.to_owned(), reports }
     }
 
     /// Refuses a token that was not made on this device with `--setup` (decision 0101).
     pub fn require_setup(&self) -> Result<(), Failure> {
-        match self.asker {
+        match self.caller {
             Caller::Typed | Caller::Browser => Ok(()),
             Caller::Token(Some(hash))
                 if zoneward_sources::consent::allowed::is_allowed_for_setup(&self.home, hash)? =>
@@ -192,7 +192,7 @@ impl<'a> OpContext<'a> {
     /// Whether this device can use the target now, without the help of another one.
     pub fn reaches(&self, target: TargetId) -> bool {
         match &self.access {
-            Access::Zone(zone) => !zone.borrow().not_at_hand().any(|u| u.target == target),
+            Access::Zone(zone) => !zone.borrow().unavailable_targets().any(|u| u.target == target),
             Access::Node(node) => node.reaches(target),
         }
     }

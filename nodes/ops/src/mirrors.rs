@@ -35,7 +35,7 @@ pub use self::ransomware_check::SuspectFiles;
 pub use self::service::MirrorKeeper;
 pub use self::setup::{AddMirror, SettingsChange, add, inherit, refuse_target, remove, set};
 pub use self::update::{divergence, rejoin, update};
-pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_heard, status_lines};
+pub use self::view::{FolderState, KeptView, MirrorView, MoveView, behind_since, is_reachable, status_lines};
 use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::text::units::show_path;

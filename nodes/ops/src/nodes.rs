@@ -29,7 +29,7 @@ pub struct ChangeNode {
 
 pub fn change(cx: &OpContext, request: ChangeNode) -> Result<OpOutcome<()>, Failure> {
     let ChangeNode { node, name, standing, domain, mut seen } = request;
-    let standing = standing.map(|asked| fitting_standing(&cx.state(), node, asked)).transpose()?;
+    let standing = standing.map(|asked| fitting_member_state(&cx.state(), node, asked)).transpose()?;
     if standing.is_some_and(|asked| asked != MemberState::Faulty) {
         refuse_given_up(cx, node)?;
     }
@@ -53,7 +53,7 @@ fn domain_command(cx: &OpContext, node: NodeId, domain: &str) -> Result<Option<C
     Ok(Some(Command::SetNodeDomain { node, domain }))
 }
 
-fn fitting_standing(state: &State, node: NodeId, asked: MemberState) -> Result<MemberState, Failure> {
+fn fitting_member_state(state: &State, node: NodeId, asked: MemberState) -> Result<MemberState, Failure> {
     refuse_witness(state, node)?;
     // A witness that was marked as broken comes back as a witness.
     Ok(if asked == MemberState::Member && state.role(node) == Some(RosterRole::Witness) {
@@ -90,7 +90,7 @@ pub fn refuse_witness(state: &State, node: NodeId) -> Result<(), Failure> {
 }
 
 /// Sets the standing as a step of removing, replacing or wiping a node. Unlike [`change`], this takes a witness too.
-pub fn set_standing(cx: &OpContext, node: NodeId, standing: MemberState) -> Result<(), Failure> {
+pub fn set_member_state(cx: &OpContext, node: NodeId, standing: MemberState) -> Result<(), Failure> {
     cx.propose(Command::SetNode { node, name: None, standing: Some(standing) }).map(drop)
 }
 

@@ -66,10 +66,10 @@ impl CheckedRestore {
         selection: FileSelection,
         place: RestorePlace<'_>,
         options: RestoreOptions,
-        voice: &dyn Reporter,
+        reporter: &dyn Reporter,
     ) -> Result<Self, Failure> {
         let mut plan = Self { checkpoint, selection, to: None, base: None, options, buckets: Vec::new() };
-        plan.warn_of_parts(zone, voice);
+        plan.warn_of_parts(zone, reporter);
         if let RestorePlace::Instead { of, .. } = place {
             plan.base = Some(base(zone, checkpoint, of)?);
         }
@@ -80,14 +80,14 @@ impl CheckedRestore {
         }
         plan.buckets = buckets(zone, checkpoint, plan.selection.paths())?;
         if plan.buckets.is_empty() {
-            check_devices(voice, zone, checkpoint, &plan.selection)?;
+            check_devices(reporter, zone, checkpoint, &plan.selection)?;
         }
         Ok(plan)
     }
 
-    pub(crate) fn warn_of_parts(&self, zone: &Zone, voice: &dyn Reporter) {
+    pub(crate) fn warn_of_parts(&self, zone: &Zone, reporter: &dyn Reporter) {
         for (held, rest) in zoneward_restore::parts_among(zone, self.checkpoint, self.selection.paths()) {
-            voice.warn(&only_part(&show_path(&held.name), rest));
+            reporter.warn(&only_part(&show_path(&held.name), rest));
         }
     }
 
@@ -109,7 +109,7 @@ impl CheckedRestore {
     }
 
     /// A dry run: tells what would happen to each path, and fails where the restore would.
-    pub fn foresee(
+    pub fn predict(
         &self,
         zone: &Zone,
         progress: &RestoreProgress,
@@ -217,7 +217,7 @@ fn buckets(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<V
 /// Names the sources of other devices that a restore in place leaves out. Refuses if nothing else is there, or if the
 /// files of two devices would go to one place.
 fn check_devices(
-    voice: &dyn Reporter,
+    reporter: &dyn Reporter,
     zone: &Zone,
     checkpoint: CheckpointId,
     selection: &FileSelection,
@@ -245,7 +245,7 @@ fn check_devices(
             return Err(Failure::new(table::WORKLOAD_UNFIT, text));
         }
         if wants_everything {
-            voice.warn(&text);
+            reporter.warn(&text);
         }
     }
     for bucket in &choice.buckets {
@@ -254,7 +254,7 @@ fn check_devices(
             return Err(Failure::new(table::WORKLOAD_UNFIT, text));
         }
         if wants_everything {
-            voice.warn(&text);
+            reporter.warn(&text);
         }
     }
     if choice.left.is_empty() || !wants_everything {
@@ -265,7 +265,7 @@ fn check_devices(
         return Err(Failure::new(table::DEVICE_NEEDED, "the checkpoint contains no sources from this node")
             .help(t!("restore with --to DIR, or specify the sources to restore on this node: {left}")));
     }
-    voice.say(&t!("sources of other nodes are restored in place only if you specify them: {left}"));
+    reporter.say(&t!("sources of other nodes are restored in place only if you specify them: {left}"));
     Ok(())
 }
 

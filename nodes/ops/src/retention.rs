@@ -58,8 +58,8 @@ fn in_grace(state: &State) -> Vec<CheckpointId> {
 
 /// Brings the zone's trusted time up to date, because grace periods and waits begin at it. A daemon does that by
 /// itself.
-fn credit_time(cx: &OpContext) -> Result<(), Failure> {
-    if cx.has_workers() { Ok(()) } else { cx.with_zone(zoneward_backup::work::foreground::credit_time) }
+fn advance_trusted_time(cx: &OpContext) -> Result<(), Failure> {
+    if cx.has_workers() { Ok(()) } else { cx.with_zone(zoneward_backup::work::foreground::advance_trusted_time) }
 }
 
 /// Queues a notice of a change to these checkpoints.

@@ -19,7 +19,7 @@ use zoneward_model::records::{State, TargetRecord};
 use zoneward_sectors::ids::TargetId;
 
 use crate::errors::{Failure, table};
-pub use add::{Added, OLD_COPIES_WAIT, TargetCandidate, add, caveat, doubts, take_old_copies};
+pub use add::{AddedTarget, OLD_COPIES_WAIT, TargetCandidate, add, caveat, doubts, take_old_copies};
 pub use change::{CopiesPolicy, NewCredentials, TargetChange, change, remove};
 pub use code::{TargetAddress, code};
 

@@ -107,12 +107,12 @@ fn require_consent(
     watch: &WorkloadProgress,
 ) -> Result<(), Failure> {
     cx.require_setup()?;
-    if matches!(cx.asker, Caller::Typed) {
+    if matches!(cx.caller, Caller::Typed) {
         return Ok(());
     }
-    let check = |revival: &WorkloadRestore<'_>| -> Result<WithWarnings<()>, WorkloadRestoreError> {
-        let (_, source) = revival.held.ok_or(WorkloadRestoreError::NotHeld)?;
-        require_allowed(ReadingDevice::of(revival.zone), source, allowed::WorkloadUse::Drill)?;
+    let check = |workload_restore: &WorkloadRestore<'_>| -> Result<WithWarnings<()>, WorkloadRestoreError> {
+        let (_, source) = workload_restore.held.ok_or(WorkloadRestoreError::NotHeld)?;
+        require_allowed(ReadingDevice::of(workload_restore.zone), source, allowed::WorkloadUse::Drill)?;
         Ok(((), Vec::new()))
     };
     cx.read_zone(|zone| restore_workload(zone, checkpoint, stored, watch, check))?;
@@ -121,9 +121,9 @@ fn require_consent(
 
 /// The warning before another device's database is loaded into a live server here.
 pub fn load_warning(zone: &Zone, checkpoint: CheckpointId, stored: &str) -> Option<&'static str> {
-    let is_foreign = |revival: &WorkloadRestore<'_>| {
-        let is_database = revival.held.is_some_and(|(_, source)| source.is_database());
-        Ok((is_database && !revival.is_own(), Vec::new()))
+    let is_foreign = |workload_restore: &WorkloadRestore<'_>| {
+        let is_database = workload_restore.held.is_some_and(|(_, source)| source.is_database());
+        Ok((is_database && !workload_restore.is_own(), Vec::new()))
     };
     let is_foreign = restore_workload(zone, checkpoint, stored, &WorkloadProgress::default(), is_foreign).ok()?.value;
     if !is_foreign {
@@ -146,10 +146,13 @@ pub fn restore_into(
         cx.read_zone(|zone| Ok(destination::check(ReadingDevice::of(zone), into.as_ref(), DestinationKind::Any)?))?;
     }
     cx.read_zone(|zone| {
-        restore_workload(zone, checkpoint, stored, watch, |revival| {
-            let files =
-                &CheckpointFiles { zone: revival.zone, checkpoint, threads: crate::process::machine::threads() };
-            revival.restore_into(&LoadRequest { into, table, as_stored, overwrite, room, files })
+        restore_workload(zone, checkpoint, stored, watch, |workload_restore| {
+            let files = &CheckpointFiles {
+                zone: workload_restore.zone,
+                checkpoint,
+                threads: crate::process::machine::threads(),
+            };
+            workload_restore.restore_into(&LoadRequest { into, table, as_stored, overwrite, room, files })
         })
     })
 }
@@ -164,7 +167,9 @@ pub fn start(
 ) -> Result<OpOutcome<RunningCopy>, Failure> {
     require_consent(cx, checkpoint, stored, watch)?;
     cx.read_zone(|zone| Ok(destination::check(ReadingDevice::of(zone), dir, DestinationKind::Folder)?))?;
-    cx.read_zone(|zone| restore_workload(zone, checkpoint, stored, watch, |revival| revival.start(dir)))
+    cx.read_zone(|zone| {
+        restore_workload(zone, checkpoint, stored, watch, |workload_restore| workload_restore.start(dir))
+    })
 }
 
 /// Starts a stored server under a user of its own, in a temporary folder whose disk must keep its reserve. Drop the
@@ -180,7 +185,9 @@ pub fn start_temporary(
     let (started, danger) = scratch.watched(&watch.files.stop, |stop| {
         let watch = WorkloadProgress { read: watch.read.clone(), ..WorkloadProgress::new(stop.clone()) };
         cx.read_zone(|zone| {
-            restore_workload(zone, checkpoint, stored, &watch, |revival| revival.start_temporary(&scratch))
+            restore_workload(zone, checkpoint, stored, &watch, |workload_restore| {
+                workload_restore.start_temporary(&scratch)
+            })
         })
     });
     match (started, danger) {

@@ -142,7 +142,7 @@ impl AssistantDesk {
                 .is_some_and(|proof| proof.targets != KitProof::of(state).targets),
             has_passphrase: std::fs::read(zone.home.owner_key()).is_ok_and(|bytes| may_take_passphrase(&bytes)),
             runs: serving(&self.g).is_some(),
-            is_nobody_told: zoneward_ops::health::issues::nobody_told(zone.home.dir(), state).is_some(),
+            has_no_recipient: zoneward_ops::health::issues::nobody_told(zone.home.dir(), state).is_some(),
         })
     }
 }

@@ -88,7 +88,7 @@ fn chosen_sources(
         if !ids.contains(&r.source.id) {
             ids.push(r.source.id);
         }
-        source::tell_patterns(&r, a.dry_run);
+        source::report_patterns(&r, a.dry_run);
         remembered.push(r);
     }
     let mut waiting = Vec::new();

@@ -59,7 +59,7 @@ pub fn init(g: &GlobalArgs, out: Out, a: &InitArgs) -> Result<i32, Failure> {
     ruled?;
     // Printing takes time, and Ctrl-C must not leave a zone without its service.
     let code = super::begin(g, out, 0)?;
-    crate::commands::cluster::console::tell_of_service(g, &dir, out);
+    crate::commands::cluster::console::report_service(g, &dir, out);
     let is_confirmed = confirm_kit::ask(g, out, &kit, a.passphrase_on_targets)?;
     print_next_steps(out, is_confirmed, has_target);
     Ok(code)

@@ -71,23 +71,23 @@ pub fn mirror(g: &GlobalArgs, out: Out, command: MirrorCommand) -> Result<i32, F
             let sources = find_all(zone, &sources)?;
             let to = node_by_name(zone.state(), &to)?;
             let moved = watched(g, zone, |cx, watch| mirrors::switch(cx, (&sources, to, MoveReason::Switch), watch))?;
-            return Ok(tell_moved(out, zone.state(), &moved, to, true));
+            return Ok(report_moved(out, zone.state(), &moved, to, true));
         }
         MirrorCommand::Takeover { sources, checkpoint, newest, apply } => {
             let checkpoint = checkpoint.map(|text| zone.state().find_checkpoint(&text).map(|c| c.id)).transpose()?;
             let request = Takeover { sources: find_all(zone, &sources)?, checkpoint, newest, apply };
             let moved = watched(g, zone, |cx, watch| mirrors::takeover(cx, &request, watch))?;
-            return Ok(tell_moved(out, zone.state(), &moved, zone.node(), apply));
+            return Ok(report_moved(out, zone.state(), &moved, zone.node(), apply));
         }
         MirrorCommand::Rejoin { source, apply } => {
             let id = find(zone, &source)?;
             if apply {
                 let updated = watched(g, zone, |cx, watch| mirrors::rejoin(cx, id, watch))?;
                 out.json(
-                    &json!({"schema": "zoneward.mirror-update/1", "mirrors": [tell_updated(out, zone, id, &updated)]}),
+                    &json!({"schema": "zoneward.mirror-update/1", "mirrors": [report_updated(out, zone, id, &updated)]}),
                 );
             } else {
-                tell_divergence(out, &watched(g, zone, |cx, watch| mirrors::divergence(cx, id, watch))?);
+                report_divergence(out, &watched(g, zone, |cx, watch| mirrors::divergence(cx, id, watch))?);
             }
             return Ok(exit::OK);
         }
@@ -161,7 +161,7 @@ fn update(g: &GlobalArgs, out: Out, zone: &mut Zone, named: &[OsString]) -> Resu
     let mut failures = Vec::new();
     for id in sources {
         match watched(g, zone, |cx, watch| mirrors::update(cx, id, watch)) {
-            Ok(Some(updated)) => all.push(tell_updated(out, zone, id, &updated)),
+            Ok(Some(updated)) => all.push(report_updated(out, zone, id, &updated)),
             Ok(None) => out.say("this is the live folder, so it is not updated"),
             Err(e) if e.exit == exit::INTERRUPTED => return Err(e),
             Err(e) => failures.push(e),
@@ -182,7 +182,7 @@ fn names(names: &PathSample) -> Value {
 }
 
 /// Prints an update, and returns its JSON.
-fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(MirrorVersion, MirrorUpdate)) -> Value {
+fn report_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(MirrorVersion, MirrorUpdate)) -> Value {
     let folder = zone.state().sources.get(&id).and_then(|s| s.mirrors.folders.get(&zone.node()));
     let path = folder.map(|folder| show_path(&folder.path)).unwrap_or_default();
     let seq = version.seq;
@@ -194,7 +194,7 @@ fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(Mirro
     let (files, written) = updated.written.as_ref().map_or((0, 0), |r| (r.files, r.bytes));
     if let Some(r) = &updated.written {
         out.warn_some(r.flaws.iter().map(|(at, why)| t!("{}: {why}", show_path(at))), r.flaws_count);
-        limits::tell_by(out, r, &show_path);
+        limits::report_by(out, r, &show_path);
         out.say(t!(
             "updated {path} to checkpoint {seq}: {} written, {}",
             plural(files, "file", "files"),
@@ -206,7 +206,7 @@ fn tell_updated(out: Out, zone: &Zone, id: SourceId, (version, updated): &(Mirro
     json!({"path": path, "seq": seq, "changed": updated.written.is_some(), "files": files, "bytes": written, "put_aside": names(aside)})
 }
 
-fn tell_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, applied: bool) -> i32 {
+fn report_moved(out: Out, state: &State, moved: &[MovedSource], to: NodeId, applied: bool) -> i32 {
     let device = state.label(to);
     let mut all = Vec::new();
     for one @ MovedSource { path, version, moment_ms, .. } in moved {
@@ -255,7 +255,7 @@ fn offer_both(out: Out, folder: &str, good: Option<u64>) {
     ));
 }
 
-fn tell_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
+fn report_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
     for (title, list) in [
         (t!("changed on both nodes: {}", count(both.count)), both),
         (t!("changed only on this node: {}", count(here.count)), here),
@@ -277,7 +277,7 @@ fn tell_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
 
 /// Whether a device answers, by a daemon's report.
 pub(super) fn hearing(served: Option<&NodeStatus>) -> impl Fn(NodeId) -> bool {
-    move |node| served.is_some_and(|status| mirrors::is_heard(&status.reports, node))
+    move |node| served.is_some_and(|status| mirrors::is_reachable(&status.reports, node))
 }
 
 pub(super) fn folders(state: &State, served: Option<&NodeStatus>) -> Vec<MirrorView> {

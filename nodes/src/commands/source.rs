@@ -29,7 +29,7 @@ use crate::columns::{left, listed, word};
 use crate::output::Out;
 
 pub(super) use lookup::{find_source, find_source_ever};
-pub(super) use notes::{tell_path, tell_patterns, tell_readers};
+pub(super) use notes::{report_path, report_patterns, report_readers};
 pub(super) use remembered::{UNREADABLE, put_back, remember};
 pub(super) use request::{patterns, settings, with_pattern_files};
 
@@ -47,11 +47,11 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
                 if_known: IfKnown::ChangeOwn,
                 ..request::add(&zone, &path.unwrap_or_default(), &settings, false)?
             };
-            let change = operate(g, &mut zone, |cx| sources::add(cx, request)).inspect(notes::tell_path)?;
-            tell_patterns(&change, false);
-            notes::tell_dropped(zone.state(), &change);
-            tell_readers(&zone, out, &change.source, change.before.as_ref());
-            notes::tell_drills(zone.state(), out, &change);
+            let change = operate(g, &mut zone, |cx| sources::add(cx, request)).inspect(notes::report_path)?;
+            report_patterns(&change, false);
+            notes::report_dropped(zone.state(), &change);
+            report_readers(&zone, out, &change.source, change.before.as_ref());
+            notes::report_drills(zone.state(), out, &change);
             Some(match change.source.is_piped() {
                 true => t!(
                     "it has no --command, so it can only be backed up with: zoneward backup {} --stdin",
@@ -67,15 +67,15 @@ pub fn source(g: &GlobalArgs, out: Out, command: SourceCommand) -> Result<i32, F
             let state = zone.state();
             let source = &change.source;
             let before = change.before.as_ref();
-            notes::tell_path(&change);
-            tell_patterns(&change, false);
-            notes::tell_dropped(state, &change);
-            notes::tell_write_only(state, zone.node(), out, &change);
+            notes::report_path(&change);
+            report_patterns(&change, false);
+            notes::report_dropped(state, &change);
+            notes::report_write_only(state, zone.node(), out, &change);
             if has_commands {
-                notes::tell_commands(&zone, out, source);
+                notes::report_commands(&zone, out, source);
             }
-            tell_readers(&zone, out, source, before);
-            notes::tell_drills(state, out, &change);
+            report_readers(&zone, out, source, before);
+            notes::report_drills(state, out, &change);
             if let Some(step) = before.and_then(|old| devices::restore_step(state, source, &old.nodes)) {
                 out.say(step.elsewhere());
             }

@@ -2,13 +2,13 @@
 
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_sources::{Cleaning, CleaningDepth, clean_up};
-use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::home::{HomeError, StateDir};
 use zoneward_zone::util::log::chain;
 
 use crate::cli::GlobalArgs;
 
 pub fn tidy(g: &GlobalArgs) -> Result<i32, Failure> {
-    let failures = match Home::open(&super::home(g)?) {
+    let failures = match StateDir::open(&super::home(g)?) {
         // Whoever holds the state directory has done this when they began.
         Err(HomeError::Busy { .. } | HomeError::NoZone(_)) => Vec::new(),
         home => clean_up(Cleaning { home: home?.dir(), here: None, depth: CleaningDepth::Whole }),

@@ -34,7 +34,7 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Authority;
 use zoneward_zone::errors::{CommandError, ZoneError};
 use zoneward_zone::follow_status::FollowStatus;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::storage::borrowed_targets::Lenders;
 use zoneward_zone::util::log::chain;
 
@@ -184,14 +184,14 @@ impl From<ClientError> for ZoneError {
 pub struct DaemonClient {
     dir: PathBuf,
     /// Without it, a request fails as soon as the daemon is away.
-    patience: Option<Arc<ClientTimeouts>>,
+    timeouts: Option<Arc<ClientTimeouts>>,
     last_state: Arc<Mutex<Option<Arc<Received>>>>,
 }
 
 impl DaemonClient {
     /// The daemon of this state directory, if one answers.
     pub fn connect(dir: &Path) -> Result<Self, ClientError> {
-        let client = Self { dir: dir.to_owned(), patience: None, last_state: Arc::default() };
+        let client = Self { dir: dir.to_owned(), timeouts: None, last_state: Arc::default() };
         let folder = std::fs::File::open(dir).map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
         let knock = || {
             let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
@@ -206,11 +206,11 @@ impl DaemonClient {
     /// Like [`connect`](Self::connect), for a typed command. It waits for a daemon that is starting, and the client
     /// waits through restarts.
     pub fn find(dir: &Path, quiet: bool) -> Result<Self, ClientError> {
-        let patience = Arc::new(ClientTimeouts::new(quiet));
+        let timeouts = Arc::new(ClientTimeouts::new(quiet));
         loop {
             match Self::connect(dir) {
-                Err(_) if is_expected(dir) => patience.pause()?,
-                found => return found.map(|client| Self { patience: Some(patience), ..client }),
+                Err(_) if is_expected(dir) => timeouts.pause()?,
+                found => return found.map(|client| Self { timeouts: Some(timeouts), ..client }),
             }
         }
     }
@@ -235,22 +235,22 @@ impl DaemonClient {
         body: Bytes,
         again: fn(&ClientError) -> bool,
     ) -> Result<DaemonAnswer, ClientError> {
-        let Some(patience) = &self.patience else { return self.ask_once(method, path, body) };
+        let Some(timeouts) = &self.timeouts else { return self.ask_once(method, path, body) };
         loop {
             match self.ask_once(method.clone(), path, body.clone()) {
-                Err(e) if again(&e) => patience.pause()?,
+                Err(e) if again(&e) => timeouts.pause()?,
                 // With this code, nothing was sent to the zone.
                 Err(ClientError::Refused(DaemonRefusal { code: RefusalCode::NoLeader, text }))
-                    if patience.needs_majority.load(Ordering::Relaxed)
+                    if timeouts.needs_majority.load(Ordering::Relaxed)
                         && self.has_one_other_voter()
-                        && patience.waits_for_voter(&text, Instant::now()) =>
+                        && timeouts.waits_for_voter(&text, Instant::now()) =>
                 {
                     blink()?;
                 }
                 answer => {
-                    patience.renew();
+                    timeouts.renew();
                     if answer.is_ok() && needs_voters(path) {
-                        patience.renew_for_voter();
+                        timeouts.renew_for_voter();
                     }
                     return answer;
                 }
@@ -310,11 +310,11 @@ impl DaemonClient {
 
     /// Tells the person what a slow request waits for: a daemon that hangs, or a voter.
     async fn explain(&self, path: &str) -> Infallible {
-        let Some(patience) = &self.patience else { return std::future::pending().await };
+        let Some(timeouts) = &self.timeouts else { return std::future::pending().await };
         loop {
             sleep(SLOW).await;
             if self.is_silent().await {
-                patience.tell_of_silence();
+                timeouts.report_silence();
                 // Each further question would only fill its queue.
                 return std::future::pending().await;
             } else if needs_voters(path)
@@ -323,7 +323,7 @@ impl DaemonClient {
                 && r.lacks_majority()
             {
                 // The daemon keeps the limit of a change that is on its way.
-                patience.waits_for_voter(&r.text, Instant::now());
+                timeouts.waits_for_voter(&r.text, Instant::now());
             }
         }
     }
@@ -436,8 +436,8 @@ impl DaemonClient {
     /// Fails unless a majority of the voters answers. From now on, each request of a typed command waits a while if the
     /// restart of one other daemon would explain the silence.
     pub fn need_majority(&self) -> Result<(), ClientError> {
-        if let Some(patience) = &self.patience {
-            patience.needs_majority.store(true, Ordering::Relaxed);
+        if let Some(timeouts) = &self.timeouts {
+            timeouts.needs_majority.store(true, Ordering::Relaxed);
         }
         self.ask(Method::GET, MAJORITY, Vec::new()).map(drop)
     }
@@ -464,10 +464,10 @@ impl DaemonClient {
     }
 
     /// The state directory as a guest of its daemon, and who keeps its state.
-    pub fn authority(&self) -> Result<(Arc<Home>, Arc<dyn Authority>), ClientError> {
+    pub fn authority(&self) -> Result<(Arc<StateDir>, Arc<dyn Authority>), ClientError> {
         let state = self.state(None)?.ok_or(ClientError::Answer)?;
         let authority = Guest { client: self.clone(), state: Mutex::new(Arc::new(state)) };
-        Ok((Arc::new(Home::guest(&self.dir)), Arc::new(authority)))
+        Ok((Arc::new(StateDir::guest(&self.dir)), Arc::new(authority)))
     }
 }
 

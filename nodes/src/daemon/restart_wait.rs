@@ -38,7 +38,7 @@ impl ClientTimeouts {
     }
 
     /// Says once that the daemon is there and does not answer.
-    pub fn tell_of_silence(&self) {
+    pub fn report_silence(&self) {
         if !self.told_of_silence.swap(true, Ordering::Relaxed) {
             let wait = WAIT.as_secs();
             tell(t!("the daemon does not respond; waiting up to {wait} s. zoneward doctor shows how to restart it"));
@@ -69,9 +69,9 @@ impl ClientTimeouts {
 
     fn miss(&self, now: Instant) -> Result<(), ClientError> {
         let mut missed = self.missed.lock();
-        let (since, told) = missed.get_or_insert((now, self.quiet));
+        let (since, reported) = missed.get_or_insert((now, self.quiet));
         let away = now.saturating_duration_since(*since);
-        if away > UNNOTICED && !std::mem::replace(told, true) {
+        if away > UNNOTICED && !std::mem::replace(reported, true) {
             tell(t!("waiting up to {} s for the daemon to start", LIMIT.as_secs()));
         }
         if away < LIMIT { Ok(()) } else { Err(ClientError::Gone) }
@@ -95,19 +95,19 @@ mod tests {
 
     #[test]
     fn the_wait_for_a_voter_ends_and_is_not_repeated_until_it_was_heard() {
-        let (patience, start) = (ClientTimeouts::new(true), Instant::now());
-        let waits = |s| patience.waits_for_voter(&t!("no answer"), start + Duration::from_secs(s));
+        let (timeouts, start) = (ClientTimeouts::new(true), Instant::now());
+        let waits = |s| timeouts.waits_for_voter(&t!("no answer"), start + Duration::from_secs(s));
         assert_eq!([0, 29, 30, 40].map(waits), [true, true, false, false]);
-        patience.renew_for_voter();
+        timeouts.renew_for_voter();
         assert_eq!([50, 80].map(waits), [true, false]);
     }
 
     #[test]
     fn one_absence_is_waited_for_once_and_the_next_one_again() {
-        let (patience, start) = (ClientTimeouts::new(true), Instant::now());
-        let waits = |s| patience.miss(start + Duration::from_secs(s)).is_ok();
+        let (timeouts, start) = (ClientTimeouts::new(true), Instant::now());
+        let waits = |s| timeouts.miss(start + Duration::from_secs(s)).is_ok();
         assert_eq!([0, 89, 90, 91].map(waits), [true, true, false, false]);
-        patience.renew();
+        timeouts.renew();
         assert_eq!([100, 189, 190].map(waits), [true, true, false]);
     }
 }

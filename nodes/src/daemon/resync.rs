@@ -11,7 +11,7 @@ use zoneward_base::message::Text;
 use zoneward_consensus::store::{Store, StoreError};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::home::{HomeError, StateDir};
 use zoneward_zone::util::log::chain;
 
 use super::notify;
@@ -21,7 +21,7 @@ const JOIN: &str =
     "join again with an empty state directory: zoneward node invite on another node, then zoneward node replace";
 
 /// Opens the store for a daemon, and waits for the other devices' state if it has to.
-pub(super) fn open_store(home: &Home, stop: &AtomicBool) -> Result<Store, ZoneError> {
+pub(super) fn open_store(home: &StateDir, stop: &AtomicBool) -> Result<Store, ZoneError> {
     resync::open_store(home, stop, |waits| match waits {
         // This wait depends on other devices, and must not hold up the boot of this one.
         ResyncWait::Begun => notify::ready("waiting for the zone's state from another node"),

@@ -12,7 +12,7 @@ use actix_web::{App, web};
 use zoneward_actors::node::RunningNode;
 use zoneward_http::console_auth::ConsoleAuth;
 use zoneward_http::server::{self, ListeningSocket, RunningServer, ServerLimits};
-use zoneward_zone::home::{Home, files};
+use zoneward_zone::home::{StateDir, files};
 
 use super::local;
 use super::outdated::{self, OutdatedClients};
@@ -51,7 +51,7 @@ pub fn serve(dir: &Path, node: &Arc<RunningNode>, console_auth: Arc<ConsoleAuth>
 
 /// Binds the socket. The state directory's lock is held, so a socket that is there is a leftover.
 fn listen(dir: &Path) -> std::io::Result<UnixListener> {
-    let path = Home::socket(dir);
+    let path = StateDir::socket(dir);
     match std::fs::remove_file(&path) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
         _ => {}

@@ -149,8 +149,8 @@ fn a_gap_is_refused_and_a_quiet_source_sends_nothing() {
     b.write("src/note", "third");
     let _up = daemon(&b);
     let after = moment(&b);
-    for is_folded in [false, true] {
-        if is_folded {
+    for is_compacted in [false, true] {
+        if is_compacted {
             let spent = journals(b.dir.path());
             b.expect(0, &["backup"]);
             until("the folded journals are deleted", || spent.iter().all(|file| !file.exists()).then_some(()));
@@ -498,8 +498,8 @@ fn status_says_at_once_that_only_the_home_has_the_moments() {
     let b = bench();
     fs::rename(b.path("target"), b.path("away")).unwrap();
     let _up = daemon(&b);
-    let is_told = || text(&b.run(&["status"])).contains("but no target has its changes since");
-    until_or_tell("the warning", || is_told().then_some(()), || text(&b.run(&["status"])));
+    let is_reported = || text(&b.run(&["status"])).contains("but no target has its changes since");
+    until_or_tell("the warning", || is_reported().then_some(()), || text(&b.run(&["status"])));
     fs::rename(b.path("away"), b.path("target")).unwrap();
-    until("its end", || (!is_told()).then_some(()));
+    until("its end", || (!is_reported()).then_some(()));
 }

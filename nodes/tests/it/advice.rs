@@ -73,9 +73,9 @@ impl Reader {
 
     /// Types the commands of a problem, or the `way` that they choose of two, and sees it end or become a mere note.
     #[track_caller]
-    fn chooses(&mut self, kind: &str, way: Option<usize>, by_hand: impl FnOnce(&Bench)) {
+    fn chooses(&mut self, kind: &str, way: Option<usize>, manual: impl FnOnce(&Bench)) {
         let before = self.trouble(kind).unwrap_or_else(|| panic!("no {kind}: {}", self.b.status()["troubles"]));
-        by_hand(&self.b);
+        manual(&self.b);
         let commands = before["commands"].as_array().unwrap().iter().map(|line| line.as_str().unwrap());
         commands.enumerate().filter(|(n, _)| way.is_none_or(|way| way == *n)).for_each(|(_, line)| self.types(line));
         let after = self.trouble(kind);

@@ -377,6 +377,6 @@ fn status_calls_a_backup_cut_only_if_nobody_works_in_the_home() {
     b.command(&["backup", "src"]).env("ZONEWARD_POINT", "seal:before:1").output().unwrap();
     let is_cut = || b.status()["troubles"].as_array().unwrap().iter().any(|t| t["kind"] == "backup-cut");
     assert!(is_cut());
-    let _working = zoneward_zone::home::Home::open(&b.path("zone")).unwrap();
+    let _working = zoneward_zone::home::StateDir::open(&b.path("zone")).unwrap();
     assert_eq!((is_cut(), &b.status()["running"]), (false, &1.into()));
 }

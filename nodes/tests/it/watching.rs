@@ -16,7 +16,7 @@ use zoneward_model::commands::Command;
 use zoneward_model::records::{CheckpointKind, Source};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::scan::walk::FileClaim;
-use zoneward_sources::kinds::folder::watch::{FolderWatches, expect_fold};
+use zoneward_sources::kinds::folder::watch::{FolderWatches, expect_compaction};
 use zoneward_sources::partial_survey::{EventHints, ScanScope};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -60,11 +60,11 @@ impl<'b> Watched<'b> {
         Ok(backup(&mut self.zone, &request, &Arc::default(), &mut |_| ())?.sources.remove(0))
     }
 
-    fn begin(&mut self, is_fold: bool) {
+    fn begin(&mut self, is_compaction: bool) {
         let (checkpoint, sources, checkpoint_kind) =
             (CheckpointId::random(), vec![self.source().id], CheckpointKind::Incremental);
-        if is_fold {
-            expect_fold(self.zone.node(), &sources, checkpoint);
+        if is_compaction {
+            expect_compaction(self.zone.node(), &sources, checkpoint);
         }
         self.zone
             .propose(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false })
@@ -72,10 +72,10 @@ impl<'b> Watched<'b> {
     }
 
     /// Waits first: a file that has only just changed would be read by the next backup too, without any event.
-    fn back_up(&mut self, is_fold: bool) -> SourceReport {
+    fn back_up(&mut self, is_compaction: bool) -> SourceReport {
         self.b.write("clock", "");
         settled(&self.b.path("clock"));
-        self.begin(is_fold);
+        self.begin(is_compaction);
         self.run(false).unwrap()
     }
 }

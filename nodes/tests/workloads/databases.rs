@@ -60,14 +60,14 @@ fn comes_back(kind: Kind, address: &str) {
     until("the copy's end", || processes.iter().all(|(pid, _)| parent(*pid).is_none()).then_some(()));
     sh.says(4, &["start", &latest, "copy"], "exists already");
 
-    let by_hand = Server::new(&sh, kind, "hand");
-    if !sh.rescues(&main, &kind.lines(&by_hand.socket, "set +e")) {
+    let manual = Server::new(&sh, kind, "hand");
+    if !sh.rescues(&main, &kind.lines(&manual.socket, "set +e")) {
     } else if kind.family == "redis" {
         let at_own_server = |lines: &str| kind.lines(&sh.arg(&format!("rescued/{main}/redis.sock")), lines);
         until("the server's start", || sh.succeeds(&at_own_server("answers")).then_some(()));
         assert_eq!(sh.types(&at_own_server("trap 'cli shutdown nosave' EXIT; facts 0")), wanted);
     } else {
-        assert_eq!(by_hand.types(&facts), wanted);
+        assert_eq!(manual.types(&facts), wanted);
     }
 }
 

@@ -148,7 +148,7 @@ fn create_own(path: &Path, mode: u32) -> io::Result<File> {
 pub fn open_rw(path: &Path, mode: u32) -> io::Result<File> {
     gate(FileCall::Create)?;
     let making = PendingFile::new(path, path);
-    if making.has_heir() {
+    if making.has_successor() {
         match making.create(mode) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
             made => return made,

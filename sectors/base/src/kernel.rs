@@ -132,8 +132,8 @@ pub fn status_of(fd: impl AsFd) -> Result<FileStatus> {
 /// When a file was made; `None` if the kernel or the disk does not tell.
 pub fn birth(path: &Path, flags: AtFlags) -> Option<KernelTime> {
     let s = since(STATX, || statx(CWD, path, flags, StatxFlags::BTIME)).ok()?;
-    let is_told = s.stx_mask & StatxFlags::BTIME.bits() != 0 && s.stx_btime.tv_sec != 0;
-    is_told.then_some((s.stx_btime.tv_sec, s.stx_btime.tv_nsec))
+    let is_reported = s.stx_mask & StatxFlags::BTIME.bits() != 0 && s.stx_btime.tv_sec != 0;
+    is_reported.then_some((s.stx_btime.tv_sec, s.stx_btime.tv_nsec))
 }
 
 fn mount_by_statx(dir: impl AsFd, path: impl Arg, flags: AtFlags) -> Result<Option<u64>> {

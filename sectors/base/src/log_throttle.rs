@@ -14,7 +14,7 @@ const SUBJECTS_MAX: usize = 1_000;
 
 /// Remembers what was said. It has no clock: callers say what time it is, ms.
 #[derive(Debug, Default)]
-pub struct Repeats(Mutex<BTreeMap<u64, Said>>);
+pub struct LogThrottle(Mutex<BTreeMap<u64, Said>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Said {
@@ -37,7 +37,7 @@ pub fn count(held: u64) -> Option<u64> {
     (held > 0).then_some(held)
 }
 
-impl Repeats {
+impl LogThrottle {
     pub const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_line_is_logged_again_when_it_changes_or_after_an_hour_with_a_count() {
-        let said = Repeats::new();
+        let said = LogThrottle::new();
         assert_eq!(said.say("nas", "away", 0), Some(0));
         assert_eq!([1, 2, 3].map(|t| said.say("nas", "away", t)), [None; 3]);
         assert_eq!(said.say("disk", "away", 4), Some(0), "another subject");
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn lines_about_a_subject_that_keeps_changing_are_limited() {
-        let said = Repeats::new();
+        let said = LogThrottle::new();
         let lines = (0..1000).filter(|i| said.say("link", i, *i).is_some()).count();
         assert_eq!(lines, LINES_MAX as usize);
         for subject in 0..2 * SUBJECTS_MAX {

@@ -34,41 +34,41 @@ const NAMES_MAX: u32 = 10_000;
 /// The longest file extension that stays behind the number.
 const ENDING_MAX: usize = 16;
 /// The most entries that a report names. All are counted.
-const TOLD_MAX: usize = 1000;
+const REPORTED_MAX: usize = 1000;
 const WHAT: &str = "move the existing item aside";
 const ACL: &[u8] = b"system.posix_acl_access";
 
 /// An entry that was put aside. Both paths are relative to the root.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MovedAside {
+pub struct DisplacedEntry {
     pub from: Vec<u8>,
     pub to: Vec<u8>,
 }
 
 /// Everything that was put aside since the last report.
 #[derive(Debug, Default)]
-pub struct AsideReport {
+pub struct DisplacedReport {
     /// The first entries.
-    pub moved: Vec<MovedAside>,
+    pub moved: Vec<DisplacedEntry>,
     pub count: u64,
     /// Kept folders of earlier restores that were interrupted before they could report them.
     pub left: Vec<Vec<u8>>,
     /// Hold this until the user has seen the report. If the process dies before, the next restore names the folder.
-    pub by: Option<Arc<AsideFolders>>,
+    pub by: Option<Arc<DisplacedFolders>>,
 }
 
 /// The kept folders of one restore. All its roots share this, so that they use the same folder.
 #[derive(Debug)]
-pub struct AsideFolders {
+pub struct DisplacedFolders {
     name: String,
-    now: Mutex<AsideState>,
+    now: Mutex<DisplacedState>,
 }
 
 #[derive(Debug, Default)]
-struct AsideState {
+struct DisplacedState {
     folders: Vec<KeptFolder>,
     left: Vec<interrupted::UnreportedFolder>,
-    told: AsideReport,
+    told: DisplacedReport,
 }
 
 /// A kept folder that this restore created.
@@ -94,18 +94,18 @@ impl KeptFolder {
     }
 }
 
-impl AsideFolders {
+impl DisplacedFolders {
     /// `date` ends the folder's name. The folder is created only when it is needed.
     pub fn new(date: &str) -> Self {
         Self { name: format!("{KEPT_PREFIX}{date}"), now: Mutex::default() }
     }
 
-    fn told(&self) -> AsideReport {
+    fn told(&self) -> DisplacedReport {
         std::mem::take(&mut self.now.lock().told)
     }
 }
 
-impl Drop for AsideFolders {
+impl Drop for DisplacedFolders {
     /// Removes the markers, unless some entries are still unreported or the thread is panicking.
     fn drop(&mut self) {
         let now = self.now.get_mut();
@@ -219,7 +219,7 @@ fn joined(parts: [&[u8]; 4]) -> Vec<u8> {
 }
 
 /// Finds or creates this restore's kept folder in `base`, and returns its index.
-fn folder_in(now: &mut AsideState, base: &ExtractDir, name: &str) -> rustix::io::Result<usize> {
+fn folder_in(now: &mut DisplacedState, base: &ExtractDir, name: &str) -> rustix::io::Result<usize> {
     let above = (base.device, base.inode);
     if let Some(i) = now.folders.iter().position(|f| f.above == above) {
         return Ok(i);
@@ -284,7 +284,7 @@ fn move_to_free_name(dir: &ExtractDir, name: &[u8], to: &OwnedFd) -> rustix::io:
 impl ExtractRoot {
     /// Keeps replaced entries that are not known to be stored. The kept folder is in `top`, a path in this root, or
     /// below it.
-    pub fn with_aside(self, aside: std::sync::Arc<AsideFolders>, top: &[u8]) -> Self {
+    pub fn with_aside(self, aside: std::sync::Arc<DisplacedFolders>, top: &[u8]) -> Self {
         Self { aside: Some(aside), tops: vec![top.to_vec()], ..self }
     }
 
@@ -302,17 +302,17 @@ impl ExtractRoot {
     }
 
     /// The files that were put aside since the last call.
-    pub fn told(&self) -> AsideReport {
-        let Some(aside) = &self.aside else { return AsideReport::default() };
-        AsideReport { by: Some(aside.clone()), ..aside.told() }
+    pub fn told(&self) -> DisplacedReport {
+        let Some(aside) = &self.aside else { return DisplacedReport::default() };
+        DisplacedReport { by: Some(aside.clone()), ..aside.told() }
     }
 }
 
 impl Extractor<'_> {
-    /// Puts the entry at `path` aside, whatever its type, and records that in the root's [`AsideFolders`]. Returns
+    /// Puts the entry at `path` aside, whatever its type, and records that in the root's [`DisplacedFolders`]. Returns
     /// `false` if the path is free.
     ///
-    /// A root without an [`AsideFolders`] deletes the entry instead, but never a directory with content
+    /// A root without an [`DisplacedFolders`] deletes the entry instead, but never a directory with content
     /// ([`ExtractError::InTheWay`]).
     pub fn put_aside(&mut self, path: &[u8]) -> Result<bool, ExtractError> {
         let (dir, name) = match self.dir_of(path) {
@@ -354,8 +354,8 @@ impl Extractor<'_> {
             match kept {
                 Ok(to) => {
                     now.told.count += 1;
-                    if now.told.moved.len() < TOLD_MAX {
-                        now.told.moved.push(MovedAside { from: path.to_vec(), to });
+                    if now.told.moved.len() < REPORTED_MAX {
+                        now.told.moved.push(DisplacedEntry { from: path.to_vec(), to });
                     }
                     self.dirs.forget(path);
                     return Ok(());
@@ -370,7 +370,7 @@ impl Extractor<'_> {
     /// Moves an entry into the kept folder in `base`, and returns its new path.
     fn keep_in(
         &mut self,
-        now: &mut AsideState,
+        now: &mut DisplacedState,
         date: &str,
         (base, top): (&ExtractDir, &[u8]),
         (dir, name): (&ExtractDir, &[u8]),

@@ -17,7 +17,7 @@ fn has_marks(dir: &OwnedFd) -> bool {
 }
 
 /// Whether a folder is in a state directory, or is one.
-fn lies_in_home(dir: &OwnedFd) -> bool {
+fn is_in_state_dir(dir: &OwnedFd) -> bool {
     let real = readlink(held(dir).as_str(), Vec::new());
     let Ok(real) = real else { return false };
     around(Path::new(OsStr::from_bytes(real.as_bytes()))).is_some()
@@ -32,6 +32,6 @@ impl Extractor<'_> {
         }
         let Ok((dir, name)) = self.dir_of(path) else { return false };
         let Ok(Some(folder)) = self.root.linked_folder(&dir, &name) else { return false };
-        has_marks(&folder) || lies_in_home(&folder)
+        has_marks(&folder) || is_in_state_dir(&folder)
     }
 }

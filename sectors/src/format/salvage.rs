@@ -23,7 +23,7 @@ const LAST_MEMBER: &[u8] = b".zoneward/index.json";
 /// Returns the plaintext of a segment, or `None` if it is damaged in every copy.
 pub type Segments<'a> = &'a dyn Fn(u64) -> io::Result<Option<Vec<u8>>>;
 /// Gets a member, and may read its content. That fails if a gap cuts it.
-pub type Take<'a> =
+pub type MemberVisitor<'a> =
     &'a mut dyn FnMut(&TarMember, SalvageOrigin, &mut TarReader<&mut SalvageStream<'_>>) -> io::Result<()>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +156,7 @@ fn origin_of_run(reaches_index: bool, has_end_marker: bool, is_at_gap: bool) -> 
 }
 
 /// Walks the runs of members, and hands on those that are `wanted`. Returns those that may be the sector's own.
-fn walk(segments: Segments<'_>, count: u64, wanted: &Runs, take: Take<'_>) -> io::Result<Runs> {
+fn walk(segments: Segments<'_>, count: u64, wanted: &Runs, take: MemberVisitor<'_>) -> io::Result<Runs> {
     let mut stream = SalvageStream {
         segments,
         unread: 0..count,
@@ -193,7 +193,7 @@ fn walk(segments: Segments<'_>, count: u64, wanted: &Runs, take: Take<'_>) -> io
 }
 
 /// Hands on each member whose header is whole. A sector with a gap is read twice.
-pub fn members(segments: Segments<'_>, count: u64, take: Take<'_>) -> io::Result<()> {
+pub fn members(segments: Segments<'_>, count: u64, take: MemberVisitor<'_>) -> io::Result<()> {
     let mut later = walk(segments, count, &Runs::from([(0, SalvageOrigin::Sector)]), take)?;
     later.remove(&0);
     if !later.is_empty() {

@@ -153,7 +153,7 @@ mod tests {
     }
 
     /// The answer as one writes it down from the page, without parts in between.
-    fn by_hand(root: &Secret32, j: u32, sector: &[u8], records: &[(u64, u64)]) -> StripeAnswer {
+    fn manual(root: &Secret32, j: u32, sector: &[u8], records: &[(u64, u64)]) -> StripeAnswer {
         let key = stripe_key(root, j);
         let tags: Vec<[u8; 32]> = records
             .iter()
@@ -205,7 +205,7 @@ mod tests {
         assert_eq!(mixed.answers(layout.file_len()).unwrap(), answers);
         assert_eq!(answers.len(), ROUNDS as usize);
         for j in [0, 1, 63] {
-            assert_eq!(answers[j], by_hand(&root, 5 + j as u32, &sector, &all), "key {j}");
+            assert_eq!(answers[j], manual(&root, 5 + j as u32, &sector, &all), "key {j}");
         }
         assert_eq!(straight.answers(layout.file_len() - 1), None, "another length");
         // A record that comes twice, or a hole, gives no answers rather than wrong ones.
@@ -223,7 +223,7 @@ mod tests {
             let stripes = Stripes::new(&root, COPY, 0);
             cut[..n].iter().for_each(|(o, l)| stripes.pass(*o, &sector[*o as usize..][..*l as usize]));
             let answers = stripes.answers(n as u64 * 16).unwrap();
-            assert_eq!(answers[2], by_hand(&root, 2, &sector, &cut[..n]), "{n} windows");
+            assert_eq!(answers[2], manual(&root, 2, &sector, &cut[..n]), "{n} windows");
         }
     }
 

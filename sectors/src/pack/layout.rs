@@ -159,7 +159,7 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
         if self.open.is_none() {
             self.open_sector(task.estimate + estimate_after, 0)?;
         }
-        self.tell_free(shared);
+        self.report_free(shared);
         Ok(())
     }
 
@@ -217,7 +217,7 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
     }
 
     /// Publishes the figures by which the first stage decides whether a file becomes one member.
-    fn tell_free(&self, shared: &PackContext<'_>) {
+    fn report_free(&self, shared: &PackContext<'_>) {
         shared.free.store(self.room(), Ordering::SeqCst);
         let in_time = match &self.open {
             Some(open) => self.in_time.max(open.in_time),
@@ -271,7 +271,7 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
                     self.unit(unit, &piece.read, shared)?;
                 }
                 shared.buffers.give(piece.read);
-                self.tell_free(shared);
+                self.report_free(shared);
                 shared.placed.fetch_add(piece.tar_bound, Ordering::SeqCst);
                 next += 1;
                 // The stage before may have ended: then nobody needs the permit.

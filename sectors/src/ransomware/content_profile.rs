@@ -15,7 +15,7 @@ mod verify;
 use std::fs::File;
 use std::io;
 
-use self::names::Promise;
+use self::names::ExpectedContent;
 pub use self::names::{has_known_ending, is_named_in_place, judged_name};
 use self::profile::{Profile, Sampler};
 use crate::fsx::read_full_at;
@@ -111,7 +111,9 @@ impl ContentProfile {
         let has_noise = || Profile::decode(&self.profile).is_some_and(|profile| profile.text_len < u32::MAX);
         let kind = match self.kind {
             ContentKind::Garbled | ContentKind::Unclear | ContentKind::Unknown => self.kind,
-            ContentKind::Sound if names::promised(name) == Some(Promise::Text) && has_noise() => ContentKind::Garbled,
+            ContentKind::Sound if names::promised(name) == Some(ExpectedContent::Text) && has_noise() => {
+                ContentKind::Garbled
+            }
             ContentKind::Encrypted if names::promises_plain_content(name) => ContentKind::Garbled,
             _ => ContentKind::Sound,
         };

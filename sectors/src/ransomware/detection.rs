@@ -14,7 +14,7 @@ pub use self::version::FileVersion;
 use crate::ransomware::content_profile::ContentKind::{
     Base64, Broken, Container, Encrypted, Garbled, Known, Placeholder, Sound, Text, Unclear, Unknown, Verified,
 };
-use crate::ransomware::content_profile::names::Promise;
+use crate::ransomware::content_profile::names::ExpectedContent;
 use crate::ransomware::content_profile::profile::{NOISE_LEVEL, Profile, Section, TEXT_LEVEL};
 
 /// In a larger file, one or two sections with new noise may be ordinary content.
@@ -83,7 +83,7 @@ fn by_base64(former: &FileVersion, now: &FileVersion, profile: &Profile) -> Verd
 fn by_kinds(former: &FileVersion, now: &FileVersion, profile: &Profile, is_renamed: bool) -> Verdict {
     let was_plain = match former.form.is_complete() {
         true => former.is_sound() && !matches!(former.form.kind, Encrypted | Placeholder),
-        false => former.is_sound() && former.promise.is_some_and(|promise| promise != Promise::Vault),
+        false => former.is_sound() && former.promise.is_some_and(|promise| promise != ExpectedContent::Vault),
     };
     let is_only_appended = former.is_text() && (former.size..u32::MAX.into()).contains(&profile.text_len.into());
     let is_noise = |section: &Section| section.begins_with_noise();

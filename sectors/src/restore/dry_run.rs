@@ -134,7 +134,7 @@ where
             }
             continue;
         }
-        let fate = match &mut destination {
+        let planned_action = match &mut destination {
             None if lacks_privilege_for(wish.entry.meta.kind) => {
                 let source = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
                 PlannedAction::Cannot(Text::of(ExtractError::NotPermitted { what: "create the device file", source }))
@@ -148,24 +148,24 @@ where
                     continue;
                 }
                 for dir in unlisted_ancestors(&mut above, &wish.entry) {
-                    if let Some(fate) = run.unlisted_folder(&join(top, dir)) {
-                        each(dir, None, fate);
+                    if let Some(planned_action) = run.unlisted_folder(&join(top, dir)) {
+                        each(dir, None, planned_action);
                     }
                 }
                 wish.note(run.judge.root, &at);
-                let fate = run.fate(&mut wish, &at, top);
+                let planned_action = run.planned_action(&mut wish, &at, top);
                 run.judge.root.forget_stored();
                 let rule = run.judge.root.overwrite();
-                let mut goes = |path: &[u8], fate| each(path, None, fate);
-                let fate = match run.below {
+                let mut goes = |path: &[u8], planned_action| each(path, None, planned_action);
+                let planned_action = match run.below {
                     // Its directory does not exist yet, so no logs are beside it.
-                    Some(_) => Ok(fate),
-                    None => with_logs(&mut run.extractor, &mut wishes, (&wish, &at), rule, fate, &mut goes),
+                    Some(_) => Ok(planned_action),
+                    None => with_logs(&mut run.extractor, &mut wishes, (&wish, &at), rule, planned_action, &mut goes),
                 };
-                fate.unwrap_or_else(|e| PlannedAction::Cannot(Text::of(&e)))
+                planned_action.unwrap_or_else(|e| PlannedAction::Cannot(Text::of(&e)))
             }
         };
-        each(&wish.entry.path, Some(&wish), fate);
+        each(&wish.entry.path, Some(&wish), planned_action);
     }
     Ok(destination.map(|run| run.around).unwrap_or_default())
 }
@@ -181,8 +181,8 @@ impl DryRun<'_> {
         self.around.left_by_cut = self.extractor.see_left(b"");
         for (i, _) in top.iter().enumerate().filter(|(_, b)| **b == b'/') {
             let dir = &top[..i];
-            if let Some(fate) = self.unlisted_folder(dir) {
-                self.around.above.push((dir.to_vec(), fate));
+            if let Some(planned_action) = self.unlisted_folder(dir) {
+                self.around.above.push((dir.to_vec(), planned_action));
             } else if self.is_new(dir)
                 && let Err(e) = self.extractor.may_make_parent(dir)
             {
@@ -210,11 +210,11 @@ impl DryRun<'_> {
         self.below = None;
         match self.folder(at, None) {
             PlannedAction::New | PlannedAction::Same => None,
-            fate => Some(fate),
+            planned_action => Some(planned_action),
         }
     }
 
-    fn fate(&mut self, wish: &mut WantedEntry, at: &[u8], top: &[u8]) -> PlannedAction {
+    fn planned_action(&mut self, wish: &mut WantedEntry, at: &[u8], top: &[u8]) -> PlannedAction {
         if let Some(below) = &self.below
             && !is_below(at, below.dir())
         {
@@ -249,7 +249,7 @@ impl DryRun<'_> {
         }
         match existing {
             Ok(_) if is_new => PlannedAction::New,
-            Ok(existing) => self.fate_of(existing, at),
+            Ok(existing) => self.action_of(existing, at),
             Err(e) => PlannedAction::Cannot(Text::of(&e)),
         }
     }
@@ -278,7 +278,7 @@ impl DryRun<'_> {
             _ => LinkTarget::Unknown,
         };
         match self.judge.hard_link(&mut self.extractor, wish, at, first) {
-            Ok(existing) => self.fate_of(existing, at),
+            Ok(existing) => self.action_of(existing, at),
             Err(e) => PlannedAction::Cannot(Text::of(&e)),
         }
     }
@@ -302,13 +302,13 @@ impl DryRun<'_> {
                 return PlannedAction::Cannot(Text::of(&e));
             }
         };
-        let fate = self.fate_of(existing, at);
-        self.below = Some(match fate {
+        let planned_action = self.action_of(existing, at);
+        self.below = Some(match planned_action {
             PlannedAction::Stays => Below::Closed(at.to_vec(), "a parent path is not a directory, and will be kept"),
             PlannedAction::Cannot(_) => Below::Closed(at.to_vec(), NOT_MADE),
             _ => Below::New(at.to_vec()),
         });
-        fate
+        planned_action
     }
 
     /// Checks that the entry at `at` could be created, and that an existing one could be replaced.
@@ -320,7 +320,7 @@ impl DryRun<'_> {
         self.extractor.may_write_beside(at)
     }
 
-    fn fate_of(&mut self, existing: DestinationState, at: &[u8]) -> PlannedAction {
+    fn action_of(&mut self, existing: DestinationState, at: &[u8]) -> PlannedAction {
         match existing {
             DestinationState::Same => return PlannedAction::Same,
             DestinationState::Stays => return PlannedAction::Stays,

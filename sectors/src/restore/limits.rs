@@ -85,7 +85,7 @@ mod tests {
         }
         two.note(b"dir", true, &lacks[..1]);
         two.add(&one);
-        let told: Vec<_> = two.all().iter().map(|l| (l.lack, l.files, l.dirs, l.paths.len())).collect();
-        assert_eq!(told, [(MissingProperty::Owner, 4, 1, 3), (MissingProperty::Attribute, 4, 0, 3)]);
+        let reported: Vec<_> = two.all().iter().map(|l| (l.lack, l.files, l.dirs, l.paths.len())).collect();
+        assert_eq!(reported, [(MissingProperty::Owner, 4, 1, 3), (MissingProperty::Attribute, 4, 0, 3)]);
     }
 }

@@ -115,20 +115,22 @@ pub(super) fn with_logs<I: Iterator<Item = Result<WantedEntry, CatalogError>>>(
     wishes: &mut ChunkLookahead<I>,
     (wish, at): (&WantedEntry, &[u8]),
     rule: Overwrite,
-    fate: PlannedAction,
+    planned_action: PlannedAction,
     each: &mut dyn FnMut(&[u8], PlannedAction),
 ) -> Result<PlannedAction, ExtractError> {
     let meta = &wish.entry.meta;
     let path = &wish.entry.path[..];
     // Databases consist of pages.
     let may_be_one = meta.kind == EntryKind::File && meta.size > 0 && meta.size.is_multiple_of(512);
-    if !may_be_one || !matches!(fate, PlannedAction::New | PlannedAction::Same | PlannedAction::Replaces { .. }) {
-        return Ok(fate);
+    if !may_be_one
+        || !matches!(planned_action, PlannedAction::New | PlannedAction::Same | PlannedAction::Replaces { .. })
+    {
+        return Ok(planned_action);
     }
     let beside = look_beside(extractor, wishes, path, at)?;
-    let replaces_database = beside.is_database && fate != PlannedAction::Same;
+    let replaces_database = beside.is_database && planned_action != PlannedAction::Same;
     if !beside.has_live_log && !replaces_database {
-        return Ok(fate);
+        return Ok(planned_action);
     }
     refuse_if_used(extractor, at)?;
     for end in beside.logs {
@@ -139,7 +141,7 @@ pub(super) fn with_logs<I: Iterator<Item = Result<WantedEntry, CatalogError>>>(
     if beside.has_live_log && beside.is_database && rule != Overwrite::Always {
         return Ok(PlannedAction::Replaces { kept: extractor.would_put_aside(at)? });
     }
-    Ok(fate)
+    Ok(planned_action)
 }
 
 #[cfg(test)]

@@ -68,7 +68,7 @@ impl HomeFinder {
 }
 
 /// Whether a path is in one of these folders: the folders themselves do not.
-pub fn lies_in(path: &[u8], homes: &BTreeSet<Vec<u8>>) -> bool {
+pub fn is_under(path: &[u8], homes: &BTreeSet<Vec<u8>>) -> bool {
     !homes.is_empty() && homes.iter().any(|home| path != &home[..] && is_in(path, home))
 }
 
@@ -106,9 +106,9 @@ mod tests {
         all.iter().for_each(|p| finder.see(p.as_bytes()));
         let found = finder.found();
         assert_eq!(found, BTreeSet::from([b"a".to_vec(), Vec::new()]));
-        assert!(lies_in(b"a/secrets/key", &found) && lies_in(b"b", &found));
+        assert!(is_under(b"a/secrets/key", &found) && is_under(b"b", &found));
         let a = BTreeSet::from([b"a".to_vec()]);
-        assert!(!lies_in(b"a", &a) && !lies_in(b"ab", &a) && lies_in(b"a/x", &a));
+        assert!(!is_under(b"a", &a) && !is_under(b"ab", &a) && is_under(b"a/x", &a));
     }
 
     #[test]

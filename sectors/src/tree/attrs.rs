@@ -178,27 +178,27 @@ mod tests {
             buf[0] = b'1';
             if name == b"user.a" { Err(Errno::OVERFLOW) } else { Ok(1) }
         };
-        let told = PartialXattrs::of(|| collect(names, value));
-        assert_eq!(told.xattrs, [(b"user.b".to_vec(), b"1".to_vec())]);
-        assert_eq!(told.missing.as_ref().and_then(io::Error::raw_os_error), Some(Errno::OVERFLOW.raw_os_error()));
-        assert!(told.all().is_err());
+        let reported = PartialXattrs::of(|| collect(names, value));
+        assert_eq!(reported.xattrs, [(b"user.b".to_vec(), b"1".to_vec())]);
+        assert_eq!(reported.missing.as_ref().and_then(io::Error::raw_os_error), Some(Errno::OVERFLOW.raw_os_error()));
+        assert!(reported.all().is_err());
         // No list at all.
-        let told = PartialXattrs::of(|| collect(|_| Err(Errno::IO), value));
-        assert!(told.xattrs.is_empty() && told.missing.is_some());
+        let reported = PartialXattrs::of(|| collect(|_| Err(Errno::IO), value));
+        assert!(reported.xattrs.is_empty() && reported.missing.is_some());
         // A file system that knows no attributes has none to tell.
-        let told = PartialXattrs::of(|| collect(|_| Err(Errno::NOTSUP), value));
-        assert!(told.xattrs.is_empty() && told.missing.is_none());
+        let reported = PartialXattrs::of(|| collect(|_| Err(Errno::NOTSUP), value));
+        assert!(reported.xattrs.is_empty() && reported.missing.is_none());
     }
 
     #[test]
     fn an_error_that_passes_costs_no_attribute_and_one_that_stays_is_reported() {
         for (failures, kept) in [(0, true), (1, true), (2, false)] {
             let asked = std::cell::Cell::new(0);
-            let told = PartialXattrs::of(|| match asked.replace(asked.get() + 1) < failures {
+            let reported = PartialXattrs::of(|| match asked.replace(asked.get() + 1) < failures {
                 true => Err(rustix::io::Errno::IO.into()),
                 false => Ok(PartialXattrs { xattrs: vec![(b"user.a".to_vec(), Vec::new())], missing: None }),
             });
-            assert_eq!((told.xattrs.len() == 1, told.missing.is_none()), (kept, kept), "{failures}");
+            assert_eq!((reported.xattrs.len() == 1, reported.missing.is_none()), (kept, kept), "{failures}");
         }
     }
 }

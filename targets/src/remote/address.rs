@@ -11,7 +11,7 @@ use crate::url::{RcloneUrl, SftpUrl, Url};
 
 const SMB_PORT: u16 = 445;
 const SSH_PORT: u16 = 22;
-const KNOCK_TIME: Duration = Duration::from_secs(3);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RemoteAddress {
@@ -94,8 +94,8 @@ impl RemoteAddress {
     }
 
     /// Whether its computer takes a connection. That is no login, so it locks no account. A drive always does.
-    pub fn answers_knock(&self) -> bool {
-        self.computer().is_none_or(|(host, port)| reach(host, port, KNOCK_TIME).is_ok())
+    pub fn answers_bootstrap(&self) -> bool {
+        self.computer().is_none_or(|(host, port)| reach(host, port, BOOTSTRAP_TIMEOUT).is_ok())
     }
 }
 

@@ -4,10 +4,10 @@ use zoneward_base::message::Text;
 
 use super::Remote;
 use crate::remote_client::reach::{CONNECT_TIME, ConnectFailure, reach};
-use crate::remote_client::{Caveats, RemoteFault};
+use crate::remote_client::{RemoteFault, ServerQuirks};
 
 impl Remote {
-    pub fn caveats(&self) -> Result<Caveats, RemoteFault> {
+    pub fn caveats(&self) -> Result<ServerQuirks, RemoteFault> {
         Ok(self.client(None)?.caveats())
     }
 

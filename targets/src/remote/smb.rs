@@ -30,8 +30,8 @@ use super::address::SmbShare;
 use crate::Credentials;
 use crate::limits::NAMES_MAX;
 use crate::remote_client::{
-    Caveats, ItemKind, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteHead, RemoteItem, RemoteTime,
-    RemoteVersion, below,
+    ItemKind, PieceSink, ReadStart, RemoteClient, RemoteFault, RemoteHead, RemoteItem, RemoteTime, RemoteVersion,
+    ServerQuirks, below,
 };
 use crate::transfer::net::request_ms;
 use crate::transfer::runtime::runtime;
@@ -398,8 +398,8 @@ impl RemoteClient for Smb {
         read().map_err(fault)
     }
 
-    fn caveats(&self) -> Caveats {
-        Caveats { hides_closed: self.hides_closed, is_unencrypted: !self.connection.should_encrypt() }
+    fn caveats(&self) -> ServerQuirks {
+        ServerQuirks { hides_closed: self.hides_closed, is_unencrypted: !self.connection.should_encrypt() }
     }
 
     fn is_closed(&self, path: &[u8]) -> Result<bool, RemoteFault> {

@@ -98,12 +98,12 @@ fn chores(server: &TargetServer, stop: &Stop) {
         server.take_up_tokens();
         if last.elapsed() >= CHORES_EVERY {
             last = Instant::now();
-            server.credit_time();
+            server.advance_trusted_time();
             server.purge_due();
             server.uploads.sweep();
         }
     }
-    server.credit_time();
+    server.advance_trusted_time();
 }
 
 fn scrubs(server: &TargetServer, stop: &Stop) {
@@ -147,7 +147,7 @@ impl TargetServer {
         }
     }
 
-    fn credit_time(&self) {
+    fn advance_trusted_time(&self) {
         let jump = self.clock.lock().tick();
         let saved = self.target.urgently(|| self.clock.lock().save());
         if let Some(jump) = jump {

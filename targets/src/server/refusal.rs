@@ -5,7 +5,7 @@ use std::fmt;
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, HttpResponseBuilder, ResponseError};
 use tracing::{debug, error};
-use zoneward_base::log_throttle::{Repeats, count};
+use zoneward_base::log_throttle::{LogThrottle, count};
 use zoneward_base::message::Text;
 
 use super::trusted_time::wall_ms;
@@ -47,7 +47,7 @@ impl ServerRefusal {
 
     /// The server's own problem. Its text may name paths of this machine: only the log has it.
     fn of_store(code: ProblemCode, title: &'static str, e: &dyn fmt::Display) -> Self {
-        static SAID: Repeats = Repeats::new();
+        static SAID: LogThrottle = LogThrottle::new();
         let error = Text::of(e);
         debug!(%error, "{title}");
         if let Some(more) = SAID.say("store", title, wall_ms()) {

@@ -24,7 +24,7 @@ use crate::{ServerTarget, Url};
 pub(crate) struct Home {
     dir: TempDir,
     pub server: Arc<TargetServer>,
-    pub running: Option<Running>,
+    pub running: Option<RunningServer>,
     pub told: Mutex<Receiver<ServerEvent>>,
 }
 
@@ -489,14 +489,14 @@ fn a_proof_is_right_only_over_the_right_bytes() {
     let prove = |c: &Challenge| target.upkeep().prove(alias, copy, c).unwrap().unwrap();
     let (all, last) = (ask(&key, 0, 4), ask(&key, 3, 1));
     // By hand: header, two whole windows and a rest.
-    let mut by_hand = StripeDigest::new(&key, copy, 0);
+    let mut manual = StripeDigest::new(&key, copy, 0);
     for (at, len) in
         [(0, 4096), (4096, 1 << 20), (4096 + (1 << 20), 1 << 20), (4096 + (2 << 20), 2_995_904 - (2 << 20))]
     {
         let (within, n) = block_of(&key, at, len);
-        by_hand.add(&tag_of(&key, &data[(at + within) as usize..][..n]));
+        manual.add(&tag_of(&key, &data[(at + within) as usize..][..n]));
     }
-    let right = by_hand.digest();
+    let right = manual.digest();
     assert_eq!((prove(&all), truth(&all)), (right, right));
     // Another key, other windows: another answer.
     assert_ne!(prove(&ask(&other, 0, 4)), right);

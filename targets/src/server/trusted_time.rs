@@ -23,11 +23,11 @@ pub struct ClockJump {
 
 /// The arithmetic alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Credit {
+pub(crate) struct TrustedTime {
     pub credited_ms: u64,
 }
 
-impl Credit {
+impl TrustedTime {
     /// Credits a step of both clocks, or reports the jump.
     pub fn step(&mut self, wall_ms: i64, monotonic: Duration) -> Option<ClockJump> {
         let monotonic_ms = i64::try_from(monotonic.as_millis()).unwrap_or(i64::MAX);
@@ -50,7 +50,7 @@ struct File {
 /// The clock of a data directory.
 pub(crate) struct TrustedClock {
     path: PathBuf,
-    credit: Credit,
+    credit: TrustedTime,
     wall: SystemTime,
     /// Since the machine started.
     monotonic: Duration,
@@ -79,7 +79,8 @@ impl TrustedClock {
                 file.credited_ms
             }
         };
-        let mut clock = Self { path, credit: Credit { credited_ms }, wall: SystemTime::now(), monotonic: monotonic() };
+        let mut clock =
+            Self { path, credit: TrustedTime { credited_ms }, wall: SystemTime::now(), monotonic: monotonic() };
         clock.save()?;
         Ok(clock)
     }
@@ -126,7 +127,7 @@ mod tests {
 
     #[test]
     fn only_time_that_both_clocks_saw_is_credited() {
-        let mut c = Credit { credited_ms: 1000 };
+        let mut c = TrustedTime { credited_ms: 1000 };
         assert_eq!(c.step(60_000, MINUTE), None);
         assert_eq!(c.credited_ms, 61_000);
         // The slower of both counts, within the slack.
@@ -149,7 +150,7 @@ mod tests {
     /// A laptop that is shut for a night: on both clocks it is morning.
     #[test]
     fn a_night_of_sleep_is_credited_and_is_no_jump() {
-        let mut c = Credit { credited_ms: 0 };
+        let mut c = TrustedTime { credited_ms: 0 };
         assert_eq!(c.step(8 * 3_600_000 + 40, Duration::from_secs(8 * 3600)), None);
         assert_eq!(c.credited_ms, 8 * 3_600_000);
         // The clock that is read is the one that counts sleep: the kernel tells it in this file, too.

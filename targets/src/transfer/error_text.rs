@@ -39,7 +39,7 @@ pub(crate) fn after_colon(said: impl std::fmt::Display) -> Text {
     if said.is_empty() { said } else { t!(": {said}") }
 }
 
-pub(crate) fn tells_of_no_space(said: &str) -> bool {
+pub(crate) fn reports_no_space(said: &str) -> bool {
     let said = said.to_lowercase();
     NO_SPACE.iter().any(|words| said.contains(words))
 }

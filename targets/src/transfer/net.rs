@@ -61,10 +61,10 @@ where
 
 /// Carries a future out and waits for what it gives. Every future here has its own time limit.
 pub(crate) fn wait<T: Send + 'static>(
-    patience: RequestTimeouts,
+    timeouts: RequestTimeouts,
     future: impl Future<Output = T> + Send + 'static,
 ) -> io::Result<T> {
-    let answer = wait_boxed(runtime()?, patience, Box::pin(async move { Box::new(future.await) as TaskOutput }));
+    let answer = wait_boxed(runtime()?, timeouts, Box::pin(async move { Box::new(future.await) as TaskOutput }));
     let answer = answer.and_then(|answer| answer.downcast().ok());
     answer.map(|answer| *answer).ok_or_else(|| io::Error::other(t!("a request ended unexpectedly")))
 }
@@ -74,14 +74,14 @@ type TaskOutput = Box<dyn Any + Send>;
 /// Not generic, or the compiler would build a task and a channel for each kind of request.
 fn wait_boxed(
     runtime: &Runtime,
-    patience: RequestTimeouts,
+    timeouts: RequestTimeouts,
     future: BoxFuture<'static, TaskOutput>,
 ) -> Option<TaskOutput> {
     let (tx, rx) = mpsc::sync_channel(1);
     let future = Flow::inherit(future);
     runtime.spawn(async move {
         // The caller is there until it has heard.
-        let _ = tx.send(patience.with(future).await);
+        let _ = tx.send(timeouts.with(future).await);
     });
     rx.recv().ok()
 }

@@ -31,7 +31,7 @@ pub struct ReadAhead {
 }
 
 /// Announced pieces. Dropping this ends the fetching; it does not wait for requests in flight.
-pub struct Announced(Arc<Plan>);
+pub struct ReadAheadGuard(Arc<Plan>);
 
 struct Plan {
     reader: Arc<dyn TargetReader>,
@@ -93,7 +93,7 @@ impl ReadAhead {
 
     /// Announces reads, sorted by offset. A piece that is read twice is named twice, and fetched once. About `window`
     /// pieces are in memory or in flight. `None`: reading ahead does not help here.
-    pub fn announce(&self, reads: &mut dyn Iterator<Item = Range<u64>>, window: usize) -> Option<Announced> {
+    pub fn announce(&self, reads: &mut dyn Iterator<Item = Range<u64>>, window: usize) -> Option<ReadAheadGuard> {
         let access = Some(self.access()).filter(|access| *access != ReadAccess::Direct)?;
         let mut pieces: Vec<Piece> = Vec::new();
         for range in reads.filter(|range| !range.is_empty() && range.end <= self.len()) {
@@ -111,7 +111,7 @@ impl ReadAhead {
             streams: access == ReadAccess::Streams,
             ended: false,
         });
-        let announced = Announced(Arc::new(Plan {
+        let announced = ReadAheadGuard(Arc::new(Plan {
             reader: self.reader.clone(),
             window,
             buffers: BufferPool::default(),
@@ -157,7 +157,7 @@ impl TargetReader for ReadAhead {
     }
 }
 
-impl Drop for Announced {
+impl Drop for ReadAheadGuard {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.ended = true;

@@ -139,14 +139,14 @@ impl S3Url {
 
     /// The region to sign for at first: the one given, the one that the host's name tells, or the usual one.
     pub fn region(&self) -> &str {
-        let told = || {
+        let reported = || {
             let (host, _) = host_port(&self.server.host);
             let host = host.strip_suffix(".cn").unwrap_or(host).strip_suffix(".amazonaws.com")?;
             let last = host.rsplit('.').next()?;
             // As `s3-eu-west-1` in older names; `s3-external-1` is none.
             Some(last.strip_prefix("s3-").unwrap_or(last)).filter(|r| r.split('-').count() > 2)
         };
-        self.region.as_deref().or_else(told).unwrap_or("us-east-1")
+        self.region.as_deref().or_else(reported).unwrap_or("us-east-1")
     }
 }
 

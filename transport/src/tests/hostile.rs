@@ -148,7 +148,7 @@ async fn random_packets_and_hellos_do_not_disturb_members() {
 /// An endpoint that accepts node 1 as a client, sends a valid hello, and answers every stream with `answer`.
 async fn liar(identity: &Arc<NodeIdentity>, client: &NodeIdentity, answer: Vec<u8>) -> SocketAddr {
     let key: NodeKey = identity.clone();
-    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[client]), tls::Strangers::None);
+    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[client]), tls::UnauthenticatedUses::None);
     let (node, peer) = (identity.node(), client.node());
     tokio::spawn(async move {
         let connection = socket.accept().await.unwrap().await.unwrap();

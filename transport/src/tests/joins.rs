@@ -144,7 +144,7 @@ async fn a_server_of_another_zone_gets_no_proof() {
 
 /// A relay with a key of its own, between the new node and the member. It passes on everything that both send.
 async fn relay(key: NodeKey, member: SocketAddr) -> SocketAddr {
-    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[]), tls::Strangers::KnockOrJoin);
+    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[]), tls::UnauthenticatedUses::KnockOrJoin);
     tokio::spawn(async move {
         let victim = socket.accept().await.unwrap().await.unwrap();
         let (_socket, onward) = raw(Some(&key), tls::ALPN_JOIN, member).await.unwrap();
@@ -252,7 +252,7 @@ async fn a_host_without_the_secret_is_refused() {
     // A removed node answers "welcome" to everybody. The owner's certificate is valid, but the proof is not.
     let removed = identity(5);
     let key: NodeKey = removed.clone();
-    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[]), tls::Strangers::KnockOrJoin);
+    let (socket, addr) = raw_server(&key, members_of(ZONE, 1, &[]), tls::UnauthenticatedUses::KnockOrJoin);
     tokio::spawn(async move {
         let victim = socket.accept().await.unwrap().await.unwrap();
         let show = [&removed.certificate().to_bytes()[..], &ZONE.0].concat();

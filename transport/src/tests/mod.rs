@@ -1,7 +1,7 @@
 //! Links over loopback: whole endpoints with each other, and hostile peers against an endpoint.
 
+mod bootstrap;
 mod bulks;
-mod doors;
 mod hostile;
 mod joins;
 mod links;
@@ -177,7 +177,11 @@ pub async fn raw(
 }
 
 /// A socket without an endpoint that accepts connections, for giving invalid answers. Also returns its address.
-fn raw_server(key: &NodeKey, members: LinkMembers, strangers: tls::Strangers) -> (quinn::Endpoint, SocketAddr) {
+fn raw_server(
+    key: &NodeKey,
+    members: LinkMembers,
+    strangers: tls::UnauthenticatedUses,
+) -> (quinn::Endpoint, SocketAddr) {
     let view = MemberView::new(members);
     let mut config = quinn::ServerConfig::with_crypto(tls::server(key, &view, strangers).unwrap());
     config.transport_config(endpoint::transport(endpoint::LinkSide::Serving));

@@ -16,11 +16,11 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, LayerId, SectorId};
 use zoneward_sectors::limits::SEGMENTS_MAX;
 use zoneward_zone::Zone;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::storage::copy_reader::SectorOpener;
 
 /// The hashes of a copy's pieces, if this state directory's cache has them intact.
-pub(crate) fn kept(home: &Home, id: Digest) -> Option<Vec<PieceHash>> {
+pub(crate) fn kept(home: &StateDir, id: Digest) -> Option<Vec<PieceHash>> {
     let bytes = fsx::read_limited(&home.pieces(id), 32 * (SEGMENTS_MAX + 2)).ok()?;
     let (pieces, rest) = bytes.as_chunks::<32>();
     if !rest.is_empty() || stored_id(pieces) != id {
@@ -30,7 +30,7 @@ pub(crate) fn kept(home: &Home, id: Digest) -> Option<Vec<PieceHash>> {
 }
 
 /// Caches the hashes of a copy's pieces. A failure only costs a full read later.
-pub(crate) fn keep(home: &Home, pieces: &[PieceHash]) {
+pub(crate) fn keep(home: &StateDir, pieces: &[PieceHash]) {
     let path = home.pieces(stored_id(pieces));
     if let Some(dir) = path.parent() {
         let made = fsx::create_dir_all(dir, 0o700);
@@ -136,7 +136,7 @@ impl SealedCopy {
 
     /// Makes sure that there is a table, by reading the whole copy if none is cached. Returns false if that was
     /// stopped.
-    pub fn with_table(&mut self, home: &Home, how: &CopyReadProgress<'_>) -> Result<bool, SectorReadError> {
+    pub fn with_table(&mut self, home: &StateDir, how: &CopyReadProgress<'_>) -> Result<bool, SectorReadError> {
         if self.table.is_none() {
             let Some(pieces) = self.read_all(&mut Vec::new(), how)? else { return Ok(false) };
             keep(home, &pieces);
@@ -147,7 +147,7 @@ impl SealedCopy {
 }
 
 /// Removes the cached tables of copies that the state no longer has.
-pub fn forget_pieces(home: &Home, state: &State) {
+pub fn forget_pieces(home: &StateDir, state: &State) {
     let known: BTreeSet<Digest> = state.copies.values().filter_map(|c| c.stored_id).collect();
     let Ok(entries) = std::fs::read_dir(home.all_pieces()) else { return };
     for entry in entries.flatten() {

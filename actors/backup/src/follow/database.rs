@@ -29,7 +29,7 @@ use super::{BackupNeed, MomentRecorder, SourceFollower};
 const SILENCE: Duration = Duration::from_secs(60);
 
 struct Database {
-    patience: WaitLimits,
+    timeouts: WaitLimits,
     log_receiver: Option<LogReceiver>,
     /// The base that moments build on, and its files.
     stored: Option<(CheckpointId, LogLayout)>,
@@ -42,8 +42,8 @@ struct Database {
 }
 
 pub(super) fn follower(_: &Zone, _: &Source, stop: &Arc<AtomicBool>) -> Result<Box<dyn SourceFollower>, ZoneError> {
-    let patience = WaitLimits { silence: SILENCE, stop: stop.clone() };
-    Ok(Box::new(Database { patience, log_receiver: None, stored: None, broken: None, recorded: None, quiet: None }))
+    let timeouts = WaitLimits { silence: SILENCE, stop: stop.clone() };
+    Ok(Box::new(Database { timeouts, log_receiver: None, stored: None, broken: None, recorded: None, quiet: None }))
 }
 
 impl SourceFollower for Database {
@@ -52,7 +52,7 @@ impl SourceFollower for Database {
         zone: &Zone,
         source: &Source,
         recorder: &mut MomentRecorder,
-        told: &mut FollowStatus,
+        reported: &mut FollowStatus,
     ) -> Result<BackupNeed, ZoneError> {
         let knows_base = self.stored.as_ref().is_some_and(|(id, _)| *id == recorder.base.id);
         if !knows_base {
@@ -64,27 +64,27 @@ impl SourceFollower for Database {
         if recorder.is_new_run() {
             self.recorded = None;
         }
-        told.trouble = None;
+        reported.trouble = None;
         if self.broken.is_none() {
             match self.catch_up(zone, source) {
-                Ok(Some((buffer, mark))) => told.trouble = self.record(zone, source, recorder, &buffer, mark)?,
+                Ok(Some((buffer, mark))) => reported.trouble = self.record(zone, source, recorder, &buffer, mark)?,
                 Ok(None) => self.broken = Some(FULL.into()),
                 Err(WorkloadError::Stopped) => return Err(ZoneError::Interrupted),
                 Err(e) => {
-                    told.trouble = Some(Text::of(&e));
+                    reported.trouble = Some(Text::of(&e));
                     self.log_receiver = None;
                 }
             }
         }
         if let Some(why) = &self.broken {
-            told.trouble = Some(t!("it is waiting for a new base backup: {why}"));
+            reported.trouble = Some(t!("it is waiting for a new base backup: {why}"));
             self.log_receiver = None;
         }
-        if told.trouble.is_some() {
+        if reported.trouble.is_some() {
             recorder.write_mark(zone)?;
         }
         // Every other problem closes the log receiver.
-        let is_journal_full = told.trouble.is_some() && self.log_receiver.is_some();
+        let is_journal_full = reported.trouble.is_some() && self.log_receiver.is_some();
         if is_journal_full || recorder.needs_backup(zone) || self.broken.is_some() {
             Ok(BackupNeed::Backup)
         } else if self.is_ahead_of_base() {
@@ -111,7 +111,7 @@ impl Database {
         let log_receiver = match &mut self.log_receiver {
             Some(log_receiver) => log_receiver,
             None => {
-                self.log_receiver.insert(ReceiverAccess::of(ReadingDevice::of(zone), source, &self.patience)?.open()?)
+                self.log_receiver.insert(ReceiverAccess::of(ReadingDevice::of(zone), source, &self.timeouts)?.open()?)
             }
         };
         log_receiver.catch_up(0, IfFull::Stop)

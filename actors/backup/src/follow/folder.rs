@@ -38,7 +38,7 @@ use self::ransomware_check::RansomwareSuspicion;
 use super::recorder::PackedChanges;
 use super::{BackupNeed, MomentRecorder, SourceFollower};
 use crate::journal::changes::of_catalog;
-use crate::journal::spool::FOLD_LEN;
+use crate::journal::spool::COMPACT_LEN;
 
 /// A moment stands for the folder until this long after the look that confirmed it. Then a gap begins.
 const LAG_MS: u64 = 10_000;
@@ -104,7 +104,7 @@ impl SourceFollower for Folder {
         zone: &Zone,
         source: &Source,
         recorder: &mut MomentRecorder,
-        told: &mut FollowStatus,
+        reported: &mut FollowStatus,
     ) -> Result<BackupNeed, ZoneError> {
         if let Some((base, since)) = self.swamped
             && base == recorder.base.id
@@ -112,19 +112,19 @@ impl SourceFollower for Folder {
         {
             return Ok(BackupNeed::Backup);
         }
-        told.polled = self.hints.blind();
-        let is_polled = told.polled.is_some();
+        reported.polled = self.hints.blind();
+        let is_polled = reported.polled.is_some();
         let awaits_next_poll = is_polled && !recorder.is_new_run() && self.scanned.elapsed() < POLL_EVERY;
         if !awaits_next_poll {
-            let has_caught_up = self.catch_up(zone, source, recorder, is_polled, told)?;
+            let has_caught_up = self.catch_up(zone, source, recorder, is_polled, reported)?;
             if !has_caught_up {
                 recorder.write_mark(zone)?;
                 self.swamped = Some((recorder.base.id, Instant::now()));
-                told.trouble = Some(Text::from(SWAMPED));
+                reported.trouble = Some(Text::from(SWAMPED));
                 return Ok(BackupNeed::Backup);
             }
             self.swamped = None;
-            told.trouble = None;
+            reported.trouble = None;
         }
         if self.suspicion.is_corruption || recorder.needs_backup(zone) {
             return Ok(BackupNeed::Backup);
@@ -233,7 +233,7 @@ impl Folder {
         source: &Source,
         recorder: &mut MomentRecorder,
         is_polled: bool,
-        told: &mut FollowStatus,
+        reported: &mut FollowStatus,
     ) -> Result<bool, ZoneError> {
         let mut scope =
             if recorder.is_new_run() { self.begin_run(zone, source, recorder)? } else { ScanScope::default() };
@@ -259,8 +259,8 @@ impl Folder {
         self.keep(recorded);
         // The next fold judges them too.
         dropped("compare two catalogs", self.suspicion.look(zone, source, recorder.base.id, &self.changed));
-        told.late = self.late.paths().len() as u64;
-        told.missed += missed as u64;
+        reported.late = self.late.paths().len() as u64;
+        reported.missed += missed as u64;
         Ok(true)
     }
 
@@ -338,7 +338,7 @@ impl Folder {
             }
             let room = recorder.room();
             let changed_bytes: u64 = changes.iter().filter_map(to_read).map(|(_, len)| len).sum();
-            if changed_bytes > room.min(FOLD_LEN) {
+            if changed_bytes > room.min(COMPACT_LEN) {
                 renamed::take_from_base(zone, &recorder.layers, &mut changes)?;
             }
             self.late.hold_back(&mut changes, scope, room);

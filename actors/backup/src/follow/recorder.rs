@@ -16,7 +16,7 @@ use zoneward_sectors::catalog::{CatalogLine, PartReader, SectorTable};
 use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::format::sector_writer::{FinishedSector, SectorFacts};
 use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
-use zoneward_sectors::journal::{CLASS_LOG2, CapturedSector, Moment, RecordSector};
+use zoneward_sectors::journal::{CLASS_LOG2, CapturedSector, RecordSector, RecoveryPoint};
 use zoneward_sectors::pack::{
     HashUse, OpenedSector, PackError, PackProgress, PackReport, PackSettings, PackTask, Packer, PlacedPart,
     SectorSupply,
@@ -67,7 +67,7 @@ pub struct MomentRecorder {
     /// The base's catalog.
     pub layers: Vec<LayerId>,
     /// The last moment, and the time until which it is known to be true.
-    last: Option<(Moment, u64)>,
+    last: Option<(RecoveryPoint, u64)>,
     is_new_run: bool,
     /// The spool's era in which the run began.
     era: u64,
@@ -156,7 +156,7 @@ impl MomentRecorder {
         let id = LayerId::random();
         let number = last.number + 1;
         let after = Some(last.id);
-        let mark = Moment { id, number, after, at_ms: *until_ms, parts: Vec::new(), ..last.clone() };
+        let mark = RecoveryPoint { id, number, after, at_ms: *until_ms, parts: Vec::new(), ..last.clone() };
         self.spool.writer(zone, self.source)?.append(zone, self.source, None, Some(mark.clone()))?;
         *last = mark;
         Ok(())
@@ -234,7 +234,7 @@ impl MomentRecorder {
         };
         let named =
             late.iter().take(LATE_NAMED_MAX).map(|path| Text::plain(show_path(path)).shortened(LATE_NAME_LEN_MAX));
-        let moment = Moment {
+        let moment = RecoveryPoint {
             id,
             run,
             base: self.base.id,

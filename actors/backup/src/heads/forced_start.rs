@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 use zoneward_model::records::State;
 use zoneward_sectors::ids::Digest;
-use zoneward_zone::home::{Home, HomeError, HomeFile, files};
+use zoneward_zone::home::{HomeError, HomeFile, StateDir, files};
 
 use crate::heads::headchain::{HeadPayload, SignedHead};
 
@@ -53,17 +53,17 @@ impl ForceQuorumState {
     }
 }
 
-fn file(home: &Home) -> HomeFile<Vec<ForceQuorumState>> {
+fn file(home: &StateDir) -> HomeFile<Vec<ForceQuorumState>> {
     HomeFile::of(&files::WENT_ALONE, home.dir())
 }
 
 /// The noted starts. Most homes have none.
-pub fn read(home: &Home) -> Vec<ForceQuorumState> {
+pub fn read(home: &StateDir) -> Vec<ForceQuorumState> {
     file(home).load_if_readable().unwrap_or_default()
 }
 
 /// Replaces the note, and keeps only the latest starts.
-pub fn write(home: &Home, starts: &[ForceQuorumState]) -> Result<(), HomeError> {
+pub fn write(home: &StateDir, starts: &[ForceQuorumState]) -> Result<(), HomeError> {
     if starts.is_empty() {
         return file(home).remove();
     }

@@ -31,7 +31,7 @@ use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::keys::zone_keys::ZoneKeys;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeError, files, io_at};
+use zoneward_zone::home::{HomeError, StateDir, files, io_at};
 use zoneward_zone::state::offline_state;
 use zoneward_zone::storage::copy_reader::Targets;
 use zoneward_zone::util::clock::now_ms;
@@ -242,7 +242,7 @@ impl<'a> OfflineImport<'a> {
 
     /// Adopts the backups in a state directory's former state and in its private one. Each is deleted after its
     /// adoption.
-    pub fn of_home(&mut self, home: &Home) -> Result<(), ZoneError> {
+    pub fn of_home(&mut self, home: &StateDir) -> Result<(), ZoneError> {
         let path = files::FORMER_STATE.path(home.dir());
         if path.exists() {
             let former = fsx::read_limited(&path, EXPORT_LEN_MAX).and_then(|json| import_state(&json));
@@ -253,7 +253,7 @@ impl<'a> OfflineImport<'a> {
         if !offline_state::exists(home) {
             return Ok(());
         }
-        let _lock = match home.lock_side() {
+        let _lock = match home.lock_offline_state() {
             // An offline backup that is still being made is handed over next time.
             Err(HomeError::Busy { .. }) => return Ok(()),
             lock => lock?,

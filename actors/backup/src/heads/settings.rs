@@ -61,10 +61,10 @@ fn of_state(state: &State) -> Value {
 }
 
 /// The digest of the settings in system data with these members.
-pub(super) fn digest(state: &State, records: &DeviceRecords, notices: Option<&[u8]>) -> Digest {
+pub(super) fn digest(state: &State, records: &DeviceRecords, notifications: Option<&[u8]>) -> Digest {
     // The file of notifications also records each message, which is no setting.
-    let notices: Value = notices.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
-    let channels = json!([notices["channels"], notices["chats"]]);
+    let notifications: Value = notifications.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
+    let channels = json!([notifications["channels"], notifications["chats"]]);
     sha256(&[of_state(state).to_string().as_bytes(), channels.to_string().as_bytes(), &records.to_json()])
 }
 
@@ -78,8 +78,8 @@ pub(super) fn stamped(zone: &Zone, like: SectorId, settings: Digest) -> SectorId
 }
 
 fn digest_of_now(zone: &Zone) -> Digest {
-    let notices = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
-    digest(zone.state(), &DeviceRecords::read(zone.home.dir()), notices.as_deref().map(Vec::as_slice))
+    let notifications = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
+    digest(zone.state(), &DeviceRecords::read(zone.home.dir()), notifications.as_deref().map(Vec::as_slice))
 }
 
 /// Whether a system sector has the current settings.

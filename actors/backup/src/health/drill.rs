@@ -36,7 +36,7 @@ pub fn drill(
     read: Arc<AtomicU64>,
     stop: &Arc<AtomicBool>,
 ) -> Result<DrillResult, ZoneError> {
-    let drill = DrillRequest { zone, checkpoint, source, read, patience: WaitLimits::of(source, stop) };
+    let drill = DrillRequest { zone, checkpoint, source, read, timeouts: WaitLimits::of(source, stop) };
     match drill.run(chooser) {
         Err(ZoneError::Workload { source: WorkloadError::Failed(why), .. }) => Ok(Err(why)),
         Err(e) if e.is_damage() => Ok(Err(chain(&e))),

@@ -50,28 +50,28 @@ pub fn tend(
     work: ParityWork,
     is_meant: impl Fn(TargetId) -> bool,
 ) -> BTreeMap<TargetId, Vec<RepairedFile>> {
-    let mut told = BTreeMap::new();
+    let mut reported = BTreeMap::new();
     for (id, target) in zone.targets().iter().filter(|(id, _)| is_meant(**id)) {
         match target.upkeep().parity(zone.keys().alias(*id), work) {
             Ok(repaired) if repaired.is_empty() => {}
             Ok(repaired) => {
-                told.insert(*id, Vec::from_iter(repaired.into_iter().take(FILES_MAX)));
+                reported.insert(*id, Vec::from_iter(repaired.into_iter().take(FILES_MAX)));
             }
             Err(e) => tracing::debug!(error = %e, "a target does not tell of its parity"),
         }
     }
-    if !told.is_empty() {
-        note(zone, &told);
+    if !reported.is_empty() {
+        note(zone, &reported);
     }
-    told
+    reported
 }
 
-fn note(zone: &Zone, told: &BTreeMap<TargetId, Vec<RepairedFile>>) {
+fn note(zone: &Zone, reported: &BTreeMap<TargetId, Vec<RepairedFile>>) {
     let before = suspicions(zone.home.dir());
     let now_ms = now_ms();
     let mut all = before.clone();
     all.retain(|id, _| zone.state().targets.contains_key(id));
-    for (id, repaired) in told {
+    for (id, repaired) in reported {
         let known = all.entry(*id).or_default();
         let is_known =
             |new: &RepairedFile| known.files.iter().any(|old| old.copy == new.copy && old.met_ms == new.met_ms);

@@ -73,9 +73,9 @@ impl DiskWatch {
 
 /// True if the machine has disks of a kind that tells its health, and this process cannot ask them.
 pub fn is_unwatched() -> bool {
-    let may_tell = |disk: &HardwareDisk| ["/dev/sd", "/dev/nvme"].iter().any(|kind| disk.path.starts_with(kind));
+    let may_report = |disk: &HardwareDisk| ["/dev/sd", "/dev/nvme"].iter().any(|kind| disk.path.starts_with(kind));
     let can_ask = which("smartctl").is_some() && rustix::process::geteuid().is_root();
-    !can_ask && disks_with(&[]).iter().any(may_tell)
+    !can_ask && disks_with(&[]).iter().any(may_report)
 }
 
 /// The folders on this machine whose loss matters to the zone.

@@ -16,7 +16,7 @@ use zoneward_targets::SectorListing;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::storage::archived;
-use zoneward_zone::storage::copy_reader::{SectorOpener, Suspects};
+use zoneward_zone::storage::copy_reader::{SectorOpener, SuspectCopies};
 use zoneward_zone::util::failure_log;
 
 use super::audit::{judge_failure, spare_if_last};
@@ -24,7 +24,7 @@ use super::verify_copy::{ExaminedCopy, SegmentBuffers};
 use crate::heads::freshness::verify_head;
 
 /// Marks the suspects that are damaged or lost, and returns their number. After an error the others stay suspects.
-pub fn examine(zone: &mut Zone, suspects: &Suspects, stop: &AtomicBool) -> Result<u64, ZoneError> {
+pub fn examine(zone: &mut Zone, suspects: &SuspectCopies, stop: &AtomicBool) -> Result<u64, ZoneError> {
     // The reader's state may be hours old. A copy that was pruned since is not lost.
     zone.refresh();
     let mut lacking = BTreeSet::new();
@@ -62,7 +62,7 @@ pub fn unlisted<'a>(zone: &'a Zone, target: TargetId, listing: &'a SectorListing
 /// Reads each suspect again, and returns how many were marked. `lacking` gets the targets on which a copy is gone.
 fn examine_each(
     zone: &mut Zone,
-    suspects: &Suspects,
+    suspects: &SuspectCopies,
     lacking: &mut BTreeSet<TargetId>,
     stop: &AtomicBool,
 ) -> Result<u64, ZoneError> {

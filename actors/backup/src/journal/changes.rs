@@ -17,7 +17,7 @@ use zoneward_base::message::Text;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, PartReader, SectorTable};
 use zoneward_sectors::format::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::ids::SourceId;
-use zoneward_sectors::journal::{Moment, RecordSector};
+use zoneward_sectors::journal::{RecordSector, RecoveryPoint};
 use zoneward_sectors::limits::CATALOG_PART_WRITTEN_MAX;
 use zoneward_sectors::pack::ContentMove;
 use zoneward_sectors::restore::{NoReadableCopy, OpenSectors};
@@ -27,7 +27,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::log::chain;
 
-use super::compacted::{FoldItem, item_of};
+use super::compacted::{CompactedEntry, item_of};
 use super::timeline::{MomentRun, Timeline};
 
 /// The size of the cache of open records. Each has up to 16 MiB.
@@ -44,7 +44,7 @@ fn damage(why: Text) -> NoReadableCopy {
 /// A run at one of its moments.
 pub struct ReplayedRun {
     /// `None` if not even the first one can be read.
-    pub moment: Option<Moment>,
+    pub moment: Option<RecoveryPoint>,
     /// The difference to the base, in path order.
     pub lines: Vec<CatalogLine>,
     /// Why a later moment that was wanted cannot be read.
@@ -95,7 +95,7 @@ impl TimelineSectors {
     pub fn listed(
         &self,
         source: SourceId,
-        (journal, moment): &(usize, Moment),
+        (journal, moment): &(usize, RecoveryPoint),
     ) -> Result<Vec<CatalogLine>, NoReadableCopy> {
         let mut lines = Vec::new();
         for (part, (sector, offset, len)) in (0..).zip(&moment.parts) {
@@ -114,7 +114,11 @@ impl TimelineSectors {
     }
 
     /// Like [`Self::listed`]. Fails unless all records with its content are whole.
-    pub fn lines(&self, source: SourceId, recorded: &(usize, Moment)) -> Result<Vec<CatalogLine>, NoReadableCopy> {
+    pub fn lines(
+        &self,
+        source: SourceId,
+        recorded: &(usize, RecoveryPoint),
+    ) -> Result<Vec<CatalogLine>, NoReadableCopy> {
         let mut lines = self.listed(source, recorded)?;
         for number in entries(&mut lines).flat_map(|entry| entry.extents.sectors().collect::<Vec<_>>()) {
             if self.numbers.contains(&number) && !self.whole.lock().contains(&number) {
@@ -129,7 +133,7 @@ impl TimelineSectors {
         &self,
         zone: &Zone,
         run: &MomentRun,
-        wanted: &mut dyn FnMut(&Moment) -> bool,
+        wanted: &mut dyn FnMut(&RecoveryPoint) -> bool,
     ) -> Result<ReplayedRun, ZoneError> {
         let opener = zone.opener();
         let mut last = None;
@@ -140,9 +144,9 @@ impl TimelineSectors {
             for chain in &run.folds {
                 for entry in zone.catalogs(&opener).entries(chain)? {
                     match entry.and_then(|entry| item_of(run.whole.run, entry)).map_err(of_catalog)? {
-                        Some(FoldItem::Moment(moment)) if !wanted(&moment) => break 'moments,
-                        Some(FoldItem::Moment(moment)) => last = Some(moment),
-                        Some(FoldItem::Line(line)) => {
+                        Some(CompactedEntry::Moment(moment)) if !wanted(&moment) => break 'moments,
+                        Some(CompactedEntry::Moment(moment)) => last = Some(moment),
+                        Some(CompactedEntry::Line(line)) => {
                             folded.insert(line.path().to_vec(), line);
                         }
                         None => {}
@@ -180,8 +184,8 @@ impl TimelineSectors {
         for chain in &run.folds {
             for entry in zone.catalogs(&zone.opener()).entries(chain)? {
                 match entry.and_then(|entry| item_of(run.whole.run, entry)).map_err(of_catalog)? {
-                    Some(FoldItem::Moment(moment)) => at_ms = moment.at_ms,
-                    Some(FoldItem::Line(line)) => each(at_ms, line),
+                    Some(CompactedEntry::Moment(moment)) => at_ms = moment.at_ms,
+                    Some(CompactedEntry::Line(line)) => each(at_ms, line),
                     None => {}
                 }
             }

@@ -6,7 +6,7 @@
 
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::LayerId;
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, Stamp};
 
 /// The attribute of a moment's folder that holds its JSON.
@@ -36,12 +36,13 @@ fn renamed(mut entry: Entry, rename: impl Fn(&[u8]) -> Vec<u8>) -> Entry {
 }
 
 /// The entries that stand for a moment, in path order.
-pub(crate) fn entries_of(moment: &Moment, lines: Vec<CatalogLine>) -> Result<Vec<Entry>, CatalogError> {
+pub(crate) fn entries_of(moment: &RecoveryPoint, lines: Vec<CatalogLine>) -> Result<Vec<Entry>, CatalogError> {
     let top = format!("{}/{:010}", moment.run, moment.number);
     let below = |folder: &str, path: &[u8]| {
         [format!("{top}/{folder}{}", if path.is_empty() { "" } else { "/" }).as_bytes(), path].concat()
     };
-    let json = serde_json::to_vec(&Moment { parts: Vec::new(), ..moment.clone() }).map_err(std::io::Error::from)?;
+    let json =
+        serde_json::to_vec(&RecoveryPoint { parts: Vec::new(), ..moment.clone() }).map_err(std::io::Error::from)?;
     let mut all = vec![Entry { xattrs: vec![(ATTRIBUTE.to_vec(), json)], ..empty(top.clone().into(), EntryKind::Dir) }];
     let mut gone = Vec::new();
     for line in lines {
@@ -55,26 +56,26 @@ pub(crate) fn entries_of(moment: &Moment, lines: Vec<CatalogLine>) -> Result<Vec
 }
 
 /// The meaning of an entry of a fold.
-pub(super) enum FoldItem {
+pub(super) enum CompactedEntry {
     /// The lines up to the next moment belong to this one.
-    Moment(Moment),
+    Moment(RecoveryPoint),
     Line(CatalogLine),
 }
 
 /// `None` if the entry belongs to another run.
-pub(super) fn item_of(run: LayerId, entry: Entry) -> Result<Option<FoldItem>, CatalogError> {
+pub(super) fn item_of(run: LayerId, entry: Entry) -> Result<Option<CompactedEntry>, CatalogError> {
     // The pieces are the run, the number, `files` or `gone`, and the path in the source.
     let piece = |path: &[u8], n| path.splitn(4, |b| *b == b'/').nth(n).unwrap_or_default().to_vec();
     if piece(&entry.path, 0) != run.to_string().as_bytes() {
         return Ok(None);
     }
     Ok(Some(match &piece(&entry.path, 2)[..] {
-        b"files" => FoldItem::Line(CatalogLine::Entry(renamed(entry, |path| piece(path, 3)))),
-        b"gone" => FoldItem::Line(CatalogLine::Gone(piece(&entry.path, 3))),
+        b"files" => CompactedEntry::Line(CatalogLine::Entry(renamed(entry, |path| piece(path, 3)))),
+        b"gone" => CompactedEntry::Line(CatalogLine::Gone(piece(&entry.path, 3))),
         _ => {
             let attribute = entry.xattrs.iter().find(|(name, _)| name == ATTRIBUTE);
             let json = attribute.map(|(_, json)| json.as_slice()).unwrap_or_default();
-            FoldItem::Moment(serde_json::from_slice(json).map_err(std::io::Error::from)?)
+            CompactedEntry::Moment(serde_json::from_slice(json).map_err(std::io::Error::from)?)
         }
     }))
 }

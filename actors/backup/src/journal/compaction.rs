@@ -39,12 +39,12 @@ impl FoldedTask {
         checkpoint: CheckpointId,
         changes: &TimelineSectors,
         source: &Source,
-        room: &mut usize,
+        space: &mut usize,
     ) -> Result<Self, ZoneError> {
         let task = workload::task(source, LayerId::random(), 0);
         let mut fold = Self { task, runs: Vec::new(), entries: Vec::new(), failure: None };
         for run in waiting(zone, &changes.timeline, source) {
-            if let Err(e) = fold.add(zone, changes, run, room) {
+            if let Err(e) = fold.add(zone, changes, run, space) {
                 fold.failure = Some(chain(&e));
             }
         }
@@ -87,14 +87,14 @@ impl FoldedTask {
         zone: &Zone,
         changes: &TimelineSectors,
         run: &MomentRun,
-        room: &mut usize,
+        space: &mut usize,
     ) -> Result<(), ZoneError> {
         let earlier_spans: usize = self.runs.iter().map(|run| run.spans.len()).sum();
         let mut entries = Vec::new();
         let mut folded = None::<FoldedRun>;
         for recorded @ (_, moment) in &run.unfolded {
             let own_spans = folded.as_ref().map_or(0, |so_far| so_far.spans.len());
-            if entries.len() >= *room || earlier_spans + own_spans >= SPANS_MAX {
+            if entries.len() >= *space || earlier_spans + own_spans >= SPANS_MAX {
                 break;
             }
             match changes.lines(run.source, recorded) {
@@ -107,7 +107,7 @@ impl FoldedTask {
             extend(folded.get_or_insert_with(|| described(moment)), &described(moment));
         }
         changes.find_in_base(zone, run, entries.iter_mut().collect())?;
-        *room = room.saturating_sub(entries.len());
+        *space = space.saturating_sub(entries.len());
         self.entries.extend(entries);
         if let Some(folded) = folded {
             self.runs.push(folded);

@@ -16,7 +16,7 @@ use super::files::StoredJournal;
 use super::survey::is_needed;
 
 /// The zone's newest state, if it has a fold or a base that `known` lacks. Either lets journals be deleted.
-pub(super) fn state_after_fold(zone: &Zone, known: &State) -> Option<Arc<State>> {
+pub(super) fn state_after_compaction(zone: &Zone, known: &State) -> Option<Arc<State>> {
     if !known.has_moments() {
         return None;
     }

@@ -20,7 +20,7 @@ use zoneward_sectors::format::header::Header;
 use zoneward_sectors::format::sector_reader::{SectorIn, SectorReadError, read_header};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId, ZoneAlias};
-use zoneward_sectors::journal::{JournalKey, Moment, RecordError, RecordNote, RecordPlace, body_hash};
+use zoneward_sectors::journal::{JournalKey, RecordError, RecordNote, RecordPlace, RecoveryPoint, body_hash};
 use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_sectors::restore::NoReadableCopy;
@@ -284,7 +284,7 @@ impl StoredJournal {
     }
 
     /// Its moments in order, each with its source.
-    pub(super) fn moments(&self) -> impl Iterator<Item = (SourceId, &Moment)> {
+    pub(super) fn moments(&self) -> impl Iterator<Item = (SourceId, &RecoveryPoint)> {
         self.notes.iter().filter_map(|(_, note)| Some((note.source, note.moment.as_ref()?)))
     }
 
@@ -310,7 +310,7 @@ impl StoredJournal {
     }
 
     /// False if a [check](Self::check) found the moment, or a record before it, wrong in each copy.
-    pub(super) fn is_readable(&self, moment: &Moment) -> bool {
+    pub(super) fn is_readable(&self, moment: &RecoveryPoint) -> bool {
         let mut broken = self.notes.iter().skip(self.broken_from).filter_map(|(_, note)| note.moment.as_ref());
         !broken.any(|other| other.id == moment.id)
     }

@@ -3,10 +3,10 @@
 
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::{LayerId, SourceId};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::tree::entry::Entry;
 
-use super::compacted::{FoldItem, item_of};
+use super::compacted::{CompactedEntry, item_of};
 use super::timeline::Timeline;
 
 /// The last name of the entry that stands for a source's root.
@@ -20,12 +20,12 @@ pub fn moment_folder(path: &[u8]) -> &[u8] {
 
 /// The change that an entry stands for. `None` for a moment's folder, and for the entries of other runs.
 pub fn folded_line(run: LayerId, entry: Entry) -> Result<Option<CatalogLine>, CatalogError> {
-    Ok(if let Some(FoldItem::Line(line)) = item_of(run, entry)? { Some(line) } else { None })
+    Ok(if let Some(CompactedEntry::Line(line)) = item_of(run, entry)? { Some(line) } else { None })
 }
 
 /// The moment that the entry of its folder stands for.
-pub fn folded_moment(run: LayerId, entry: Entry) -> Result<Moment, CatalogError> {
-    if let Some(FoldItem::Moment(moment)) = item_of(run, entry)? { Ok(moment) } else { Err(CatalogError::Other) }
+pub fn folded_moment(run: LayerId, entry: Entry) -> Result<RecoveryPoint, CatalogError> {
+    if let Some(CompactedEntry::Moment(moment)) = item_of(run, entry)? { Ok(moment) } else { Err(CatalogError::Other) }
 }
 
 impl Timeline {

@@ -13,7 +13,7 @@ use zoneward_model::sources::continuous::MomentBase;
 use zoneward_model::sources::target_choice::TargetChoice;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, SourceId, TargetId, ZoneAlias};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_targets::{JournalSupport, Op, Target, TargetError};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -71,7 +71,7 @@ pub(super) fn may_go(state: &State, journal: &StoredJournal) -> bool {
 
 /// Whether a journal has a moment that was waiting when the owner pruned.
 fn predates_prune(state: &State, journal: &StoredJournal) -> bool {
-    let mut first_of_each_run: Vec<&Moment> = journal.moments().map(|(_, moment)| moment).collect();
+    let mut first_of_each_run: Vec<&RecoveryPoint> = journal.moments().map(|(_, moment)| moment).collect();
     first_of_each_run.dedup_by_key(|moment| moment.run);
     for moment in first_of_each_run {
         if let Some(pruned_ms) = pruned_ms(state, moment.base)
@@ -85,7 +85,7 @@ fn predates_prune(state: &State, journal: &StoredJournal) -> bool {
 
 /// Whether a moment builds on a backup that is deleted. Its base may also be unknown because the zone has not heard of
 /// it yet. But then no known base was read after the run began, which the run's rank tells.
-pub(super) fn has_lost_base(bases: &[MomentBase], moment: &Moment) -> bool {
+pub(super) fn has_lost_base(bases: &[MomentBase], moment: &RecoveryPoint) -> bool {
     let is_known = bases.iter().any(|base| base.id == moment.base);
     let has_later_base = bases.iter().any(|base| base.read_ms > moment.rank);
     !is_known && has_later_base
@@ -130,8 +130,8 @@ fn are_in_the_way(zone: &Zone, journals: &[&StoredJournal], choice: &TargetChoic
     for known in zone.state().usable_of(choice) {
         let Some(target) = zone.target(known.id) else { continue };
         let space = space_on(zone.state(), known.id, &**target);
-        let fold_fits = len <= space / 4 * 3;
-        if fold_fits {
+        let compaction_fits = len <= space / 4 * 3;
+        if compaction_fits {
             return false;
         }
         let copies = journals.iter().flat_map(|journal| &journal.copies).filter(|copy| copy.place == known.id);

@@ -21,7 +21,7 @@ use zoneward_sectors::format::header::Header;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, LayerId, NodeId, SourceId, TargetId};
 use zoneward_sectors::journal::{
-    CLASS_LOG2, JournalKey, Moment, RECORDS_MAX, RecordNote, RecordPlace, RecordSector, body_hash,
+    CLASS_LOG2, JournalKey, RECORDS_MAX, RecordNote, RecordPlace, RecordSector, RecoveryPoint, body_hash,
 };
 use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_zone::Zone;
@@ -32,11 +32,11 @@ use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::dropped;
 
 use super::files::{JournalKeys, ids_in, path_in};
-use super::{HOME, dek_of, is_folded, is_in_stored_log};
+use super::{HOME, dek_of, is_compacted, is_in_stored_log};
 use crate::copies::new_copy::mint_header;
 
 /// With this many bytes of journals, a fold is due at once.
-pub const FOLD_LEN: u64 = 1 << 30;
+pub const COMPACT_LEN: u64 = 1 << 30;
 /// Bytes of journals in a state directory. Beyond that, nothing is recorded until a fold has made space.
 const SPOOL_LEN_MAX: u64 = 4 << 30;
 /// At most this many journals wait for the copies of their folds.
@@ -60,7 +60,7 @@ impl RunPart {
     /// Whether it has changes that neither a fold nor a database's stored log holds.
     fn waits(&self, run: LayerId, state: &State, folded: &BTreeMap<LayerId, u32>) -> bool {
         let Some((number, at_ms)) = self.changed else { return false };
-        if is_folded(folded, run, number) {
+        if is_compacted(folded, run, number) {
             return false;
         }
         let is_stored = state.bases(self.source).iter().any(|(_, _, base)| is_in_stored_log(base, at_ms));
@@ -180,7 +180,7 @@ impl JournalWriter {
         zone: &Zone,
         source: SourceId,
         sector: Option<RecordSector>,
-        moment: Option<Moment>,
+        moment: Option<RecoveryPoint>,
     ) -> Result<(), ZoneError> {
         let (sector, body) = match sector {
             Some(raw) => (Some(raw.trailer), raw.bytes),

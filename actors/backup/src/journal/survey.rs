@@ -12,7 +12,7 @@ use zoneward_model::commands::Command;
 use zoneward_model::records::State;
 use zoneward_model::sources::journals::{JournalRecord, JournalRecords, RunRecord, findings};
 use zoneward_sectors::ids::{CopyId, LayerId, NodeId, SourceId, TargetId};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_zone::Zone;
@@ -22,7 +22,7 @@ use zoneward_zone::util::clock::now_ms;
 use super::files::{JournalSearch, StoredJournal};
 use super::spool::LAG_MS;
 use super::timeline::{MomentRun, Timeline};
-use super::{HOME, is_folded};
+use super::{HOME, is_compacted};
 
 /// Records how far all journals go on the targets at hand. Returns the other targets.
 pub fn record_all(zone: &mut Zone) -> Result<BTreeSet<TargetId>, ZoneError> {
@@ -142,7 +142,7 @@ impl Timeline {
         };
         for (place, note) in journal.notes.iter().filter(|(place, _)| place.end > actual_len) {
             let Some(moment) = &note.moment else { continue };
-            if !waiting.contains(&moment.id) || is_folded(folded, moment.run, moment.number) {
+            if !waiting.contains(&moment.id) || is_compacted(folded, moment.run, moment.number) {
                 continue;
             }
             let was_confirmed = place.end <= confirmed_len;
@@ -222,13 +222,13 @@ pub(super) fn is_needed(now: &State, run: &RunRecord) -> bool {
         return false;
     }
     let folds = now.checkpoints.values().flat_map(|c| &c.folds).filter(|fold| fold.source == run.source);
-    let has_fold = folds.flat_map(|fold| &fold.runs).any(|folded| folded.base == run.base);
+    let has_compaction = folds.flat_map(|fold| &fold.runs).any(|folded| folded.base == run.base);
     let bases = now.bases(run.source);
     let mut from_own_base = bases.iter().map(|(_, _, base)| base).skip_while(|base| base.id != run.base);
     let Some(own) = from_own_base.next() else { return false };
     // A base that was `taken` from a journal is no new reading.
     let is_read_again = from_own_base.any(|later| later.node == own.node && later.taken.is_none());
-    !has_fold && !is_read_again
+    !has_compaction && !is_read_again
 }
 
 /// The zone's record of a journal, by its copies on targets. `None` if no copy can be opened.
@@ -238,7 +238,7 @@ fn record_of(journal: &StoredJournal, waiting: &BTreeSet<LayerId>) -> Option<Jou
     let longest = copies().map(|copy| copy.len).max().unwrap_or(0);
     let len = journal.notes.iter().map(|(place, _)| place.end).rfind(|end| *end <= longest).unwrap_or(0);
     // A copy is whole if it reaches the last waiting change. Later moments only say that nothing has changed.
-    let has_changes = |moment: &Moment| waiting.contains(&moment.id);
+    let has_changes = |moment: &RecoveryPoint| waiting.contains(&moment.id);
     let changes = journal.notes.iter().filter(|(_, note)| note.moment.as_ref().is_some_and(has_changes));
     let needed_len = changes.map(|(place, _)| place.end).rfind(|end| *end <= len).unwrap_or(len);
     let whole = copies().filter(|copy| len > 0 && copy.len >= needed_len).map(|copy| copy.place);

@@ -12,7 +12,7 @@ use zoneward_model::records::{CheckpointState, RawSector, State};
 use zoneward_model::retention::deletion::may_delete_journal;
 use zoneward_model::sources::continuous::MomentBase;
 use zoneward_sectors::ids::{CopyId, LayerId, SourceId, TargetId};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::limits::HEADER_LEN;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
@@ -22,14 +22,14 @@ use zoneward_zone::util::clock::now_ms;
 use super::files::StoredJournal;
 use super::spool::JournalSpool;
 use super::timeline::Timeline;
-use super::{HOME, is_folded, is_in_stored_log, space};
+use super::{HOME, is_compacted, is_in_stored_log, space};
 use crate::heads::freshness::shows_recorded_head;
 
 /// This many closed journals are worth a fold, even if they only say that nothing has changed.
 const QUIET_MAX: usize = 4;
 
 /// Whether the last checkpoints of continuous sources are published, with all copies that these targets can take.
-pub fn is_settled(state: &State, at_hand: &BTreeSet<TargetId>) -> bool {
+pub fn is_settled(state: &State, available: &BTreeSet<TargetId>) -> bool {
     let Some(newest) = state.newest() else { return true };
     if newest.state != CheckpointState::Published {
         return false;
@@ -37,12 +37,12 @@ pub fn is_settled(state: &State, at_hand: &BTreeSet<TargetId>) -> bool {
     let bases = newest.tasks.iter().filter_map(|task| Some(task.base.as_ref()?.id));
     let checkpoints: BTreeSet<_> = bases.chain([newest.id]).collect();
     let mut data_sectors = checkpoints.iter().flat_map(|id| state.sectors.of(*id)).filter(|sector| !sector.system);
-    data_sectors.all(|sector| has_all_possible_copies(state, sector, at_hand))
+    data_sectors.all(|sector| has_all_possible_copies(state, sector, available))
 }
 
 /// Whether a sector has a copy, and as many as it wants or as the targets at hand can take.
-fn has_all_possible_copies(state: &State, sector: &RawSector, at_hand: &BTreeSet<TargetId>) -> bool {
-    let targets = state.usable_of(&sector.targets).filter(|target| at_hand.contains(&target.id));
+fn has_all_possible_copies(state: &State, sector: &RawSector, available: &BTreeSet<TargetId>) -> bool {
+    let targets = state.usable_of(&sector.targets).filter(|target| available.contains(&target.id));
     // Each failure domain takes one copy. A target without a domain is one of its own.
     let domains: BTreeSet<_> = targets.map(|target| target.domain.as_ref().ok_or(target.id)).collect();
     let possible = domains.len().min(sector.copies_wanted.into());
@@ -96,8 +96,8 @@ impl Needs {
         }
     }
 
-    fn of(&self, source: SourceId, moment: &Moment, now_ms: u64) -> Need {
-        if is_folded(&self.folded, moment.run, moment.number) {
+    fn of(&self, source: SourceId, moment: &RecoveryPoint, now_ms: u64) -> Need {
+        if is_compacted(&self.folded, moment.run, moment.number) {
             return Need::Spent;
         }
         let bases = self.bases.get(&source).map(Vec::as_slice).unwrap_or_default();
@@ -248,8 +248,8 @@ mod tests {
     const SOURCE: SourceId = SourceId([1; 16]);
 
     /// A moment at 1000 ms, in a run that began at 900 ms on base 1.
-    fn moment() -> Moment {
-        Moment { base: CheckpointId([1; 16]), rank: 900, number: 3, at_ms: 1000, ..Moment::default() }
+    fn moment() -> RecoveryPoint {
+        RecoveryPoint { base: CheckpointId([1; 16]), rank: 900, number: 3, at_ms: 1000, ..RecoveryPoint::default() }
     }
 
     fn base(n: u8, read_ms: u64) -> MomentBase {

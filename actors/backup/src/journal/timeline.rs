@@ -14,7 +14,7 @@ use zoneward_model::planning::rotation::WholeBackupFinder;
 use zoneward_model::records::{Checkpoint, State, Task};
 use zoneward_model::sources::continuous::{FoldedRun, MomentBase, TimeSpan};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId, TargetId};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::restore::NoReadableCopy;
 use zoneward_zone::Zone;
 use zoneward_zone::follow_status::FollowStatus;
@@ -34,7 +34,7 @@ pub struct MomentRun {
     /// The catalogs that hold its first moments.
     pub folds: Vec<Vec<LayerId>>,
     /// The further moments, each with the index of its journal.
-    pub unfolded: Vec<(usize, Moment)>,
+    pub unfolded: Vec<(usize, RecoveryPoint)>,
 }
 
 impl MomentRun {
@@ -47,7 +47,7 @@ impl MomentRun {
 }
 
 /// The description of one moment.
-pub(crate) fn described(m: &Moment) -> FoldedRun {
+pub(crate) fn described(m: &RecoveryPoint) -> FoldedRun {
     FoldedRun {
         run: m.run,
         base: m.base,
@@ -102,7 +102,7 @@ pub struct Timeline {
     marks: Vec<(LayerId, TimeSpan)>,
     /// For a reader: the targets that it can read. A journal then stands in for a fold that they lack. A writer must
     /// not do that, or it would fold those moments twice.
-    at_hand: Option<BTreeSet<TargetId>>,
+    available: Option<BTreeSet<TargetId>>,
     /// The targets of which all journals were seen.
     pub(super) listed: BTreeSet<TargetId>,
     /// The lengths that the targets had confirmed to this device before they were listed.
@@ -121,8 +121,8 @@ impl Timeline {
     pub fn read(zone: &Zone) -> Self {
         // The marks come first, so that their moments are in the journals.
         if zone.state().has_moments() {
-            let at_hand = zone.targets().keys().copied().collect();
-            Self::gathered(zone, &zone.following(), &JournalSearch::default(), Some(at_hand))
+            let available = zone.targets().keys().copied().collect();
+            Self::gathered(zone, &zone.following(), &JournalSearch::default(), Some(available))
         } else {
             Self { state: zone.shared_state(), ..Self::default() }
         }
@@ -151,14 +151,14 @@ impl Timeline {
         zone: &Zone,
         following: &[FollowStatus],
         search: &JournalSearch<'_>,
-        at_hand: Option<BTreeSet<TargetId>>,
+        available: Option<BTreeSet<TargetId>>,
     ) -> Self {
         let marks =
             following.iter().filter_map(|following| following.mark).map(|mark| (mark.moment, mark.span)).collect();
         let sent = SentLengths::load(zone.home.dir());
         let (journals, mut doubts, listed) = gather(zone, search);
         doubts.extend(journals.iter().filter_map(|journal| journal.doubt.clone()));
-        let mut timeline = Self { journals, doubts, marks, at_hand, listed, sent, ..Self::default() };
+        let mut timeline = Self { journals, doubts, marks, available, listed, sent, ..Self::default() };
         timeline.join_to(zone.shared_state());
         timeline
     }
@@ -167,9 +167,10 @@ impl Timeline {
     fn join_to(&mut self, state: Arc<State>) {
         self.doubts.retain(|doubt| !self.holes.contains(doubt));
         let mut holes = Vec::new();
-        let at_hand = self.at_hand.as_ref();
+        let available = self.available.as_ref();
         let sources = state.sources.keys().chain(state.former.keys());
-        self.runs = sources.flat_map(|source| runs_of(&state, &self.journals, *source, at_hand, &mut holes)).collect();
+        self.runs =
+            sources.flat_map(|source| runs_of(&state, &self.journals, *source, available, &mut holes)).collect();
         self.doubts.extend(holes.iter().cloned());
         self.holes = holes;
         self.state = state;
@@ -180,7 +181,7 @@ impl Timeline {
     /// deleted before they were listed. A state that is asked for after the listing has their folds, so nothing is read
     /// again. Returns whether it has moved: from then on, only a handle on [`Self::state`] can read its runs.
     pub fn catch_up(&mut self, zone: &Zone) -> bool {
-        let Some(newer) = deleted::state_after_fold(zone, &self.state) else { return false };
+        let Some(newer) = deleted::state_after_compaction(zone, &self.state) else { return false };
         self.join_to(newer);
         true
     }
@@ -297,7 +298,7 @@ impl<'s> RunJoiner<'s> {
     }
 
     /// Whether a moment builds on a known base that this device has read.
-    fn is_on_base_of(&self, moment: &Moment, device: NodeId) -> bool {
+    fn is_on_base_of(&self, moment: &RecoveryPoint, device: NodeId) -> bool {
         let Some(at) = self.base_positions.get(&moment.base) else { return false };
         let (_, _, base) = &self.bases[*at];
         base.node == device
@@ -336,7 +337,7 @@ impl<'s> RunJoiner<'s> {
 
     /// Whether moments are missing before this one. Only the newest base counts: the first moments on an older one may
     /// have been forgotten, or be in a later base.
-    fn follows_a_hole(&self, moment: &Moment) -> bool {
+    fn follows_a_hole(&self, moment: &RecoveryPoint) -> bool {
         let Some((_, _, newest)) = self.bases.last() else { return false };
         if newest.id != moment.base {
             return false;
@@ -352,7 +353,7 @@ fn runs_of(
     state: &State,
     journals: &[StoredJournal],
     source: SourceId,
-    at_hand: Option<&BTreeSet<TargetId>>,
+    available: Option<&BTreeSet<TargetId>>,
     doubts: &mut Vec<NoReadableCopy>,
 ) -> Vec<MomentRun> {
     let mut joiner = RunJoiner::new(state, source);
@@ -361,7 +362,7 @@ fn runs_of(
         let mut moments = journals.iter().flat_map(StoredJournal::moments);
         moments.any(|(_, moment)| moment.run == folded.run && moment.number == folded.first)
     };
-    let mut within = at_hand.map(|targets| WholeBackupFinder::on(state, |id| targets.contains(&id)));
+    let mut within = available.map(|targets| WholeBackupFinder::on(state, |id| targets.contains(&id)));
     for fold in state.history().flat_map(|c| &c.folds).filter(|fold| fold.source == source) {
         let is_out_of_reach = within.as_mut().is_some_and(|within| !within.holds(&fold.layers));
         for more in &fold.runs {

@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn files_are_gone_only_if_they_are_neither_left_out_nor_unreadable() {
-        for (before, files, gone, unread, excluded, told) in [
+        for (before, files, gone, unread, excluded, reported) in [
             (100, 50, 50, 0, 0, None),
             (100, 49, 51, 0, 0, Some("51 of 100")),
             (100, 1, 0, 0, 0, Some("99 of 100")),
@@ -113,7 +113,7 @@ mod tests {
             let said = most_gone(before, &DiffCounts { files, gone, unread, dropped, ..DiffCounts::default() });
             assert_eq!(
                 said,
-                told.map(|n| Text::plain(format!("{MOST_GONE}{n}. Earlier backups hold them"))),
+                reported.map(|n| Text::plain(format!("{MOST_GONE}{n}. Earlier backups hold them"))),
                 "{files} left"
             );
         }

@@ -28,14 +28,14 @@ use crate::journal::timeline::Timeline;
 
 /// The folds of some sources. An unreadable journal never fails their backup.
 #[derive(Default)]
-pub(super) struct PendingFolds {
+pub(super) struct PendingCompactions {
     changes: Option<TimelineSectors>,
     of: BTreeMap<SourceId, FoldedTask>,
     /// Further layers of the sources themselves: see [`last_seen`].
     unseen: Vec<(PackTask, Vec<CatalogLine>)>,
 }
 
-impl PendingFolds {
+impl PendingCompactions {
     /// Reads the moments that wait, and opens a layer for each source that has any.
     pub fn open(
         zone: &mut Zone,
@@ -48,8 +48,8 @@ impl PendingFolds {
             dropped("save the catalog of a base backup", zone.catalogs(&zone.opener()).keep(&planned.base));
         }
         // A full backup relies on no other, and the record of an offline backup has no place for moments.
-        let may_fold = kind != CheckpointKind::Full && !zone.is_offline() && zone.state().has_moments();
-        if !may_fold {
+        let may_compact = kind != CheckpointKind::Full && !zone.is_offline() && zone.state().has_moments();
+        if !may_compact {
             return Ok(Self::default());
         }
         sources.retain(|p| !zone.state().bases(p.source.id).is_empty());

@@ -42,7 +42,7 @@ pub(super) fn judge(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceRe
     };
     let judgement = sanity::judge(zone, reading)?;
     report.ground.workload_record = Some(judgement.record);
-    if let Some(percent) = judgement.sudden_percent {
+    if let Some(percent) = judgement.mass_change_percent {
         report.notes.insert(0, super::dropped_files::most_changed(percent));
     }
     Ok(())

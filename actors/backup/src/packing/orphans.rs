@@ -14,7 +14,7 @@ use zoneward_model::sources::journals::JournalChange;
 use zoneward_sectors::catalog::CatalogLine;
 use zoneward_sectors::dedup::index::ChunkIndex;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::pack::{PackError, PackProgress, PackSettings, PackTask, Packer};
 use zoneward_sectors::scan::diff::{CatalogDifference, DiffCounts};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
@@ -34,7 +34,7 @@ use crate::journal::timeline::Timeline;
 struct LastMoment {
     task: PackTask,
     lines: Vec<CatalogLine>,
-    moment: Moment,
+    moment: RecoveryPoint,
     /// The time up to which it is known to be true.
     until_ms: u64,
     log: Option<TimeSpan>,

@@ -13,10 +13,10 @@ use zoneward_sectors::dedup::blocks;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
-use zoneward_zone::home::{Home, files};
+use zoneward_zone::home::{StateDir, files};
 
 /// The sources that have block hashes in this state directory. A cache that cannot be read has none.
-pub fn tracked(home: &Home) -> BTreeSet<SourceId> {
+pub fn tracked(home: &StateDir) -> BTreeSet<SourceId> {
     let all = files::BLOCKS.path(home.dir());
     let has_hashes = |name: &std::path::PathBuf| match fsx::list(&all.join(name)) {
         Ok(files) => !files.is_empty(),

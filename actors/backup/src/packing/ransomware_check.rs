@@ -19,7 +19,7 @@ use super::SourceReport;
 use super::mass_change::by_content;
 use crate::journal::changes::{TimelineSectors, of_catalog};
 use crate::journal::timeline::Timeline;
-use crate::ransomware::{self, HistoryPoint, Ruin};
+use crate::ransomware::{self, HistoryPoint, RansomwareDamage};
 
 /// Ruin adds up over this time. The usual grace period is as long, so the backup before it can still be taken back.
 const WEEK_MS: u64 = 7 * 24 * 3_600_000;
@@ -189,7 +189,11 @@ fn hints_of_a_week(state: &State, source: &Source) -> u64 {
 }
 
 /// The corruption since the last backup. If the new layers are few entries on top of that, only those are read.
-fn since_last_backup(zone: &Zone, last: ransomware::StoredSource<'_>, layers: &[LayerId]) -> Result<Ruin, ZoneError> {
+fn since_last_backup(
+    zone: &Zone,
+    last: ransomware::StoredSource<'_>,
+    layers: &[LayerId],
+) -> Result<RansomwareDamage, ZoneError> {
     let (_, last_task) = last;
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);

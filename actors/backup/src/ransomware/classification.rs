@@ -70,7 +70,7 @@ pub struct CorruptedFile {
 }
 
 #[derive(Debug, Default)]
-pub struct Ruin {
+pub struct RansomwareDamage {
     pub files: Vec<CorruptedFile>,
     /// Files that may be corrupted, and are left alone.
     pub unjudged: Vec<Vec<u8>>,
@@ -90,7 +90,7 @@ pub struct Ruin {
     moved: HashSet<u64>,
 }
 
-impl Ruin {
+impl RansomwareDamage {
     pub fn evidence(&self) -> impl Iterator<Item = &CorruptedFile> {
         self.files.iter().filter(|file| file.is_evidence)
     }
@@ -186,7 +186,7 @@ impl Earlier {
 
 #[derive(Default)]
 pub(super) struct RansomwareInquiry {
-    ruin: Ruin,
+    ruin: RansomwareDamage,
     candidates: BTreeMap<Vec<u8>, Candidate>,
     /// Their memory, in units of a new file.
     weight: usize,

@@ -74,7 +74,7 @@ fn is_quick(state: &State) -> bool {
 }
 
 /// True if a sector or layer is left that was written by a checkpoint which does not stay.
-fn has_remains(state: &State) -> bool {
+fn has_leftovers(state: &State) -> bool {
     let stay: BTreeSet<_> = staying(state).chain(state.running_all()).map(|c| c.id).collect();
     let sectors = state.sectors.values().filter(|s| !s.system).map(|s| s.checkpoint);
     sectors.chain(state.layers.values().map(|l| l.checkpoint)).any(|id| !stay.contains(&id))
@@ -85,14 +85,14 @@ pub fn is_stale(state: &State, last: Option<DeadData>, now_ms: u64) -> bool {
     if state.rewriting().is_some() {
         return false;
     }
-    let Some(last) = last else { return has_remains(state) || small::have_piled_up(state, now_ms) };
+    let Some(last) = last else { return has_leftovers(state) || small::have_piled_up(state, now_ms) };
     let has_aged = last.at_ms.abs_diff(now_ms) >= SLOW_EVERY_MS;
     let may_be_unblocked = last.blocked_by.is_some() && state.newest().is_some_and(|newest| newest.seq != last.seq);
     if may_be_unblocked && (has_aged || is_quick(state)) {
         return true;
     }
     let is_outdated = last.leavers != leavers(state) || last.is_pruned(state);
-    if is_outdated && (has_aged || is_quick(state)) && has_remains(state) {
+    if is_outdated && (has_aged || is_quick(state)) && has_leftovers(state) {
         return true;
     }
     // Sectors that had to stay, as for an absent target, may be free by now.
@@ -147,7 +147,7 @@ impl DeadData {
     pub fn due(&self, state: &State) -> Option<DuePrune> {
         let unneeded = if self.leavers == leavers(state) { self.unneeded } else { 0 };
         let is_worth = |mixed: u64| is_worth(mixed.saturating_add(unneeded), self.bytes);
-        if !is_worth(self.mixed) || self.is_pruned(state) || !has_remains(state) {
+        if !is_worth(self.mixed) || self.is_pruned(state) || !has_leftovers(state) {
             return None;
         }
         Some(DuePrune {

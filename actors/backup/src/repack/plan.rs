@@ -15,7 +15,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeFile, files, io_at};
+use zoneward_zone::home::{HomeFile, StateDir, files, io_at};
 use zoneward_zone::util::log::dropped;
 
 use super::awaited_copies::UnavailableTargets;
@@ -40,17 +40,17 @@ pub(super) struct PrunePlan {
     pub layers: Vec<(LayerRun, LayerId)>,
 }
 
-fn file(home: &Home) -> HomeFile<PrunePlan> {
+fn file(home: &StateDir) -> HomeFile<PrunePlan> {
     HomeFile::at(&files::PRUNE, files::PRUNE.path(home.dir()).join("plan.json"))
 }
 
 impl PrunePlan {
-    pub fn load(home: &Home, checkpoint: CheckpointId) -> Option<Self> {
+    pub fn load(home: &StateDir, checkpoint: CheckpointId) -> Option<Self> {
         file(home).load_if_readable().filter(|plan| plan.checkpoint == checkpoint)
     }
 
     /// A failure is only logged: the prune may be the way out of a full disk.
-    pub fn save(&self, home: &Home) {
+    pub fn save(&self, home: &StateDir) {
         dropped("save the prune plan", fsx::create_dir_all(&files::PRUNE.path(home.dir()), 0o700));
         dropped("save the prune plan", file(home).store(self));
     }
@@ -74,7 +74,7 @@ impl PrunePlan {
 }
 
 /// Deletes the state directory's files of a prune.
-pub(crate) fn discard(home: &Home) {
+pub(crate) fn discard(home: &StateDir) {
     match std::fs::remove_dir_all(files::PRUNE.path(home.dir())) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         done => dropped("delete the prune plan", done),

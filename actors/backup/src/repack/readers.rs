@@ -10,7 +10,7 @@ use std::path::Path;
 
 use zoneward_model::planning::plan::Work;
 use zoneward_model::records::State;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 
 /// Marks the state directory as being read, until this value is dropped.
 #[derive(Debug)]
@@ -21,14 +21,14 @@ pub struct ReaderLock {
 impl ReaderLock {
     /// `None` for a state directory that cannot be locked. No daemon runs in such a one.
     pub fn in_home(dir: &Path) -> Option<Self> {
-        let folder = File::open(Home::guest(dir).catalogs()).ok()?;
+        let folder = File::open(StateDir::guest(dir).catalogs()).ok()?;
         folder.lock_shared().ok()?;
         Some(Self { _lock: folder })
     }
 }
 
 /// True while a command reads in this state directory.
-pub fn any(home: &Home) -> bool {
+pub fn any(home: &StateDir) -> bool {
     // Two threads that probe the lock at once would take each other for a reader.
     static LOOKING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _alone = LOOKING.lock();
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn a_home_has_readers_only_while_a_command_says_so() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::guest(dir.path());
+        let home = StateDir::guest(dir.path());
         std::fs::create_dir(home.catalogs()).unwrap();
         assert!(!any(&home));
         let both = [ReaderLock::in_home(dir.path()), ReaderLock::in_home(dir.path())];

@@ -39,7 +39,7 @@ use crate::packing::sector_provider::{SectorGroup, SectorProvider};
 use crate::packing::sector_time::SectorTime;
 
 /// A failing prune is kept this long after it began its last sealed sector. While it is open, no space is freed.
-const PATIENCE_MS: u64 = 24 * 3_600_000;
+const TIMEOUT_MS: u64 = 24 * 3_600_000;
 /// The most passes for backups that ended meanwhile. Sectors that still later ones name are left to the next prune.
 const CATCH_UPS_MAX: usize = 3;
 const LACKS: &str = "the prune needs the targets and keys that it started with. To cancel it: zoneward backup --stop";
@@ -70,8 +70,8 @@ pub(crate) fn or_give_up(
     threads: usize,
     progress: &Arc<PackProgress>,
 ) -> Result<RewriteReport, ZoneError> {
-    let is_fold = zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.is_of_journals());
-    let done = if is_fold {
+    let is_compaction = zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.is_of_journals());
+    let done = if is_compaction {
         orphans::fold(zone, checkpoint, sources, threads, progress).map(|()| RewriteReport::default())
     } else {
         rewrite(zone, checkpoint, sources, threads, progress)
@@ -99,7 +99,7 @@ pub(crate) fn after_failure(zone: &mut Zone, checkpoint: CheckpointId, e: ZoneEr
 }
 
 fn has_sealed_lately(state: &State, prune: CheckpointId) -> bool {
-    state.pruning().is_some() && plan::sealed(state, prune).any(|s| now_ms().abs_diff(s.created_ms) < PATIENCE_MS)
+    state.pruning().is_some() && plan::sealed(state, prune).any(|s| now_ms().abs_diff(s.created_ms) < TIMEOUT_MS)
 }
 
 /// The runs of these sources that this device may rewrite now, by their position.

@@ -17,14 +17,14 @@ use super::runs::LayerRun;
 const PATHS_MAX: usize = 1_800_000;
 
 /// Hashes of the paths for which every branch has a line.
-pub(super) struct Shadowed(HashSet<[u8; 16]>);
+pub(super) struct ShadowedPaths(HashSet<[u8; 16]>);
 
 fn key(path: &[u8]) -> [u8; 16] {
     let hash = blake3::hash(path);
     std::array::from_fn(|at| hash.as_bytes()[at])
 }
 
-impl Shadowed {
+impl ShadowedPaths {
     /// Reads one branch at a time, since there may be hundreds.
     pub fn of(catalogs: Catalogs<'_>, run: &LayerRun) -> Result<Self, CatalogsError> {
         let mut common = HashSet::new();

@@ -35,9 +35,9 @@ pub fn pushed_out(state: &State) -> Vec<u64> {
     }
     let mut of_sources: BTreeMap<SourceId, Vec<&Checkpoint>> = BTreeMap::new();
     for checkpoint in state.complete() {
-        let is_fold_or_repair = checkpoint.tags.contains(FOLD) || checkpoint.tags.contains(REPAIR);
+        let is_compaction_or_repair = checkpoint.tags.contains(FOLD) || checkpoint.tags.contains(REPAIR);
         // These push out no other backup.
-        if checkpoint.kind == CheckpointKind::Synthetic || is_fold_or_repair {
+        if checkpoint.kind == CheckpointKind::Synthetic || is_compaction_or_repair {
             continue;
         }
         for task in checkpoint.tasks.iter().filter(|task| task.state == TaskState::Done && task.stats.is_whole()) {

@@ -238,9 +238,9 @@ fn within_the_limits_the_oldest_go_and_only_much_waits_for_a_person() {
     let (due, much) = (ids(&[1, 2, 3, 4, 5]), RetentionHold::Much { gone: 4, of: 10 });
     let checked =
         |goes: &[CheckpointId]| goes.contains(&due[1]).then_some(RetentionHold::LastVerified(SourceId([1; 16])));
-    assert_eq!(within_limits(&due, &checked), Unkept { goes: ids(&[1, 3, 4, 5]), waits: None });
+    assert_eq!(within_limits(&due, &checked), ExpiredCheckpoints { goes: ids(&[1, 3, 4, 5]), waits: None });
     let both = |goes: &[CheckpointId]| checked(goes).or((goes.len() > 2).then(|| much.clone()));
-    assert_eq!(within_limits(&due, &both), Unkept { goes: ids(&[1, 3]), waits: Some((3, much.clone())) });
+    assert_eq!(within_limits(&due, &both), ExpiredCheckpoints { goes: ids(&[1, 3]), waits: Some((3, much.clone())) });
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn backup_once(
         warnings = heads.correct_records(zone)?;
         leftovers.tidy(zone)?;
         if !zone.is_offline() {
-            foreground::credit_time(zone)?;
+            foreground::advance_trusted_time(zone)?;
             foreground::renew_secret(zone)?;
             offline_import::without_daemon(zone)?;
         }

@@ -104,7 +104,7 @@ fn run_within(
 }
 
 /// Reports the time that passed, unless a daemon does: no moment may count twice.
-pub fn credit_time(zone: &mut Zone) -> Result<(), ZoneError> {
+pub fn advance_trusted_time(zone: &mut Zone) -> Result<(), ZoneError> {
     if zone.has_workers() {
         return Ok(());
     }

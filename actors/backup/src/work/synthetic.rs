@@ -53,7 +53,7 @@ pub fn synthesize(
 ) -> Result<Option<SyntheticReport>, ZoneError> {
     TargetHeads::read(zone).refuse_older_home(zone, false)?;
     give_up_cut(zone)?;
-    foreground::credit_time(zone)?;
+    foreground::advance_trusted_time(zone)?;
     offline_import::without_daemon(zone)?;
     fsx::point("open-rewrite:before");
     zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
@@ -71,7 +71,7 @@ pub fn resume_prune(
     TargetHeads::read(zone).refuse_older_home(zone, false)?;
     zone.propose(Command::ResumeCheckpoint { checkpoint })?;
     foreground::tidy(zone)?;
-    foreground::credit_time(zone)?;
+    foreground::advance_trusted_time(zone)?;
     offline_import::without_daemon(zone)?;
     finish_synthetic(zone, checkpoint, threads, progress)
 }

@@ -10,7 +10,7 @@ use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::errors::ZoneError;
 
-use super::saves::{NameFilter, Save};
+use super::saves::{NameFilter, SavedChange};
 use super::versions::is_same;
 use super::{CheckpointRef, History, HistoryItem, PathVersion, PathVersions};
 
@@ -51,7 +51,7 @@ impl Default for FileHistoryDetail {
 /// A version in a moment, or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedVersion {
-    pub save: Save,
+    pub save: SavedChange,
     /// The versions before it that share its step.
     pub earlier: usize,
     /// The position of the first of them, or its own.
@@ -125,7 +125,7 @@ impl Grouping {
         self.stored.all.partition_point(|version| version.first.seq <= seq)
     }
 
-    fn add(&mut self, save: Save) {
+    fn add(&mut self, save: SavedChange) {
         if let Some((last_source, last_ms)) = self.heard
             && last_source != save.source
             && save.at_ms <= last_ms
@@ -223,7 +223,7 @@ impl History {
     ) -> Result<Vec<FileHistory>, ZoneError> {
         let numbers: HashMap<&[u8], usize> = names.iter().map(Vec::as_slice).zip(0..).collect();
         let mut all: Vec<Grouping> = stored.into_iter().map(|versions| Grouping::new(versions, detail)).collect();
-        let add = |save: Save| {
+        let add = |save: SavedChange| {
             let number = numbers.get(save.name.as_slice()).copied();
             if let Some(grouping) = number.and_then(|number| all.get_mut(number)) {
                 grouping.add(save);
@@ -293,7 +293,7 @@ mod tests {
         let all = stored.iter().zip(1..).map(version).collect();
         let mut grouping = Grouping::new(PathVersions { all, ..PathVersions::default() }, detail);
         for &(source, seq, at_ms, content) in saves {
-            grouping.add(Save {
+            grouping.add(SavedChange {
                 source: SourceId([source; 16]),
                 name: Vec::new(),
                 item: item(content),

@@ -18,7 +18,7 @@ use zoneward_base::message::Text;
 use zoneward_model::records::{Checkpoint, Layer, LayerPart, Source, State, TaskState};
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, MergedEntries};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
-use zoneward_sectors::journal::Moment as Recorded;
+use zoneward_sectors::journal::RecoveryPoint as Recorded;
 use zoneward_sectors::tree::entry::path_cmp;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;

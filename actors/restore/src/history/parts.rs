@@ -23,7 +23,7 @@ use zoneward_sectors::tree::entry::Entry;
 use zoneward_zone::cache::{self, CacheLimit, INDEX_EXTENSION, is_local, may_keep_index};
 use zoneward_zone::catalogs::seek::Seeker;
 use zoneward_zone::catalogs::{LayerParts, fetch_part, local_part_in, space_for};
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::state::read_only::LateOpener;
 use zoneward_zone::storage::copy_reader::SectorOpener;
 use zoneward_zone::util::log::{chain, dropped};
@@ -50,7 +50,7 @@ pub(super) type PartId = (LayerId, usize);
 pub(super) struct IndexedParts {
     pub state: Arc<State>,
     pub watch: Arc<QueryProgress>,
-    pub home: Arc<Home>,
+    pub home: Arc<StateDir>,
     table: SectorTable,
     /// The sectors that cannot be opened with the keys at hand.
     closed: BTreeSet<SectorId>,
@@ -80,7 +80,13 @@ impl LateTargets {
 }
 
 impl IndexedParts {
-    pub fn new(home: Arc<Home>, state: Arc<State>, table: SectorTable, is_owner: bool, connect: LateOpener) -> Self {
+    pub fn new(
+        home: Arc<StateDir>,
+        state: Arc<State>,
+        table: SectorTable,
+        is_owner: bool,
+        connect: LateOpener,
+    ) -> Self {
         let closed = if is_owner { BTreeSet::new() } else { state.keyless() };
         let targets = Arc::new(LateTargets { connect, opener: OnceLock::new() });
         let late = targets.clone();

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use zoneward_backup::journal::saves::ROOT_NAME;
 use zoneward_sectors::catalog::CatalogLine;
 use zoneward_sectors::ids::SourceId;
-use zoneward_sectors::journal::Moment as Recorded;
+use zoneward_sectors::journal::RecoveryPoint as Recorded;
 use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::paths::{absolute, is_within};
@@ -22,7 +22,7 @@ const FAILURES_MAX: usize = 8;
 
 /// The change of one name in one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Save {
+pub struct SavedChange {
     pub source: SourceId,
     pub name: Vec<u8>,
     /// `None`: it was deleted.
@@ -36,7 +36,7 @@ pub struct Save {
     pub(super) follows_gap: bool,
 }
 
-impl Save {
+impl SavedChange {
     /// Whether it is newer than the content of the backup of this number.
     pub fn is_after(&self, seq: u64) -> bool {
         seq <= self.carried_seq
@@ -62,7 +62,7 @@ impl LastSighting {
     }
 
     /// The later of a name's last sighting in the checkpoints, and its last save from [`History::last_saves`].
-    pub(super) fn later(in_backups: Option<Self>, save: Option<Save>) -> Option<Self> {
+    pub(super) fn later(in_backups: Option<Self>, save: Option<SavedChange>) -> Option<Self> {
         let Some(save) = save else { return in_backups };
         if let Some(stored) = &in_backups
             && !save.is_after(stored.last.seq)
@@ -151,7 +151,7 @@ impl NameFilter<'_> {
 impl History {
     /// Calls `each` for the saves that fit, in the order of the backups that they build on. It goes on after an
     /// unreadable fold, and returns the first failure at the end.
-    pub fn each_save(&self, pick: NameFilter<'_>, mut each: impl FnMut(Save)) -> Result<(), ZoneError> {
+    pub fn each_save(&self, pick: NameFilter<'_>, mut each: impl FnMut(SavedChange)) -> Result<(), ZoneError> {
         let Some(moments) = &self.moments else { return Ok(()) };
         let runs = moments.sources.iter().flat_map(|source| moments.changes.timeline.runs(*source));
         let mut runs: Vec<_> =
@@ -172,7 +172,15 @@ impl History {
                 }
                 let Some((name, item)) = pick.take(&top, line) else { return };
                 let follows_gap = moment.from_ms >= moment.at_ms;
-                each(Save { source: source.id, name, item, at_ms: moment.at_ms, base, carried_seq, follows_gap });
+                each(SavedChange {
+                    source: source.id,
+                    name,
+                    item,
+                    at_ms: moment.at_ms,
+                    base,
+                    carried_seq,
+                    follows_gap,
+                });
             };
             let positions = |names: &[u8]| pick.positions(names, &top);
             if let Err(e) = self.each_line(moments, run, &positions, &mut tell) {
@@ -190,9 +198,9 @@ impl History {
 
     /// For the first `limit` names that fit: the last time at which a moment is known to have the name. One that was
     /// only deleted has no item, because a backup has that. Failures become [`Self::doubts`].
-    pub fn last_saves(&self, pick: NameFilter<'_>, limit: usize) -> Result<BTreeMap<Vec<u8>, Save>, ZoneError> {
-        let mut all = BTreeMap::<Vec<u8>, Save>::new();
-        let keep = |mut save: Save| {
+    pub fn last_saves(&self, pick: NameFilter<'_>, limit: usize) -> Result<BTreeMap<Vec<u8>, SavedChange>, ZoneError> {
+        let mut all = BTreeMap::<Vec<u8>, SavedChange>::new();
+        let keep = |mut save: SavedChange| {
             if save.item.is_none() {
                 if save.follows_gap {
                     return;

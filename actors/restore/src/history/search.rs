@@ -362,7 +362,7 @@ impl Scanner {
         let parts = layers.flat_map(|layer| (0..self.parts.count(layer)).map(move |part| (layer, part)));
         let todo: Vec<PartId> = parts.filter(|part| !self.known.lock().found.contains_key(part)).collect();
         let helpers = threads.min(todo.len()).saturating_sub(1);
-        let (tell, told) = channel();
+        let (tell, reported) = channel();
         let shared = Arc::new((todo, AtomicUsize::new(0)));
         for _ in 0..helpers {
             let scanner = self.clone();
@@ -374,7 +374,7 @@ impl Scanner {
         }
         drop(tell);
         let own = self.scan_some(&shared, enough);
-        let others: Vec<_> = told.into_iter().collect();
+        let others: Vec<_> = reported.into_iter().collect();
         own.and(others.into_iter().collect())
     }
 

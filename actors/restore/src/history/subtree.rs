@@ -65,8 +65,8 @@ fn entries_of(zone: &Zone, branch: Branch, at: Vec<u8>) -> Result<Stored<'static
     let needs_modes: Vec<bool> = sources.map(|source| source.is_some_and(has_no_modes)).collect();
     let opener = zone.opener();
     let entries = branch.entries_to_restore(&at, &Subtrees::all(), |_| true, zone.catalogs(&opener))?;
-    Ok(Box::new(entries.map(move |told| -> Result<Entry, ZoneError> {
-        let BranchEntry { by, mut entry } = told?;
+    Ok(Box::new(entries.map(move |reported| -> Result<Entry, ZoneError> {
+        let BranchEntry { by, mut entry } = reported?;
         if needs_modes[by] {
             entry.meta.mode = if entry.meta.kind == EntryKind::Dir { 0o755 } else { 0o644 };
         }

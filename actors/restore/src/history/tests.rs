@@ -16,7 +16,7 @@ use zoneward_sectors::scan::glob::Excludes;
 use zoneward_sectors::tree::entry::{Extent, Stamp};
 use zoneward_zone::cache::sweep_indexes;
 use zoneward_zone::catalogs::local_form;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 
 use super::chain::LineStream;
 use super::*;
@@ -90,8 +90,8 @@ impl World {
         Self { dir, state, table, sources, disk: [(Vec::new(), None)].into(), tasks, lines }
     }
 
-    fn home(&self) -> Home {
-        Home::guest(self.dir.path())
+    fn home(&self) -> StateDir {
+        StateDir::guest(self.dir.path())
     }
 
     fn history(&self) -> History {

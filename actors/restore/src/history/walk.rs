@@ -105,7 +105,7 @@ pub(super) fn one(history: &History, branch: &Branch, place: &[u8]) -> Result<Op
     let feed =
         |side: &BranchSource| -> Result<Vec<LineStream>, ZoneError> { Ok(vec![run_of(side.entry_and_holder(place)?)]) };
     let first = merge((branch, &sides(history, branch)?), place, &context, feed)?.next().transpose()?;
-    Ok(first.filter(|told| told.entry.path.is_empty()))
+    Ok(first.filter(|reported| reported.entry.path.is_empty()))
 }
 
 /// Decides by its place and its item whether an entry belongs to the answer.
@@ -160,15 +160,15 @@ impl<'a> BranchWalk<'a> {
     }
 
     fn step(&mut self) -> Result<Option<HistoryItem>, ZoneError> {
-        while let Some(told) = self.entries.next().transpose()? {
-            let by = told.by;
-            let place = join(&self.branch.top, &told.entry.path);
+        while let Some(reported) = self.entries.next().transpose()? {
+            let by = reported.by;
+            let place = join(&self.branch.top, &reported.entry.path);
             if let Some(from) = &self.resumed
                 && path_cmp(&place, from).is_lt()
             {
                 continue;
             }
-            let item = HistoryItem::of(&self.branch, told);
+            let item = HistoryItem::of(&self.branch, reported);
             if !(self.wanted)(&place, &item) {
                 continue;
             }

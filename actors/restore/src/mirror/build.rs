@@ -76,7 +76,7 @@ pub(super) fn build(
     let to = Destination { root: &root, top: b"", settings, has: &is_linked };
     let read = || safeguards(request).restore(entries, to, stored.opener, progress).map_err(ZoneError::from);
     let mut report = stored.zone.stoppable_read(&progress.stop, read)?;
-    report.bad_copies = stored.opener.take_told();
+    report.bad_copies = stored.opener.take_reported();
     if report.failed_count > 0 {
         Err(MirrorError::Incomplete(report.into()))
     } else {

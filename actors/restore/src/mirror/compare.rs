@@ -24,7 +24,7 @@ use zoneward_zone::storage::copy_reader::SectorOpener;
 
 use super::MirrorError;
 use super::changed_paths::UpdateFocus;
-use super::layout::AsideFolder;
+use super::layout::DisplacedFolder;
 use super::tree::{DiskTree, TreeItem};
 
 /// The most names that a list keeps. All are counted.
@@ -242,8 +242,8 @@ pub(super) fn sort_out(
     stored: &SourceCatalogs<'_>,
     (tree, content): (&DiskTree, MirrorContent),
     current: &DiskTree,
-    fate: TreeAction<'_>,
-    aside_folder: &mut AsideFolder<'_>,
+    planned_action: TreeAction<'_>,
+    aside_folder: &mut DisplacedFolder<'_>,
 ) -> Result<(), MirrorError> {
     let (mut catalog, is_built) = stored.base(content)?;
     let mut walk = tree.walk(stored.focus)?;
@@ -261,19 +261,19 @@ pub(super) fn sort_out(
         };
         let is_file = seen.meta.kind != EntryKind::Dir;
         // A file that the folder shares is judged when it leaves the folder.
-        if (is_file && current.shares(&seen)) || fate.exempts(&seen) {
+        if (is_file && current.shares(&seen)) || planned_action.exempts(&seen) {
             continue;
         }
         let has_other_names = is_file && seen.meta.nlink > 1;
         let is_stored = match &entry {
-            Some(entry) => stored.holds(tree, &seen, entry, fate.trusts_stamp(is_built, has_other_names)),
+            Some(entry) => stored.holds(tree, &seen, entry, planned_action.trusts_stamp(is_built, has_other_names)),
             None => false,
         };
         let has_copy = is_stored || (is_file && aside_folder.has(&seen));
         if !has_copy {
             walk.skip_below(&path);
             aside_folder.take(tree, &path)?;
-        } else if matches!(fate, TreeAction::BecomesSpare) && is_file && stored.may_change(&seen.path) {
+        } else if matches!(planned_action, TreeAction::BecomesSpare) && is_file && stored.may_change(&seen.path) {
             tree.remove(&path)?;
         }
     }
@@ -356,13 +356,13 @@ mod tests {
     fn a_file_is_read_before_its_last_name_goes() {
         let begun = ScanScope::default();
         let spare = TreeAction::Spare { older: &[], begun: &begun };
-        for (fate, keeps_names) in
+        for (planned_action, keeps_names) in
             [(TreeAction::Kept, true), (TreeAction::Deleted, false), (TreeAction::BecomesSpare, false), (spare, false)]
         {
-            assert_eq!(fate.trusts_stamp(true, false), keeps_names);
-            assert!(fate.trusts_stamp(true, true));
-            assert!(!fate.trusts_stamp(false, true));
-            assert!(!fate.trusts_stamp(false, false));
+            assert_eq!(planned_action.trusts_stamp(true, false), keeps_names);
+            assert!(planned_action.trusts_stamp(true, true));
+            assert!(!planned_action.trusts_stamp(false, true));
+            assert!(!planned_action.trusts_stamp(false, false));
         }
     }
 }

@@ -209,9 +209,9 @@ impl MirrorPlace {
         Ok(is_done)
     }
 
-    pub fn aside_folder<'a>(&'a self, names: &'a mut PathSample) -> AsideFolder<'a> {
+    pub fn aside_folder<'a>(&'a self, names: &'a mut PathSample) -> DisplacedFolder<'a> {
         let earlier = aside_names(&self.work.path).into_iter().filter_map(|name| self.older(&name).ok()?).collect();
-        AsideFolder { place: self, earlier, own: None, names }
+        DisplacedFolder { place: self, earlier, own: None, names }
     }
 }
 
@@ -221,14 +221,14 @@ fn sync(tree: &DiskTree, how: fn(OwnedFd) -> rustix::io::Result<()>) -> Result<(
 }
 
 /// Puts files aside: moves them into a new folder, under the paths that they had. The folder is made at the first use.
-pub(super) struct AsideFolder<'a> {
+pub(super) struct DisplacedFolder<'a> {
     place: &'a MirrorPlace,
     earlier: Vec<DiskTree>,
     own: Option<DiskTree>,
     names: &'a mut PathSample,
 }
 
-impl AsideFolder<'_> {
+impl DisplacedFolder<'_> {
     /// Whether the very same file was put aside before. An edit in place shows in all versions that share the file.
     pub fn has(&self, seen: &ScannedEntry) -> bool {
         self.earlier.iter().any(|tree| tree.shares(seen))

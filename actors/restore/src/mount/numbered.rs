@@ -127,8 +127,8 @@ impl NumberedBranch {
     /// shown.
     fn needs_folder(&self, place: &[u8], stored: Option<EntryKind>) -> Result<bool, CatalogError> {
         let mut hidden = 0;
-        for told in self.branch.select(place, &Subtrees::all(), |_| false)? {
-            if told?.entry.path.is_empty() {
+        for reported in self.branch.select(place, &Subtrees::all(), |_| false)? {
+            if reported?.entry.path.is_empty() {
                 continue;
             }
             match stored {

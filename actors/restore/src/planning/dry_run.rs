@@ -69,10 +69,10 @@ pub fn predict_checkpoint(
     let mut to_clean = Vec::new();
     let mut reported_above = BTreeSet::new();
     let mut foresight = DryRunReport::default();
-    let with_local_paths = |fate| match fate {
+    let with_local_paths = |planned_action| match planned_action {
         PlannedAction::Replaces { kept: Some(to) } => PlannedAction::Replaces { kept: Some(below(dir, &to)) },
         PlannedAction::Goes { kept } => PlannedAction::Goes { kept: below(dir, &kept) },
-        fate => fate,
+        planned_action => planned_action,
     };
     for branch in &plan.branches {
         let top = &branch.top[..];
@@ -82,11 +82,11 @@ pub fn predict_checkpoint(
         let mut safeguards = run.safeguards(branch)?;
         let entries = safeguards.pass(entries);
         let settings = settings(zone, request, false);
-        let around = dry_run(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, fate| {
+        let around = dry_run(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, planned_action| {
             let wish = wish.filter(|wish| !wish.above);
             // A folder above the wanted entries is reported only if something else is in its place.
-            if wish.is_some() || !matches!(fate, PlannedAction::New | PlannedAction::Same) {
-                each(&branch.name(path), with_local_paths(fate), wish);
+            if wish.is_some() || !matches!(planned_action, PlannedAction::New | PlannedAction::Same) {
+                each(&branch.name(path), with_local_paths(planned_action), wish);
             }
         })?;
         let mut report = RestoreReport::default();
@@ -95,10 +95,10 @@ pub fn predict_checkpoint(
         foresight.torn.extend(report.torn.into_iter().map(|file| TornFile { path: below(dir, &file.path), ..file }));
         foresight.owners.extend(report.owners);
         foresight.left_by_cut.extend(around.left_by_cut.iter().map(|folder| below(dir, folder)));
-        for (path, fate) in around.above {
+        for (path, planned_action) in around.above {
             // Several sources may be below one folder.
             if reported_above.insert(path.clone()) {
-                each(&below(dir, &path), with_local_paths(fate), None);
+                each(&below(dir, &path), with_local_paths(planned_action), None);
             }
         }
         if request.options.delete
@@ -112,11 +112,11 @@ pub fn predict_checkpoint(
             if extractor.is_led_to(at) || intact.iter().any(|path| path == at) {
                 return;
             }
-            let fate = match extractor.would_put_aside(at) {
+            let planned_action = match extractor.would_put_aside(at) {
                 Ok(to) => PlannedAction::Goes { kept: below(dir, &to.unwrap_or_default()) },
                 Err(e) => PlannedAction::Cannot(Text::of(&e)),
             };
-            each(&below(dir, at), fate, None);
+            each(&below(dir, at), planned_action, None);
         })?;
         for (at, why) in &shut {
             each(&below(dir, at), PlannedAction::Cannot(Text::of(why)), None);

@@ -26,8 +26,8 @@ pub struct DryRunTotals {
 
 impl DryRunTotals {
     /// Counts a path of [`crate::predict_checkpoint`], and puts its fate into words.
-    pub fn add<'a>(&mut self, fate: &'a PlannedAction, wish: Option<&WantedEntry>) -> DryRunItem<'a> {
-        let (action, kept, why) = match fate {
+    pub fn add<'a>(&mut self, planned_action: &'a PlannedAction, wish: Option<&WantedEntry>) -> DryRunItem<'a> {
+        let (action, kept, why) = match planned_action {
             PlannedAction::New => ("new", None, None),
             PlannedAction::Same => ("same", None, None),
             PlannedAction::Replaces { kept } => ("replaces", kept.as_deref(), None),

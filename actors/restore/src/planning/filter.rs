@@ -43,11 +43,11 @@ impl<'a> RequestedPart<'a> {
     pub fn entries(&self, catalogs: Catalogs<'_>) -> Result<CatalogEntries<'a>, ZoneError> {
         let asked = self.clone();
         let wanted = move |path: &[u8]| asked.wants(path, false);
-        let told = self.branch.entries_to_restore(&self.branch.top, &self.subtrees, wanted, catalogs)?;
+        let reported = self.branch.entries_to_restore(&self.branch.top, &self.subtrees, wanted, catalogs)?;
         // An outer source may hold a link at the root. That entry is dropped, because the extractor would refuse it.
         let is_root = self.branch.top.is_empty();
         let replaces_root = move |entry: &Entry| is_root && entry.path.is_empty() && entry.meta.kind != EntryKind::Dir;
-        let entries = told.map(|told| told.map(|t| t.entry));
+        let entries = reported.map(|reported| reported.map(|t| t.entry));
         Ok(Box::new(entries.filter(move |entry| !matches!(entry, Ok(entry) if replaces_root(entry)))))
     }
 

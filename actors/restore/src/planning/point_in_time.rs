@@ -36,8 +36,8 @@ impl RestoreTime {
         let is_touched = |source: &&Source| {
             let top = state.name_on(me, source);
             // The source `/` holds no database, and no file of another device.
-            let lies_in_source = |name: &[u8]| is_within(name, &top) && name.first() == top.first();
-            names.is_empty() || names.iter().any(|name| is_within(&top, name) || lies_in_source(name))
+            let is_in_source = |name: &[u8]| is_within(name, &top) && name.first() == top.first();
+            names.is_empty() || names.iter().any(|name| is_within(&top, name) || is_in_source(name))
         };
         let holds = |c: &Checkpoint, source: &Source| c.tasks.iter().any(|task| task.source == source.id);
         let mut all: Vec<_> = state.sources_ever().filter(is_touched).collect();

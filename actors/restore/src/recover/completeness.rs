@@ -32,9 +32,9 @@ pub struct IncompleteSource<'a> {
 pub fn gap<'a>(
     state: &'a State,
     checkpoint: &Checkpoint,
-    at_hand: &BTreeSet<TargetId>,
+    available: &BTreeSet<TargetId>,
 ) -> Option<IncompleteCheckpoint<'a>> {
-    let mut within = WholeBackupFinder::new(state, state.sectors_on(|target| at_hand.contains(&target)));
+    let mut within = WholeBackupFinder::new(state, state.sectors_on(|target| available.contains(&target)));
     let mut older = state.complete();
     older.retain(|other| other.seq < checkpoint.seq);
     let mut sectors = BTreeSet::new();

@@ -156,7 +156,7 @@ impl DeletedBackup {
             fallbacks: Vec::new(),
             behind: Default::default(),
             seen_heads: Default::default(),
-            at_hand: BTreeSet::from([target.id()]),
+            available: BTreeSet::from([target.id()]),
             devices: system.devices,
             head_text: None,
             secret: system.secret,

@@ -25,7 +25,7 @@ use zoneward_sectors::keys::owner::OwnerKeys;
 use zoneward_targets::TargetError;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeError, io_at};
+use zoneward_zone::home::{HomeError, StateDir, io_at};
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::chain;
 
@@ -338,7 +338,7 @@ fn replace_store(
     put_in_place(home, store, unasked)
 }
 
-pub(super) fn new_store(home: &Home) -> Result<Store, ZoneError> {
+pub(super) fn new_store(home: &StateDir) -> Result<Store, ZoneError> {
     let new = home.unfinished_state();
     fsx::remove_file(&new).map_err(io_at("remove", &new))?;
     Ok(Store::create(&new)?)
@@ -346,7 +346,7 @@ pub(super) fn new_store(home: &Home) -> Result<Store, ZoneError> {
 
 /// Renames a [`new_store`] into place. The state directory's note on unasked targets fits both stores until the rename
 /// is durable.
-pub(super) fn put_in_place(home: &Home, store: Store, unasked: &[SearchNote]) -> Result<(), ZoneError> {
+pub(super) fn put_in_place(home: &StateDir, store: Store, unasked: &[SearchNote]) -> Result<(), ZoneError> {
     let start =
         if unasked.is_empty() { None } else { Some(ForceQuorumState::of(store.state(), generation(store.state()))) };
     drop(store);

@@ -31,7 +31,7 @@ impl FoundState {
     pub fn fall_back(&mut self) {
         let state = self.state.clone();
         let Some(newest) = state.newest() else { return };
-        let mut within = WholeBackupFinder::on(&state, |target| self.at_hand.contains(&target));
+        let mut within = WholeBackupFinder::on(&state, |target| self.available.contains(&target));
         let mut tasks = Vec::new();
         let mut fallbacks = Vec::new();
         for task in &newest.tasks {
@@ -78,9 +78,9 @@ impl FoundState {
     /// another target has lost a part of it.
     fn promised(&self, task: &Task, within: &WholeBackupFinder<'_>) -> Option<u64> {
         let promise = |target: &TargetId| self.behind.get(target)?.get(&task.source).copied();
-        let promised = self.at_hand.iter().filter_map(promise).max()?;
+        let promised = self.available.iter().filter_map(promise).max()?;
         let lacking = within.lacks(&task.layers);
-        let mut others = self.at_hand.iter().filter(|target| promise(target).is_none());
+        let mut others = self.available.iter().filter(|target| promise(target).is_none());
         let is_damaged = others.any(|target| lacking.iter().any(|sector| self.state.has_lost(*target, *sector)));
         if is_damaged { None } else { Some(promised) }
     }

@@ -35,7 +35,7 @@ use zoneward_sources::consent::admission;
 use zoneward_transport::identity::NodeIdentity;
 use zoneward_zone::device_records::{DeviceLoss, DeviceRecords};
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
+use zoneward_zone::home::{HomeFile, LoadError, StateDir, files, io_at};
 use zoneward_zone::init::{TargetAccess, clear_unfinished};
 use zoneward_zone::seal_credentials;
 use zoneward_zone::util::clock::now_ms;
@@ -99,7 +99,7 @@ pub fn take_over(
     node_name: &str,
     replaces: Option<NodeId>,
 ) -> Result<(), RecoverError> {
-    let home = Arc::new(Home::create(dir).map_err(ZoneError::from)?);
+    let home = Arc::new(StateDir::create(dir).map_err(ZoneError::from)?);
     clear_unfinished(&home)?;
     let node = NodeId::random();
     let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State(t!("it describes no zone")))?;
@@ -108,14 +108,14 @@ pub fn take_over(
     let newest = found.state.complete().last().map(|c| c.seq);
     let doubt = found.doubt();
     // A disk that is elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
-    let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
+    let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.available.contains(id));
     // The node of an export has never allowed a path, and has closed none.
     let signed = if found.exported_user.is_some() { &DeviceRecords::default() } else { &found.devices };
     let consent = pending_items::InheritedConsent::of(&found.state, signed, replaces);
     let losses = pending_items::after_recovery(
         (&found.state, &found.devices),
         (node, replaces),
-        &found.at_hand,
+        &found.available,
         &consent.held_back,
     );
     let mut state = found.state;

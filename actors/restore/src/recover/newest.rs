@@ -220,7 +220,7 @@ impl HeadSearch<'_> {
             fallbacks: Vec::new(),
             behind,
             seen_heads,
-            at_hand: targets.keys().copied().collect(),
+            available: targets.keys().copied().collect(),
             targets,
             head_text,
             secret: system.secret,

@@ -114,7 +114,7 @@ pub struct PendingItem {
 pub(super) fn after_recovery(
     (state, records): (&State, &DeviceRecords),
     (node, replaces): (NodeId, Option<NodeId>),
-    at_hand: &BTreeSet<TargetId>,
+    available: &BTreeSet<TargetId>,
     held_back: &BTreeSet<SourceId>,
 ) -> BTreeMap<NodeId, DeviceLoss> {
     let devices =
@@ -144,7 +144,7 @@ pub(super) fn after_recovery(
         loss.heir = Some(node);
         let shared = state.sources.values().filter(|source| source.nodes.is_empty());
         loss.sources.extend(shared.map(|source| source.id));
-        let missing = state.targets.values().filter(|target| !at_hand.contains(&target.id) && !target.is_swapped());
+        let missing = state.targets.values().filter(|target| !available.contains(&target.id) && !target.is_swapped());
         loss.targets = missing.map(|target| target.id).collect();
     }
     // The recovery itself brings the folders back, and is unfinished until it has.
@@ -199,7 +199,7 @@ pub fn note_loss(here: ReadingDevice<'_>, device: NodeId, answers: bool) -> Resu
 }
 
 /// Notes the device that has taken the place of a lost one.
-pub fn note_heir(home: &Path, lost: NodeId, heir: NodeId) -> Result<(), ZoneError> {
+pub fn note_successor(home: &Path, lost: NodeId, heir: NodeId) -> Result<(), ZoneError> {
     Ok(DeviceRecords::edit(home, |all| {
         let loss = all.loss_mut(lost);
         if loss.heir.is_none() {

@@ -67,14 +67,14 @@ pub fn revert_prunes(zone: &mut Zone, owner: &OwnerKeys, usable: &BTreeSet<Targe
 
 /// Reverts the chains that the targets at hand cannot restore, in a zone that has one node again.
 pub(super) fn after_recovery(zone: &mut Zone, owner: &OwnerKeys) -> Result<(), ZoneError> {
-    let at_hand = zone.targets().keys().copied().collect();
-    if count_incomplete(zone.state(), &at_hand) == 0 {
+    let available = zone.targets().keys().copied().collect();
+    if count_incomplete(zone.state(), &available) == 0 {
         return Ok(());
     }
     if zone.state().feature_level() < redundancy::LEVEL {
         zone.propose(zone.state().upgrade(redundancy::LEVEL))?;
     }
-    revert_prunes(zone, owner, &at_hand).map(drop)
+    revert_prunes(zone, owner, &available).map(drop)
 }
 
 fn count_incomplete(state: &State, usable: &BTreeSet<TargetId>) -> usize {

@@ -77,7 +77,7 @@ pub struct FoundState {
     /// The offline backups that were merged into the state, or refused.
     pub offline_backups: Vec<OfflineBackup>,
     /// The targets that could be opened.
-    pub at_hand: BTreeSet<TargetId>,
+    pub available: BTreeSet<TargetId>,
     /// The sources that [`Self::fall_back`] has taken from older backups, or left out.
     pub fallbacks: Vec<SourceFallback>,
     pub(super) behind: TargetPromises,
@@ -98,7 +98,7 @@ impl FoundState {
         let Some(node) = self.state.nodes.keys().copied().find(is_full_member) else { return Ok(()) };
         let Some(zone) = &self.state.zone else { return Ok(()) };
         let keys = ZoneKeys::derive(zone.id, self.secret.clone(), zone.secret_epoch);
-        let on = Vec::from_iter(self.at_hand.clone());
+        let on = Vec::from_iter(self.available.clone());
         let (found, failure) = in_state(&mut self.state, (node, &keys, &self.targets), Some(owner), |adoption| {
             adoption.of_records(&on, &mut BTreeSet::new())?;
             // A zone of one device makes no offline backups.

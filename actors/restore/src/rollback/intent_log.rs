@@ -16,7 +16,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::tree::attrs::{meta_of, read_xattrs};
 use zoneward_sectors::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
-use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at};
+use zoneward_zone::home::{HomeFile, LoadError, StateDir, files, io_at};
 
 use super::RollbackError;
 
@@ -242,12 +242,12 @@ impl RollbackLog {
         Self { format: FORMAT, checkpoint, seq, started_ms, phase: RollbackPhase::Staging, swaps }
     }
 
-    fn file(home: &Home) -> HomeFile<Self> {
+    fn file(home: &StateDir) -> HomeFile<Self> {
         HomeFile::of(&files::ROLLBACK, home.dir())
     }
 
     /// The rollback that is under way in a state directory, or whose replaced files are kept.
-    pub fn read(home: &Home) -> Result<Option<Self>, RollbackError> {
+    pub fn read(home: &StateDir) -> Result<Option<Self>, RollbackError> {
         let file = Self::file(home);
         let bad = |why: Text| RollbackError::IntentLog { path: file.path().to_owned(), why };
         match file.load() {
@@ -260,11 +260,11 @@ impl RollbackLog {
         }
     }
 
-    pub fn write(&self, home: &Home) -> Result<(), RollbackError> {
+    pub fn write(&self, home: &StateDir) -> Result<(), RollbackError> {
         Ok(Self::file(home).store(self)?)
     }
 
-    pub fn remove(home: &Home) -> Result<(), RollbackError> {
+    pub fn remove(home: &StateDir) -> Result<(), RollbackError> {
         let path = files::ROLLBACK.path(home.dir());
         fsx::remove_file(&path).and_then(|()| fsx::sync_dir(home.dir())).map_err(io_at("remove", &path))?;
         Ok(())

@@ -22,7 +22,7 @@ use zoneward_sectors::scan::walk::{SkipReason, Walk, WalkError, WalkItem, WalkOp
 use zoneward_sectors::tree::entry::{Entry, EntryKind};
 use zoneward_sources::excludes::own::is_of_rollback;
 use zoneward_sources::excludes::{left_out, restricted};
-use zoneward_sources::kinds::folder::mounts::{away, ground_of, in_words, mounts_in, on_other};
+use zoneward_sources::kinds::folder::mounts::{away, in_words, mounts_in, mounts_of_path, on_other};
 use zoneward_sources::link::as_led;
 use zoneward_sources::{files_of, live_path};
 use zoneward_targets::Url;
@@ -225,8 +225,8 @@ struct Counts {
 
 fn count(candidate: &Candidate<'_>, goes: &dyn Fn(&[u8]) -> bool) -> Result<Counts, RollbackError> {
     let mut all = Counts::default();
-    for told in candidate.places.region(&candidate.places.zone.opener(), candidate.held, |_| true)? {
-        let entry = told.map_err(ZoneError::from)?.entry;
+    for reported in candidate.places.region(&candidate.places.zone.opener(), candidate.held, |_| true)? {
+        let entry = reported.map_err(ZoneError::from)?.entry;
         if goes(&entry.path) {
             match entry.meta.kind {
                 EntryKind::File => {
@@ -245,7 +245,7 @@ fn count(candidate: &Candidate<'_>, goes: &dyn Fn(&[u8]) -> bool) -> Result<Coun
 /// The checkpoint's entry for the source itself.
 fn root_of(candidate: &Candidate<'_>) -> Result<Option<Entry>, RollbackError> {
     let first = candidate.places.region(&candidate.places.zone.opener(), candidate.held, |_| true)?.next();
-    Ok(first.transpose().map_err(ZoneError::from)?.map(|told| told.entry).filter(|entry| entry.path.is_empty()))
+    Ok(first.transpose().map_err(ZoneError::from)?.map(|reported| reported.entry).filter(|entry| entry.path.is_empty()))
 }
 
 /// The error is the reason why a source is left alone, in words for the user.
@@ -419,7 +419,7 @@ fn homes_in(dir: &Path) -> Result<Vec<PathBuf>, WalkError> {
 fn require_same_disk(zone: &Zone, candidate: &Candidate<'_>, dir: &Path, is_parent: bool) -> OrReason<()> {
     let source = as_led(zone.state(), zone.node(), candidate.source);
     let Some(was) = source.grounds.get(&zone.node()) else { return Ok(()) };
-    let now = ground_of(dir, source.one_file_system).map_err(|e| Text::of(&e))?;
+    let now = mounts_of_path(dir, source.one_file_system).map_err(|e| Text::of(&e))?;
     let difference = if !is_parent {
         away(dir, was, &now, files_of(zone.state(), source.id))
     } else if on_other(was, &now) {

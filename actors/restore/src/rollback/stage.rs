@@ -67,7 +67,7 @@ fn stage_source(
     let settings = RestoreSettings { threads, verify: true, fresh, fingerprint_key };
     let opener = places.zone.opener();
     let wanted = |path: &[u8]| plan::goes_along(swap, path);
-    let entries = places.region(&opener, held, wanted)?.map(|told| told.map(|told| told.entry));
+    let entries = places.region(&opener, held, wanted)?.map(|reported| reported.map(|reported| reported.entry));
     // Ancestors do not exist yet, and are restored as they were.
     let entries = WantedEntries::new(entries, |path, _| wanted(path)).map(|wish| wish.map(|wish| wish.entry.into()));
     // A source's directory stays, and gets its attributes after the swap.
@@ -85,7 +85,7 @@ fn stage_source(
     let to = Destination { root: &ExtractRoot::at(new).with_older(place), top, settings, has: &|_| false };
     let mut report =
         safeguards.restore(entries.filter(|wish| !stays(wish)), to, &opener, progress).map_err(of_restore)?;
-    report.bad_copies = opener.take_told();
+    report.bad_copies = opener.take_reported();
     Ok(report)
 }
 

@@ -90,7 +90,7 @@ pub fn check_request(zone: &Zone, request: &RestoreRequest<'_>) -> Result<(), Zo
 pub(crate) fn local_targets(zone: &Zone) -> Vec<PathBuf> {
     let mut folders = Vec::new();
     for target in zone.state().targets.values() {
-        let is_away = zone.not_at_hand().any(|away| away.target == target.id);
+        let is_away = zone.unavailable_targets().any(|away| away.target == target.id);
         if !is_away && let Ok(Url::File(folder)) = target.url.parse() {
             folders.push(real(&folder));
         }

@@ -45,9 +45,9 @@ impl ParentAccess {
         // The deepest first: nobody can change what is in a folder before it is judged.
         for dir in way.iter().rev() {
             let is_roots = fstat(dir).is_ok_and(|st| st.st_uid == 0);
-            heirs.retain(|heir| is_roots && leads_only_to(dir, heir.uid(), DEPTH_MAX));
-            if let Some(heir) = heirs.first() {
-                heir.take(dir);
+            heirs.retain(|successor| is_roots && leads_only_to(dir, successor.uid(), DEPTH_MAX));
+            if let Some(successor) = heirs.first() {
+                successor.take(dir);
             }
         }
         let outermost = fstat(way.first()?).ok()?;

@@ -126,8 +126,8 @@ fn newest(
     let subtrees = RequestedPart::new(request, branch).subtrees;
     let seeker = catalogs.seeker();
     for other in &all {
-        let told = other.open(&seeker, zone.state())?.select(&branch.in_tree(b""), &subtrees, |_| true)?;
-        lines.push(Box::new(told.map(|told| told.map(|t| t.entry))));
+        let reported = other.open(&seeker, zone.state())?.select(&branch.in_tree(b""), &subtrees, |_| true)?;
+        lines.push(Box::new(reported.map(|reported| reported.map(|t| t.entry))));
     }
     // Several branches may be inside the restored one. They are sorted, so the entries stay in path order.
     let lines: CatalogEntries<'static> = Box::new(lines.into_iter().flatten());

@@ -12,7 +12,7 @@ use zoneward_model::records::{InnerMount, Source, SourceMounts};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sources::files_of;
 use zoneward_sources::kinds::folder::located;
-use zoneward_sources::kinds::folder::mounts::{away, ground_of, in_words, is_blind, is_same_disk, memory_at};
+use zoneward_sources::kinds::folder::mounts::{away, in_words, is_blind, is_same_disk, memory_at, mounts_of_path};
 use zoneward_zone::Zone;
 use zoneward_zone::home::real;
 use zoneward_zone::mounts::mounts;
@@ -72,7 +72,7 @@ fn is_on_system_disk(folder: &Path, now: &SourceMounts, home: &Path) -> bool {
             return true;
         }
         // One disk may show several devices: subvolumes of a btrfs do.
-        if let Ok(of_system) = ground_of(system, true)
+        if let Ok(of_system) = mounts_of_path(system, true)
             && is_same_disk(&of_system, now) == Some(true)
         {
             return true;
@@ -114,7 +114,7 @@ pub(crate) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     let Some(was) = record.grounds.get(&zone.node()) else { return Vec::new() };
     // A missing path is created on the file system of its nearest ancestor.
     let Some(nearest) = place.ancestors().find(|p| p.exists()) else { return Vec::new() };
-    let Ok(now) = ground_of(nearest, false) else { return Vec::new() };
+    let Ok(now) = mounts_of_path(nearest, false) else { return Vec::new() };
     let place_exists = nearest == place;
 
     if is_other(was, &now, place_exists) {

@@ -329,12 +329,12 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
                 entry.link = below(&join(&speaker.at, &entry.link), &self.top).to_vec();
             }
             entry.path = below(&path, &self.top).to_vec();
-            let told = BranchEntry { by, entry };
+            let reported = BranchEntry { by, entry };
             if speaker.mute {
-                self.above.push(told);
+                self.above.push(reported);
             } else {
                 self.ready.extend(self.above.drain(..));
-                self.ready.push_back(told);
+                self.ready.push_back(reported);
             }
         }
         Ok(true)
@@ -351,15 +351,15 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> Iterator for BranchEntries
             && !speaker.mute
             && self.logs.is_none()
         {
-            let told = |mut entry: Entry| {
+            let reported = |mut entry: Entry| {
                 speaker.date(&mut entry.meta);
                 BranchEntry { by: 0, entry }
             };
-            return cursor.entries.next().map(|entry| entry.map(told));
+            return cursor.entries.next().map(|entry| entry.map(reported));
         }
         loop {
-            if let Some(told) = self.ready.pop_front() {
-                return Some(Ok(told));
+            if let Some(reported) = self.ready.pop_front() {
+                return Some(Ok(reported));
             }
             if self.stage == Stage::Failed {
                 return None;

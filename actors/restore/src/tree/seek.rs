@@ -184,7 +184,7 @@ impl OpenBranch {
             sides.push(MergedEntries::new(vec![run_of(entries)])?);
         }
         Ok(match BranchEntries::new(self.speakers.clone(), place, sides).next().transpose()? {
-            Some(told) if told.entry.path.is_empty() => rows.into_iter().find(|row| row.by == told.by),
+            Some(reported) if reported.entry.path.is_empty() => rows.into_iter().find(|row| row.by == reported.by),
             _ => None,
         })
     }

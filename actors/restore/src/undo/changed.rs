@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use zoneward_backup::journal::changes::of_catalog;
-use zoneward_backup::ransomware::{Ruin, StoredSource, has_same_content};
+use zoneward_backup::ransomware::{RansomwareDamage, StoredSource, has_same_content};
 use zoneward_model::records::{CheckpointKind, State};
 use zoneward_model::retention::alarms::{Alarm, LastGood};
 use zoneward_model::retention::retention_policy::{FILES_MIN, MassChange, most_changed};
@@ -25,18 +25,18 @@ pub struct OtherChange {
 
 /// The backup before the first one in which most files may have changed. A mass change is listed only for 30 days,
 /// and an alarm can last longer.
-fn before_sudden_change<'a>(state: &State, alarm: &Alarm, all: &[StoredSource<'a>]) -> Option<StoredSource<'a>> {
+fn before_mass_change<'a>(state: &State, alarm: &Alarm, all: &[StoredSource<'a>]) -> Option<StoredSource<'a>> {
     let recent = state.unanswered_changes();
     let first_held = all.iter().position(|(checkpoint, _)| alarm.held.contains(&checkpoint.id))?;
     for pair in all[first_held..].windows(2) {
         let (checkpoint, task) = pair[1];
         // A full backup counts all files as new.
-        let may_be_sudden = checkpoint.kind == CheckpointKind::Full
+        let may_be_mass_change = checkpoint.kind == CheckpointKind::Full
             || most_changed(&task.stats).is_some()
             || recent.iter().any(|change| change.source == alarm.source && change.seq == checkpoint.seq);
         let is_settled = alarm.is_open()
             && state.is_answered(&MassChange { source: alarm.source, seq: checkpoint.seq, files: 0, of: 0 });
-        if may_be_sudden && !is_settled {
+        if may_be_mass_change && !is_settled {
             return Some(pair[0]);
         }
     }
@@ -45,9 +45,13 @@ fn before_sudden_change<'a>(state: &State, alarm: &Alarm, all: &[StoredSource<'a
 
 /// The mass change that the corrupted files do not explain. It uses the newest backup instead of the live folder,
 /// because ransomware may keep the size and the time of a file.
-pub(super) fn beside_corruption(zone: &Zone, alarm: &Alarm, found: &Ruin) -> Result<Option<OtherChange>, ZoneError> {
+pub(super) fn beside_corruption(
+    zone: &Zone,
+    alarm: &Alarm,
+    found: &RansomwareDamage,
+) -> Result<Option<OtherChange>, ZoneError> {
     let all = zone.state().readings(alarm.source);
-    let Some((checkpoint, before)) = before_sudden_change(zone.state(), alarm, &all) else { return Ok(None) };
+    let Some((checkpoint, before)) = before_mass_change(zone.state(), alarm, &all) else { return Ok(None) };
     let Some((_, newest)) = all.last() else { return Ok(None) };
     let coming: HashSet<&[u8]> = found.files.iter().map(|file| &file.good.path[..]).collect();
     let opener = zone.opener();
@@ -74,7 +78,7 @@ pub(super) fn beside_corruption(zone: &Zone, alarm: &Alarm, found: &Ruin) -> Res
             None => {}
         }
     }
-    if !is_sudden(changed, same, before.stats.files) {
+    if !is_mass_change(changed, same, before.stats.files) {
         return Ok(None);
     }
     let before = LastGood { seq: checkpoint.seq, at_ms: before.as_of_ms, is_moment: false };
@@ -83,7 +87,7 @@ pub(super) fn beside_corruption(zone: &Zone, alarm: &Alarm, found: &Ruin) -> Res
 
 /// Whether so many `changed` files, beside the `same` ones, are too many for normal work. Neither number counts
 /// corrupted files, but `all` does.
-fn is_sudden(changed: u64, same: u64, all: u64) -> bool {
+fn is_mass_change(changed: u64, same: u64, all: u64) -> bool {
     let is_majority = changed > same;
     // Where nearly all files were corrupted, the few others may all be good work.
     let is_more_than_a_few = changed > FILES_MIN / 2 && changed > all / 10;
@@ -104,7 +108,7 @@ mod tests {
             (101, 0, 1000, true),
             (100, 0, 1000, false),
         ] {
-            assert_eq!(is_sudden(changed, same, all), expected, "{changed}, {same}, {all}");
+            assert_eq!(is_mass_change(changed, same, all), expected, "{changed}, {same}, {all}");
         }
     }
 }

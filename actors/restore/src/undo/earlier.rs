@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 
 use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
-use zoneward_backup::ransomware::{self, CorruptedFile, Ruin, StoredSource};
+use zoneward_backup::ransomware::{self, CorruptedFile, RansomwareDamage, StoredSource};
 use zoneward_model::retention::alarms::Alarm;
 use zoneward_sectors::tree::entry::Entry;
 use zoneward_zone::Zone;
@@ -26,7 +26,7 @@ pub(super) fn add_stored(
     backups: &[StoredSource<'_>],
     moments: &TimelineSectors,
     folder: Option<&Path>,
-    found: &mut Ruin,
+    found: &mut RansomwareDamage,
 ) -> Result<(), ZoneError> {
     let mut known: HashSet<Vec<u8>> = found.files.iter().map(|file| file.good.path.clone()).collect();
     let mut unjudged: HashSet<Vec<u8>> = found.left_alone().cloned().collect();
@@ -77,13 +77,13 @@ pub(super) fn add_stored(
 }
 
 /// Whether a file is on the disk, and the scan has left it out.
-fn is_excluded(file: &Entry, folder: Option<&Path>, found: &Ruin) -> bool {
+fn is_excluded(file: &Entry, folder: Option<&Path>, found: &RansomwareDamage) -> bool {
     let Some(folder) = folder else { return false };
     !found.is_present(&file.path) && OldName::of(folder, file) != OldName::Free
 }
 
 /// Whether a file that was corrupted earlier still needs its good version, or its remains put aside.
-fn is_unmended(file: &CorruptedFile, folder: Option<&Path>, found: &Ruin) -> bool {
+fn is_unmended(file: &CorruptedFile, folder: Option<&Path>, found: &RansomwareDamage) -> bool {
     let Some(folder) = folder else { return !found.is_present(&file.good.path) };
     match OldName::of(folder, &file.good) {
         OldName::Free => true,
@@ -100,7 +100,7 @@ pub(super) fn gone(
     alarm: &Alarm,
     backups: &[StoredSource<'_>],
     folder: Option<&Path>,
-    found: &mut Ruin,
+    found: &mut RansomwareDamage,
 ) -> Result<Vec<Vec<u8>>, ZoneError> {
     let good_seq = alarm.good.map_or(0, |good| good.seq);
     let Some((_, good)) = backups.iter().rfind(|(checkpoint, _)| checkpoint.seq <= good_seq) else {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use zoneward_backup::journal::changes::{TimelineSectors, of_catalog};
-use zoneward_backup::ransomware::Ruin;
+use zoneward_backup::ransomware::RansomwareDamage;
 use zoneward_model::records::Task;
 use zoneward_sectors::catalog::{CatalogError, MergedEntries};
 use zoneward_sectors::extract::UNDER_WAY;
@@ -68,7 +68,7 @@ impl LiveFolder {
     }
 
     /// Adds the paths that could not be read to the result of the search.
-    pub fn finish(self, found: Result<Ruin, ZoneError>) -> Result<Ruin, ZoneError> {
+    pub fn finish(self, found: Result<RansomwareDamage, ZoneError>) -> Result<RansomwareDamage, ZoneError> {
         if self.stop.load(Ordering::Relaxed) {
             return Err(ZoneError::Interrupted);
         }

@@ -38,7 +38,7 @@ use zoneward_sectors::tree::entry::{Entry, path_cmp};
 use zoneward_sources::live_path;
 use zoneward_transport::identity::NodeIdentity;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, HomeFile, LoadError, files, io_at, kits};
+use zoneward_zone::home::{HomeFile, LoadError, StateDir, files, io_at, kits};
 use zoneward_zone::init::{TargetAccess, clear_unfinished, create_target, put_owner_key};
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::{Zone, create_store};
@@ -216,7 +216,7 @@ fn create_zone(
 ) -> Result<Zone, UserError> {
     // The target comes first, so that its refusal leaves no state directory behind.
     let target = create_target(wish.place, false)?;
-    let home = Home::create(dir).map_err(ZoneError::from)?;
+    let home = StateDir::create(dir).map_err(ZoneError::from)?;
     clear_unfinished(&home)?;
     let mut store = create_store(&home)?;
     let id = ZoneId::random();
@@ -399,14 +399,14 @@ struct SecretPaths {
 
 impl SecretPaths {
     fn holds(&self, path: &[u8]) -> bool {
-        self.all || state_dirs::lies_in(path, &self.homes) || self.kits.contains(path)
+        self.all || state_dirs::is_under(path, &self.homes) || self.kits.contains(path)
     }
 }
 
 fn secret_paths_in(zone: &Zone, checkpoint: CheckpointId, held: &HeldSource) -> Result<SecretPaths, ZoneError> {
     let mut finder = state_dirs::HomeFinder::default();
-    for told in region_of(zone, &zone.opener(), checkpoint, held)? {
-        finder.see(&told?.entry.path);
+    for reported in region_of(zone, &zone.opener(), checkpoint, held)? {
+        finder.see(&reported?.entry.path);
     }
     let place = live_path(zone.state(), zone.node(), &held.path);
     let place = place.as_deref().unwrap_or(Path::new(OsStr::from_bytes(&held.path)));
@@ -432,7 +432,8 @@ fn unpacked_lines(
         last_packed = Some(entry?.path);
     }
     let secret = secret_paths_in(zone, wish.checkpoint, held)?;
-    let entries = region_of(zone, &zone.opener(), wish.checkpoint, held)?.map(|told| told.map(|told| told.entry));
+    let entries =
+        region_of(zone, &zone.opener(), wish.checkpoint, held)?.map(|reported| reported.map(|reported| reported.entry));
     let to_pack = entries.filter(move |entry| {
         // An error passes, and ends the packing.
         let Ok(entry) = entry else { return true };

@@ -128,7 +128,7 @@ pub fn go_on(
         put_in_place(plan, imported)?;
         fsx::point("import-placed:after");
     }
-    tell_zone(zone, plan)?;
+    report_zone(zone, plan)?;
     fsx::point("import-done:before");
     remove_all(dir)?;
     Ok(total)
@@ -230,7 +230,7 @@ fn restore_beside(
         RestoreError::Catalog(e) => ZoneError::Catalogs(e.into()),
         e => ZoneError::from(e),
     })?;
-    report.bad_copies = opener.take_told();
+    report.bad_copies = opener.take_reported();
     if report.failed_count == 0 {
         root.sync().map_err(RestoreError::from).map_err(ZoneError::from)?;
     }
@@ -256,7 +256,7 @@ fn put_in_place(plan: &ImportPlan, imported: &ImportedSource) -> Result<(), User
 }
 
 /// Adds the sources, the user, their key and their schedules to the zone. This is idempotent.
-fn tell_zone(zone: &mut Zone, plan: &ImportPlan) -> Result<(), UserError> {
+fn report_zone(zone: &mut Zone, plan: &ImportPlan) -> Result<(), UserError> {
     zone.refresh();
     for imported in &plan.sources {
         if !zone.state().sources.contains_key(&imported.source.id) {

@@ -152,7 +152,7 @@ pub fn in_force(here: ReadingDevice<'_>) -> Result<Vec<&Source>, HomeError> {
     let mut allowed = Vec::new();
     for source in state.sources.values().filter(|source| source.is_on(me)) {
         let may_read = match state.folder_read_by(me, source) {
-            Some(folder) => lies_in_any(&folder, &paths),
+            Some(folder) => is_under_any(&folder, &paths),
             None if source.workload().is_some() => lines.contains(&workload_line(source, WorkloadUse::Read)),
             // A bucket, an import, or a dfs name that has no folder here.
             None => true,
@@ -165,7 +165,7 @@ pub fn in_force(here: ReadingDevice<'_>) -> Result<Vec<&Source>, HomeError> {
     Ok(allowed)
 }
 
-fn lies_in_any(folder: &Path, allowed_paths: &BTreeSet<PathBuf>) -> bool {
+fn is_under_any(folder: &Path, allowed_paths: &BTreeSet<PathBuf>) -> bool {
     allowed_paths.iter().any(|path| folder.starts_with(path))
 }
 
@@ -210,7 +210,7 @@ pub fn leave(here: ReadingDevice<'_>) -> Result<DeviceConsent, HomeError> {
     let paths = Consent { home, state, me }.paths()?;
     for source in state.sources_ever() {
         if let Some(folder) = state.folder_read_by(me, source)
-            && !lies_in_any(&folder, &paths)
+            && !is_under_any(&folder, &paths)
         {
             leave.closed.insert(source.id);
         }

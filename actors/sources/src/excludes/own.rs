@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn few_are_named_and_all_are_counted() {
         assert_eq!(line(0, &[]), None);
-        let told = line(3, &[b"old home".to_vec(), Vec::new()]).unwrap();
-        assert_eq!(told, "left out as Zoneward's own: 3 (old home, ., …)");
+        let reported = line(3, &[b"old home".to_vec(), Vec::new()]).unwrap();
+        assert_eq!(reported, "left out as Zoneward's own: 3 (old home, ., …)");
     }
 }

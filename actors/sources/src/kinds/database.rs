@@ -221,9 +221,9 @@ pub(crate) struct DatabaseKind;
 impl AdmissionChecks for DatabaseKind {}
 
 impl SourceKind for DatabaseKind {
-    fn probe(&self, _: &Path, source: &Source, patience: &WaitLimits) -> Result<Vec<Text>> {
+    fn probe(&self, _: &Path, source: &Source, timeouts: &WaitLimits) -> Result<Vec<Text>> {
         let described =
-            if source.continuous { log_archive::describe(source, "", patience) } else { describe(source, patience) };
+            if source.continuous { log_archive::describe(source, "", timeouts) } else { describe(source, timeouts) };
         let warnings = described?.1.warnings;
         match warnings.iter().any(|warning| *warning == log_archive::NEEDS_ROWS) {
             true => Err(WorkloadError::Failed(log_archive::NEEDS_ROWS.into())),
@@ -237,8 +237,8 @@ impl SourceKind for DatabaseKind {
         if source.continuous {
             return log_archive::backup::prepare(pass, source, prepared).map_err(|e| e.of(&source.path));
         }
-        let patience = WaitLimits::of(source, pass.stop);
-        let (members, warnings, facts) = members(source, &patience).map_err(|e| e.of(&source.path))?;
+        let timeouts = WaitLimits::of(source, pass.stop);
+        let (members, warnings, facts) = members(source, &timeouts).map_err(|e| e.of(&source.path))?;
         let mut dump = Dump::new(pass, source, prepared, members);
         dump.facts = facts;
         for warning in &warnings {
@@ -299,9 +299,9 @@ fn unfinished_loads(pass: Pass<'_>, source: &Source) -> Result<Option<Text>> {
 /// Waits until the server of a source answers, which has just been started.
 pub fn await_answer(source: &Admitted, stop: &Arc<AtomicBool>) -> Result<()> {
     let engine = engine_of(source)?;
-    let patience = WaitLimits::of(source, stop);
+    let timeouts = WaitLimits::of(source, stop);
     let since = Instant::now();
-    let server = DatabaseServer::of(source, engine.defaults(), &patience)?;
+    let server = DatabaseServer::of(source, engine.defaults(), &timeouts)?;
     let mut answers = 0;
     // The official images first start a server for a moment, to set it up.
     while answers < STEADY_ANSWERS {
@@ -331,10 +331,10 @@ fn await_start(engine: &dyn DatabaseEngine, server: &DatabaseServer) -> Result<(
     Ok(())
 }
 
-fn describe(source: &Source, patience: &WaitLimits) -> Result<(DatabaseServer, DatabaseAbout)> {
+fn describe(source: &Source, timeouts: &WaitLimits) -> Result<(DatabaseServer, DatabaseAbout)> {
     let engine = engine_of(source)?;
     let is_left_out = left_out(source).map_err(|e| WorkloadError::Unfit(chain(&e)))?;
-    let server = DatabaseServer::of(source, engine.defaults(), patience)?;
+    let server = DatabaseServer::of(source, engine.defaults(), timeouts)?;
     await_start(engine, &server)?;
     let mut databases = engine.databases(&server)?;
     databases.retain(|name| !is_left_out(name.as_bytes(), false));
@@ -345,9 +345,9 @@ fn describe(source: &Source, patience: &WaitLimits) -> Result<(DatabaseServer, D
 }
 
 /// All files of a backup, its warnings, and its facts.
-fn members(source: &Source, patience: &WaitLimits) -> Result<(Vec<DumpMember>, Vec<Text>, DumpFacts)> {
+fn members(source: &Source, timeouts: &WaitLimits) -> Result<(Vec<DumpMember>, Vec<Text>, DumpFacts)> {
     let engine = engine_of(source)?;
-    let (server, mut about) = describe(source, patience)?;
+    let (server, mut about) = describe(source, timeouts)?;
     let facts = sizes::measure(engine, &server, &mut about)?;
     let once_started = |member: DumpMember| {
         let server = server.clone();

@@ -91,13 +91,13 @@ impl SourceKind for Disk {
         let node = pass.zone.node();
         let purpose = pass.purpose;
         let path = path_of(source).to_owned();
-        let patience = WaitLimits::of(source, pass.stop);
+        let timeouts = WaitLimits::of(source, pass.stop);
         let may_lose = may_lose(source);
         Ok(Images::ready(
             source,
             prepared,
             pass.allow_empty,
-            Box::new(move |_| open(&home, node, &path, purpose, may_lose.then(LostRanges::default), &patience)),
+            Box::new(move |_| open(&home, node, &path, purpose, may_lose.then(LostRanges::default), &timeouts)),
         ))
     }
 
@@ -197,7 +197,7 @@ fn open(
     path: &Path,
     purpose: PassPurpose,
     lost: Option<LostRanges>,
-    patience: &WaitLimits,
+    timeouts: &WaitLimits,
 ) -> Result<OpenedImages> {
     let (snapshot, mut device) = match open_unused(path)? {
         Some(device) => (None, device),
@@ -218,7 +218,7 @@ fn open(
     let format = format_of(path);
     let folder = scratch.private_folder()?;
     let socket = folder.join("nbd.sock");
-    let (size, blocks) = device.blocks(format, &socket, patience)?;
+    let (size, blocks) = device.blocks(format, &socket, timeouts)?;
     let time = format!("{:.0}", jiff::Timestamp::now());
     let mut about =
         DiskAbout { time, from: path.to_owned(), size, sector_size: device.sector_len(), ..DiskAbout::default() };
@@ -229,12 +229,12 @@ fn open(
              writes are not backed up"));
     }
     let mut look = || -> Result<()> {
-        let window = || FuseWindow::open(served(&socket, ""), 0..size, false, socket.with_file_name(IMAGE), patience);
+        let window = || FuseWindow::open(served(&socket, ""), 0..size, false, socket.with_file_name(IMAGE), timeouts);
         let window = (format != "raw").then(window).transpose()?;
         let raw = window.as_ref().map_or(&device.path, |window| &window.path);
         let sandbox = Sandbox::of_disk(raw, size, &folder)?;
-        about.layout = PartitionLayout::of(raw, &sandbox, size, about.sector_size, patience)?;
-        let disk = ExaminedDisk { path: raw, sandbox: &sandbox, folder: &folder, patience };
+        about.layout = PartitionLayout::of(raw, &sandbox, size, about.sector_size, timeouts)?;
+        let disk = ExaminedDisk { path: raw, sandbox: &sandbox, folder: &folder, timeouts };
         for partition in about.layout.partitions.iter().filter(|partition| about.layout.is_apart(partition)) {
             if let Err(e) = free.add(disk, partition) {
                 notes.push(t!("the free space of partition {} is backed up too: {e}", partition.number));

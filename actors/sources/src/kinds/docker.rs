@@ -57,8 +57,8 @@ pub(crate) struct Docker;
 impl AdmissionChecks for Docker {}
 
 impl SourceKind for Docker {
-    fn probe(&self, _: &Path, source: &Source, patience: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
-        Ok(Project::of(source, patience)?.warnings(|_| false))
+    fn probe(&self, _: &Path, source: &Source, timeouts: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
+        Ok(Project::of(source, timeouts)?.warnings(|_| false))
     }
 
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<ReadySource, ZoneError> {

@@ -162,9 +162,9 @@ impl AdmissionChecks for RemoteKind {
 
 impl SourceKind for RemoteKind {
     /// A computer may sleep, and a login can lock an account. So only a drive is tried.
-    fn probe(&self, _: &Path, source: &Source, patience: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
+    fn probe(&self, _: &Path, source: &Source, timeouts: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
         if let Some(drive @ RemoteAddress::Rclone(_)) = address_of(source) {
-            try_line(&RemoteConnections::new(drive, Credentials::default(), &patience.stop)?, Protocol::Rclone)?;
+            try_line(&RemoteConnections::new(drive, Credentials::default(), &timeouts.stop)?, Protocol::Rclone)?;
         }
         Ok(Vec::new())
     }

@@ -25,9 +25,9 @@ pub(crate) struct Stream;
 impl AdmissionChecks for Stream {}
 
 impl SourceKind for Stream {
-    fn probe(&self, _: &Path, source: &Source, patience: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
+    fn probe(&self, _: &Path, source: &Source, timeouts: &WaitLimits) -> Result<Vec<Text>, WorkloadError> {
         if let Some(text) = &source.reading.command {
-            Tool::start_personal("--command", strict_shell().args(["-n", "-c", text]), patience)?.text()?;
+            Tool::start_personal("--command", strict_shell().args(["-n", "-c", text]), timeouts)?.text()?;
         }
         Ok(Vec::new())
     }
@@ -35,16 +35,16 @@ impl SourceKind for Stream {
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<ReadySource, ZoneError> {
         let prepared = begin_workload(pass, source)?;
         let home = pass.zone.home.dir().to_owned();
-        let patience = WaitLimits::of(source, pass.stop);
+        let timeouts = WaitLimits::of(source, pass.stop);
         let id = source.id;
         let command = source.reading.command.clone();
         let allow_empty = pass.allow_empty;
         let file = DumpMember::file("", move || {
             let content: ContentStream = match command {
                 Some(text) => {
-                    Box::new(Tool::start_personal("--command", strict_shell().args(["-c", &text]), &patience)?)
+                    Box::new(Tool::start_personal("--command", strict_shell().args(["-c", &text]), &timeouts)?)
                 }
-                None => Box::new(input::take(&home, id, patience)?),
+                None => Box::new(input::take(&home, id, timeouts)?),
             };
             Ok(CheckedStream::new(content, move |tail: &[u8]| match tail.is_empty() && !allow_empty {
                 true => Err(WorkloadError::Empty("the stream is empty")),

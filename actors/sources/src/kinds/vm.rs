@@ -55,9 +55,9 @@ pub(crate) struct Vm;
 impl AdmissionChecks for Vm {}
 
 impl SourceKind for Vm {
-    fn probe(&self, home: &Path, source: &Source, patience: &WaitLimits) -> Result<Vec<Text>> {
+    fn probe(&self, home: &Path, source: &Source, timeouts: &WaitLimits) -> Result<Vec<Text>> {
         program("qemu-img")?;
-        let (mut machine, monitor) = describe(source, home, patience)?;
+        let (mut machine, monitor) = describe(source, home, timeouts)?;
         match monitor {
             Some(mut monitor) => machine.warnings.extend(snapshot::probe(&mut monitor, source.id, &machine)?),
             None => machine.disks.iter().try_for_each(|disk| open_unused(disk).map(drop))?,
@@ -72,7 +72,7 @@ impl SourceKind for Vm {
         let node = pass.zone.node();
         let purpose = pass.purpose;
         let backup =
-            VmBackup { home, node, purpose, source: source.clone(), patience: WaitLimits::of(source, pass.stop) };
+            VmBackup { home, node, purpose, source: source.clone(), timeouts: WaitLimits::of(source, pass.stop) };
         Ok(Images::ready(source, prepared, pass.allow_empty, Box::new(move |before| backup.open(before))))
     }
 
@@ -128,13 +128,13 @@ fn last_seen(home: &Path, source: &Source) -> HomeFile<(PathBuf, Machine)> {
 }
 
 /// The machine without its excluded disks, and its monitor if it runs.
-fn describe(source: &Source, home: &Path, patience: &WaitLimits) -> Result<(Machine, Option<Monitor>)> {
+fn describe(source: &Source, home: &Path, timeouts: &WaitLimits) -> Result<(Machine, Option<Monitor>)> {
     let access = MachineAccess::of(source);
-    let mut monitor = Monitor::open(&access, patience)?;
+    let mut monitor = Monitor::open(&access, timeouts)?;
     let mut machine = match (access, &mut monitor) {
-        (MachineAccess::Libvirt(domain), _) => domain.machine(patience)?,
+        (MachineAccess::Libvirt(domain), _) => domain.machine(timeouts)?,
         (MachineAccess::Socket(socket), Some(monitor)) => {
-            let machine = as_its_user_may_read(machine::behind(monitor)?, &socket, patience)?;
+            let machine = as_its_user_may_read(machine::behind(monitor)?, &socket, timeouts)?;
             let seen = (socket, machine);
             fsx::create_dir_all(&files::MACHINES.path(home), 0o700)?;
             last_seen(home, source).store(&seen).map_err(std::io::Error::from)?;
@@ -183,12 +183,12 @@ fn describe(source: &Source, home: &Path, patience: &WaitLimits) -> Result<(Mach
 }
 
 /// Whoever owns a socket chooses its answers. A disk whose file they cannot read is read only through their QEMU.
-fn as_its_user_may_read(mut machine: Machine, socket: &Path, patience: &WaitLimits) -> Result<Machine> {
+fn as_its_user_may_read(mut machine: Machine, socket: &Path, timeouts: &WaitLimits) -> Result<Machine> {
     let owner = socket.metadata().map_err(WorkloadError::at(socket))?.uid();
-    machine.files.iter().try_for_each(|file| on_behalf::require(socket, owner, &file.path, patience))?;
+    machine.files.iter().try_for_each(|file| on_behalf::require(socket, owner, &file.path, timeouts))?;
     for disk in &mut machine.disks {
         if let Some(path) = &disk.path
-            && !on_behalf::may_read(owner, path, patience)?
+            && !on_behalf::may_read(owner, path, timeouts)?
         {
             disk.path = None;
         }
@@ -242,12 +242,12 @@ struct VmBackup {
     node: NodeId,
     purpose: PassPurpose,
     source: Source,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
 }
 
 impl VmBackup {
     fn open(&self, before: &PreviousEntries) -> Result<OpenedImages> {
-        let (mut machine, mut monitor) = describe(&self.source, &self.home, &self.patience)?;
+        let (mut machine, mut monitor) = describe(&self.source, &self.home, &self.timeouts)?;
         // Another machine can take this one's place only with another process, or with other files.
         let process = monitor.as_mut().map(Monitor::process).transpose()?;
         let births = Vec::from_iter(machine.disks.iter().map(|disk| disk.path.as_deref().and_then(birth_of)));
@@ -273,7 +273,7 @@ impl VmBackup {
         let folder = stopped.scratch.private_folder()?;
         for (i, disk) in machine.disks.iter().enumerate() {
             let mut device = open_unused(disk)?;
-            let (len, blocks) = device.blocks(&disk.format, &folder.join(format!("{i}.sock")), &self.patience)?;
+            let (len, blocks) = device.blocks(&disk.format, &folder.join(format!("{i}.sock")), &self.timeouts)?;
             images.push(Image::new(disk.image(), len, Some(blocks)));
             stopped.disks.push(device);
         }

@@ -24,7 +24,7 @@ use zoneward_zone::util::failure_log;
 
 use crate::node::RunningNode;
 use crate::node::machine_load::MachineLoad;
-use crate::node::no_space::{NoRoom, waiting};
+use crate::node::no_space::{NoSpaceReport, waiting};
 use crate::roles::is_full_member;
 use crate::roles::scheduler::calendar::is_fit;
 use crate::roles::scheduler::try_propose;
@@ -37,7 +37,7 @@ const READ_REST: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct PrunePlanner {
     pub measured: Option<DeadData>,
-    pub no_room: Option<NoRoom>,
+    pub no_room: Option<NoSpaceReport>,
     /// The end of a pause, and the zone's newest checkpoint when it began. Another checkpoint ends it too.
     rests: Option<(Instant, u64)>,
 }
@@ -68,7 +68,7 @@ fn is_mine(state: &State, node: &Arc<RunningNode>) -> bool {
     let me = node.id();
     let loads = node.last_heard();
     let is_able = |id: NodeId| is_full_member(state, id) && has_target(state, id) && is_free(state, loads.get(&id));
-    let is_there = |id: NodeId| is_able(id) && (id == me || node.is_heard(id));
+    let is_there = |id: NodeId| is_able(id) && (id == me || node.is_reachable(id));
     let is_outdone = |id: NodeId| state.nodes.keys().any(|one| is_there(*one) && is_better_placed(state, *one, id));
     let is_candidate = |id: NodeId| is_able(id) && !is_outdone(id);
     let leader = node.cluster.metrics().leader;
@@ -82,7 +82,7 @@ fn is_mine(state: &State, node: &Arc<RunningNode>) -> bool {
     if is_candidate(leader) {
         return false;
     }
-    let has_earlier_candidate = state.nodes.keys().any(|id| *id < me && is_candidate(*id) && node.is_heard(*id));
+    let has_earlier_candidate = state.nodes.keys().any(|id| *id < me && is_candidate(*id) && node.is_reachable(*id));
     !has_earlier_candidate
 }
 
@@ -173,7 +173,7 @@ pub(super) fn step(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
 
 /// Asks the nodes whether one of them reads stored data, which a prune would move away.
 fn is_read(node: &Arc<RunningNode>) -> bool {
-    node.reports().values().any(|r| r.reads && (r.node == node.id() || node.is_heard(r.node)))
+    node.reports().values().any(|r| r.reads && (r.node == node.id() || node.is_reachable(r.node)))
 }
 
 /// Returns false after a failure. An error would hold up the audits, which may repair its cause.
@@ -235,7 +235,8 @@ pub(crate) fn leaves_to_others(state: &State, node: &RunningNode, work: &Work) -
     if !prune.is_prune() || other == node.id() {
         return false;
     }
-    let can_do_it = node.is_heard(other) && has_target(state, other) && is_free(state, node.last_heard().get(&other));
+    let can_do_it =
+        node.is_reachable(other) && has_target(state, other) && is_free(state, node.last_heard().get(&other));
     can_do_it && is_better_placed(state, other, node.id())
 }
 

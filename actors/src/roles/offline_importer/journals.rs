@@ -28,7 +28,7 @@ const SILENCE_MIN: Duration = Duration::from_secs(10);
 /// A search that failed, or whose fold could not begin, is made again after this time.
 const AGAIN: Duration = Duration::from_secs(300);
 /// A fold that did not help is made again after this time.
-const FOLD_AGAIN: Duration = Duration::from_secs(24 * 3600);
+const COMPACT_AGAIN: Duration = Duration::from_secs(24 * 3600);
 
 /// The facts whose change calls for a new search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) struct SearchOccasion {
 }
 
 /// The journals that wait, and the sources that a fold is to take from them.
-type FoldWork = (Vec<JournalRecord>, BTreeSet<SourceId>);
+type CompactionWork = (Vec<JournalRecord>, BTreeSet<SourceId>);
 
 #[derive(Debug, Default)]
 pub(super) struct JournalMemory {
@@ -53,7 +53,7 @@ pub(super) struct JournalMemory {
     /// When a search that failed, or whose fold could not begin, is retried.
     again: Option<Instant>,
     /// The last fold that was begun.
-    folded: Option<(FoldWork, Instant)>,
+    folded: Option<(CompactionWork, Instant)>,
     /// The journals on servers at the last search, and when they were last listed.
     listing: BTreeSet<(TargetId, CopyId, u64)>,
     listed: Option<Instant>,
@@ -65,9 +65,9 @@ impl JournalMemory {
     }
 
     fn occasion(&self, state: &State) -> SearchOccasion {
-        let at_hand =
+        let available =
             state.targets_in_reach(&|id| self.silent_ms(id)).into_iter().filter_map(|id| state.targets.get(&id));
-        let targets: BTreeMap<TargetId, bool> = at_hand.map(|target| (target.id, target.leaving)).collect();
+        let targets: BTreeMap<TargetId, bool> = available.map(|target| (target.id, target.leaving)).collect();
         let is_moving = state.targets.values().any(|target| target.leaving);
         let orphans = state.orphans(&|id| self.silent_ms(id));
         let is_away = |id| self.silent_ms(id).is_some_and(|ms| ms >= SILENT_MS || is_moving);
@@ -104,7 +104,7 @@ impl JournalMemory {
         }
         match self.again {
             Some(retry_at) => retry_at <= Instant::now(),
-            None => !occasion.orphans.is_empty() && searched_at.elapsed() >= FOLD_AGAIN,
+            None => !occasion.orphans.is_empty() && searched_at.elapsed() >= COMPACT_AGAIN,
         }
     }
 }
@@ -128,7 +128,7 @@ fn servers(state: &State, occasion: &SearchOccasion) -> Vec<TargetId> {
 }
 
 pub(super) fn due(node: &RunningNode, state: &State, silent: &BTreeSet<NodeId>) -> Option<SearchOccasion> {
-    let mut memory = node.adopter.journals.lock();
+    let mut memory = node.importer.journals.lock();
     memory.silent_since.retain(|id, _| silent.contains(id));
     for id in silent {
         memory.silent_since.entry(*id).or_insert_with(Instant::now);
@@ -153,7 +153,7 @@ pub(super) fn due(node: &RunningNode, state: &State, silent: &BTreeSet<NodeId>) 
 
 pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchOccasion) -> Result<(), ZoneError> {
     let is_new = {
-        let mut memory = node.adopter.journals.lock();
+        let mut memory = node.importer.journals.lock();
         let is_new = memory.is_new(&occasion);
         memory.listed = Some(Instant::now());
         if is_new {
@@ -164,7 +164,7 @@ pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchOccasion) -> Resul
     };
     let mut zone = node.zone(None)?;
     let listing = survey::listing(&zone, &servers(zone.state(), &occasion));
-    let last_listing = std::mem::replace(&mut node.adopter.journals.lock().listing, listing.clone());
+    let last_listing = std::mem::replace(&mut node.importer.journals.lock().listing, listing.clone());
     if last_listing == listing && !is_new {
         return Ok(());
     }
@@ -172,11 +172,11 @@ pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchOccasion) -> Resul
         tidy(&zone, None, false);
     }
     survey::audit(&mut zone, &occasion.writers)?;
-    let after = node.adopter.journals.lock().occasion(zone.state());
+    let after = node.importer.journals.lock().occasion(zone.state());
     let theirs = zone.state().waiting_journals().filter(|journal| after.writers.contains(&journal.node));
-    let work: FoldWork = (theirs.cloned().collect(), after.orphans.clone());
-    let is_vain = |(last, at): &(FoldWork, Instant)| *last == work && at.elapsed() < FOLD_AGAIN;
-    let is_vain = node.adopter.journals.lock().folded.as_ref().is_some_and(is_vain);
+    let work: CompactionWork = (theirs.cloned().collect(), after.orphans.clone());
+    let is_vain = |(last, at): &(CompactionWork, Instant)| *last == work && at.elapsed() < COMPACT_AGAIN;
+    let is_vain = node.importer.journals.lock().folded.as_ref().is_some_and(is_vain);
     let sources = if is_vain { Vec::new() } else { Vec::from_iter(after.orphans.clone()) };
     let has_work = !sources.is_empty();
     let mut is_done = true;
@@ -187,7 +187,7 @@ pub(super) fn search(node: &Arc<RunningNode>, occasion: SearchOccasion) -> Resul
         let change = JournalChange::Fold { checkpoint: CheckpointId::random(), sources };
         is_done = node.offer(Command::Journals { change })?;
     }
-    let mut memory = node.adopter.journals.lock();
+    let mut memory = node.importer.journals.lock();
     if has_work && is_done {
         memory.folded = Some((work, Instant::now()));
     }
@@ -208,7 +208,7 @@ mod tests {
         let same = SearchOccasion::default();
         let other = SearchOccasion { writers: [NodeId([1; 16])].into(), ..SearchOccasion::default() };
         assert!(JournalMemory::default().is_new(&same));
-        for (again, is_retried) in [(None, false), (Some(now), true), (Some(now + FOLD_AGAIN), false)] {
+        for (again, is_retried) in [(None, false), (Some(now), true), (Some(now + COMPACT_AGAIN), false)] {
             let memory = JournalMemory { searched: Some((same.clone(), now)), again, ..JournalMemory::default() };
             assert_eq!(memory.is_new(&same), is_retried);
             assert!(memory.is_new(&other));

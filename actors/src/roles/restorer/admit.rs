@@ -134,12 +134,12 @@ fn are_own(node: &RunningNode, state: &State, held: &[&Source], paths: &[Vec<u8>
             own_folders.push(source.path.as_slice());
         }
     }
-    all_lie_within(paths, &own_folders)
+    all_are_within(paths, &own_folders)
 }
 
 /// True if each path is absolute and is in one of the folders. No paths would mean the whole checkpoint, so that is
 /// false.
-fn all_lie_within(paths: &[Vec<u8>], folders: &[&[u8]]) -> bool {
+fn all_are_within(paths: &[Vec<u8>], folders: &[&[u8]]) -> bool {
     let lies_within = |path: &Vec<u8>| path.starts_with(b"/") && folders.iter().any(|folder| is_within(path, folder));
     !paths.is_empty() && paths.iter().all(lies_within)
 }
@@ -166,7 +166,7 @@ mod tests {
         let own: [&[u8]; 2] = [b"/home/ann", b"/etc"];
         let passes = |paths: &[&str]| {
             let paths: Vec<Vec<u8>> = paths.iter().map(|path| path.as_bytes().to_vec()).collect();
-            all_lie_within(&paths, &own)
+            all_are_within(&paths, &own)
         };
         assert!(passes(&["/home/ann"]));
         assert!(passes(&["/home/ann/a.txt", "/etc/hosts"]));

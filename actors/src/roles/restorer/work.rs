@@ -277,7 +277,7 @@ fn meter(
 
 /// Tells what a restore would do with each path, and changes nothing. Returns the folders in which an earlier restore
 /// that was interrupted has put files aside.
-pub fn foresee(
+pub fn predict(
     node: &Arc<RunningNode>,
     view: &ZoneAtTime,
     ask: &RestoreOrder,
@@ -286,7 +286,8 @@ pub fn foresee(
 ) -> Result<BTreeSet<Vec<u8>>, ZoneError> {
     let wanted = |name: &[u8], _| ask.wants(name);
     let progress = RestoreProgress { stop, ..RestoreProgress::default() };
-    predict_checkpoint(&view.zone, &request(node, view, ask, &wanted), &progress, each).map(|told| told.left_by_cut)
+    predict_checkpoint(&view.zone, &request(node, view, ask, &wanted), &progress, each)
+        .map(|reported| reported.left_by_cut)
 }
 
 /// Those of a request's paths under which its checkpoint holds something. This reads catalogs.

@@ -68,8 +68,8 @@ pub(super) fn able(
 /// The commands that end the wait of the first running checkpoint that holds up other work.
 fn let_go_any(node: &RunningNode, state: &State) -> Vec<Command> {
     for checkpoint in state.running_all() {
-        let patience_ms = backup_queue::patience_ms(state, checkpoint);
-        let commands = backup_queue::let_go(state, checkpoint, &|id| fit(node, state, id, patience_ms));
+        let timeout_ms = backup_queue::timeout_ms(state, checkpoint);
+        let commands = backup_queue::let_go(state, checkpoint, &|id| fit(node, state, id, timeout_ms));
         if !commands.is_empty() {
             return commands;
         }

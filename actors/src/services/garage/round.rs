@@ -248,7 +248,7 @@ impl<'a> Round<'a> {
         let admin = &self.run.admin;
         let id = self.run.id;
         let begun = Instant::now();
-        let mut patience = ON_ITS_WAY;
+        let mut timeouts = ON_ITS_WAY;
         // Progress is measured from this time and this number of missing blocks.
         let mut marked_at = begun;
         let mut marked_len = None;
@@ -280,14 +280,14 @@ impl<'a> Round<'a> {
                 return Ok(());
             }
             let is_stuck = *marked_len.get_or_insert(missing.len()) == missing.len();
-            if marked_at.elapsed() >= patience {
+            if marked_at.elapsed() >= timeouts {
                 if is_stuck {
                     // Garage's own pace leaves the disk idle for two thirds of the time.
                     admin.set_variable(id, "resync-worker-count", "4")?;
                     admin.set_variable(id, "resync-tranquility", "0")?;
                     admin.repair(id, json!("blocks"))?;
                     admin.retry_blocks(id)?;
-                    patience = FETCH_AGAIN.min(patience * 4);
+                    timeouts = FETCH_AGAIN.min(timeouts * 4);
                 }
                 marked_at = Instant::now();
                 marked_len = Some(missing.len());

@@ -147,10 +147,10 @@ impl Post<'_> {
             None => relay.insert(GarageRelay::start(self.node, self.addresses.api)?),
         };
         let folder = EngineFolder::of(home)?;
-        let patience = WaitLimits { stop: self.stop.flag.clone(), ..WaitLimits::unstoppable(START_S) };
+        let timeouts = WaitLimits { stop: self.stop.flag.clone(), ..WaitLimits::unstoppable(START_S) };
         let id = folder.id()?;
         relay.note_address(home)?;
-        let (engine, token) = folder.start(&program, settings, &patience)?;
+        let (engine, token) = folder.start(&program, settings, &timeouts)?;
         let admin = GarageAdmin::new(folder.socket(ADMIN_SOCKET), token, relay.runtime())?;
         let mut engine = engine.until(|| admin.health().is_ok()).map_err(GarageError::from)?;
         folder.sync_names()?;

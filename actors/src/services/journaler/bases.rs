@@ -58,7 +58,7 @@ pub(super) fn choose(
 ) -> Option<JournalBase> {
     let newest = state.newest().and_then(|c| c.tasks.iter().find(|task| task.source == source.id));
     if let Some(private) = node.journaler.aside.get(node)
-        && let Some(task) = side_task(&private, source, newest)
+        && let Some(task) = offline_task(&private, source, newest)
         && let Some(chosen) = base_of(state, source, task, Some(private.clone()))
     {
         return Some(chosen);
@@ -83,13 +83,13 @@ fn base_of(state: &State, source: &Source, task: &Task, aside: Option<Arc<State>
 
 /// The source's published task in the private state, if an offline backup read it and the zone's `newest` task is no
 /// later.
-fn side_task<'s>(private: &'s State, source: &Source, newest: Option<&Task>) -> Option<&'s Task> {
+fn offline_task<'s>(private: &'s State, source: &Source, newest: Option<&Task>) -> Option<&'s Task> {
     let task = published(private, source)?;
     let base = task.base.as_ref()?.id;
-    let is_side = private.offline_backups().iter().any(|c| c.id == base);
+    let is_offline = private.offline_backups().iter().any(|c| c.id == base);
     let zone_read_ms = newest.map(|task| task.order().after_ms);
     let departure_ms = private.departure().map(|departure| departure.at_ms);
-    if !is_side || is_overtaken(zone_read_ms, departure_ms) {
+    if !is_offline || is_overtaken(zone_read_ms, departure_ms) {
         return None;
     }
     Some(task)

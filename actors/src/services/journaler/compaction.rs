@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zoneward_backup::follow::BackupNeed;
-use zoneward_backup::journal::spool::{FOLD_LEN, JournalSpool};
+use zoneward_backup::journal::spool::{COMPACT_LEN, JournalSpool};
 use zoneward_backup::journal::tidy::{is_settled, tidy};
 use zoneward_model::commands::Command;
 use zoneward_model::records::{CheckpointKind, State};
@@ -25,7 +25,7 @@ use crate::node::RunningNode;
 use crate::services::StopSignal;
 
 /// A source with changes is folded when its last reading is this old.
-const FOLD_EVERY: Duration = Duration::from_secs(3600);
+const COMPACT_EVERY: Duration = Duration::from_secs(3600);
 /// A fold that could not begin is tried again after this time.
 const AGAIN: Duration = Duration::from_secs(60);
 /// A source that needs a backup gets one after this time, unless a person has made one.
@@ -33,7 +33,7 @@ const URGENT_WAIT: Duration = Duration::from_secs(15);
 /// The journals are tidied once more after this time, when the followers have taken the new base.
 const TIDY_AGAIN: Duration = Duration::from_secs(30);
 
-struct Folding<'a> {
+struct Compaction<'a> {
     node: &'a Arc<RunningNode>,
     spool: &'a JournalSpool,
     not_before: Instant,
@@ -54,7 +54,7 @@ struct Folding<'a> {
 }
 
 pub(super) fn run(node: &Arc<RunningNode>, spool: &Arc<JournalSpool>, (): (), stop: &StopSignal) {
-    let mut folding = Folding {
+    let mut folding = Compaction {
         node,
         spool,
         not_before: Instant::now(),
@@ -69,7 +69,7 @@ pub(super) fn run(node: &Arc<RunningNode>, spool: &Arc<JournalSpool>, (): (), st
     };
     while stop.nap(node, TICK) {
         folding.leave_damaged();
-        folding.fold_stranded();
+        folding.compact_stranded();
         dropped("delete journals that are no longer needed", folding.tidy());
         dropped("start compacting the journal", folding.fold());
     }
@@ -85,7 +85,7 @@ fn read_ms(state: &State, source: SourceId) -> u64 {
     }
 }
 
-impl Folding<'_> {
+impl Compaction<'_> {
     /// A record behind a wrong one cannot be read. So a new journal begins, and a backup takes over the old one.
     fn leave_damaged(&mut self) {
         let state = self.node.view();
@@ -101,7 +101,7 @@ impl Folding<'_> {
 
     /// A power cut can take a journal from the state directory. Only a backup then moves it off a target that is being
     /// evacuated.
-    fn fold_stranded(&mut self) {
+    fn compact_stranded(&mut self) {
         let state = self.node.view();
         let is_leaving = |id: &TargetId| state.targets.get(id).is_some_and(|target| target.leaving);
         let me = self.node.id();
@@ -119,14 +119,14 @@ impl Folding<'_> {
             self.spool.close();
         }
         let state = zone.state();
-        let at_hand = zone.targets().keys().copied().collect::<BTreeSet<_>>();
+        let available = zone.targets().keys().copied().collect::<BTreeSet<_>>();
         let is_again = self.tidy_again.take_if(|at| *at <= Instant::now()).is_some();
-        let seen = Some((state.revision, at_hand.clone()));
+        let seen = Some((state.revision, available.clone()));
         let is_new = self.looked != seen;
         self.looked = seen;
         let heads =
-            Some(at_hand.iter().map(|id| (*id, state.targets.get(id).and_then(|t| Some(t.pointer?.n)))).collect());
-        let awaited = if self.spool.is_crowded() { BTreeSet::new() } else { at_hand };
+            Some(available.iter().map(|id| (*id, state.targets.get(id).and_then(|t| Some(t.pointer?.n)))).collect());
+        let awaited = if self.spool.is_crowded() { BTreeSet::new() } else { available };
         let has_new_heads = is_new && heads != self.tidied;
         if (is_again || has_new_heads) && is_settled(state, &awaited) {
             let after_backup = state.newest().is_some_and(|c| c.started_ms > self.node.started_ms);
@@ -160,13 +160,13 @@ impl Folding<'_> {
                 *at = (*at).max(now + URGENT_WAIT);
             }
         }
-        self.begun.retain(|id, (at, before)| at.elapsed() < FOLD_EVERY && read_ms(&state, *id) == *before);
+        self.begun.retain(|id, (at, before)| at.elapsed() < COMPACT_EVERY && read_ms(&state, *id) == *before);
         let is_free = |id: &SourceId| {
             let Some(source) = state.sources.get(id) else { return false };
             source.is_on(self.node.id()) && state.obstacle(*id).is_none()
         };
         let is_ripe = |id: &SourceId| {
-            now_ms().abs_diff(read_ms(&state, *id)) >= millis(FOLD_EVERY) && !self.begun.contains_key(id)
+            now_ms().abs_diff(read_ms(&state, *id)) >= millis(COMPACT_EVERY) && !self.begun.contains_key(id)
         };
         let mut due: BTreeSet<_> = self.urgent.iter().filter(|(_, (at, _))| *at <= now).map(|(id, _)| *id).collect();
         let changed = wishes.iter().filter(|(_, wish)| **wish == BackupNeed::Fold).map(|(id, _)| id);
@@ -178,7 +178,7 @@ impl Folding<'_> {
         self.exposed.retain(|id| wishes.contains_key(id));
         due.extend(&self.exposed);
         // Sources share their journal, so all are folded together.
-        if !due.is_empty() || self.spool.open_len() >= FOLD_LEN {
+        if !due.is_empty() || self.spool.open_len() >= COMPACT_LEN {
             due.extend(recorded);
             due.extend(&self.waiting);
         }
@@ -204,17 +204,17 @@ impl Folding<'_> {
         let begun: Vec<_> = sources.iter().map(|id| (*id, (now, read_ms(&node.view(), *id)))).collect();
         for (at, wait) in self.urgent.values_mut().filter(|(at, _)| *at <= now) {
             *at = now + *wait;
-            *wait = FOLD_EVERY.min(*wait * 4);
+            *wait = COMPACT_EVERY.min(*wait * 4);
         }
         self.spool.close();
-        let is_fold = sources.iter().all(|id| !node.view().bases(*id).is_empty());
+        let is_compaction = sources.iter().all(|id| !node.view().bases(*id).is_empty());
         let checkpoint = CheckpointId::random();
         let checkpoint_kind = CheckpointKind::Incremental;
-        zoneward_sources::kinds::folder::watch::expect_fold(node.id(), &sources, checkpoint);
+        zoneward_sources::kinds::folder::watch::expect_compaction(node.id(), &sources, checkpoint);
         if node.offer(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false })? {
             self.exposed.retain(|id| begun.iter().all(|(source, _)| source != id));
             self.begun.extend(begun);
-            if is_fold {
+            if is_compaction {
                 node.propose(Command::SetTags { checkpoint, tags: [FOLD.to_owned()].into() })?;
             }
         }

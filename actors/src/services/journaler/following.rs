@@ -241,7 +241,7 @@ impl Thread<'_> {
             // Without the mark, the gap only begins earlier.
             dropped(
                 "end a series of recovery points",
-                self.node.zone_at_hand(None).and_then(|zone| recorder.write_mark(&zone)),
+                self.node.available_zone(None).and_then(|zone| recorder.write_mark(&zone)),
             );
         }
     }

@@ -16,7 +16,7 @@ use zoneward_sectors::ids::{LayerId, NodeId, SourceId, TargetId};
 
 use super::{CacheLedger, CacheUsage, FEW_FILES, INDEX_EXTENSION, bytes_on_disk, is_write_only, may_keep_index};
 use crate::Zone;
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::state::offline_state;
 use crate::util::clock::now_ms;
 use crate::util::log::dropped;
@@ -89,7 +89,7 @@ pub fn trim(zone: &Zone, how: TrimEffort) -> bool {
 
 /// Deletes the indexes of layers that have left the zone, and the names of sources that have become write-only. Unlike
 /// [`trim`], this is safe with an outdated state.
-pub fn sweep_indexes(home: &Home, state: &State, me: NodeId) {
+pub fn sweep_indexes(home: &StateDir, state: &State, me: NodeId) {
     let ledger = CacheLedger::load(home);
     if ledger.files > FEW_FILES && !ledger.may_hold_garbage(state, now_ms()) {
         return;
@@ -181,7 +181,7 @@ enum Verdict {
 
 /// Gives each file of `catalogs/` its verdict.
 struct Judge<'a> {
-    home: &'a Home,
+    home: &'a StateDir,
     state: &'a State,
     me: NodeId,
     /// The targets that this device can read now.
@@ -232,7 +232,7 @@ impl Judge<'_> {
 }
 
 /// A folder that cannot be listed has nothing to delete.
-fn list(home: &Home) -> Vec<OsString> {
+fn list(home: &StateDir) -> Vec<OsString> {
     fs::read_dir(home.catalogs()).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect()
 }
 
@@ -260,7 +260,7 @@ fn is_index(path: &Path) -> bool {
 }
 
 /// True for an index whose part has left the zone, or whose names this state directory may no longer keep.
-fn is_stale_index(home: &Home, state: &State, path: &Path) -> bool {
+fn is_stale_index(home: &StateDir, state: &State, path: &Path) -> bool {
     if !is_index(path) {
         return false;
     }
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn only_its_own_device_keeps_the_names_of_a_write_only_source() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::create(dir.path()).unwrap();
+        let home = StateDir::create(dir.path()).unwrap();
         let reader = NodeId::random();
         let other = NodeId::random();
         let source = SourceId::random();
@@ -340,7 +340,7 @@ mod tests {
     #[test]
     fn a_part_stays_if_it_cannot_be_fetched_or_a_offline_backup_may_own_it() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::create(dir.path()).unwrap();
+        let home = StateDir::create(dir.path()).unwrap();
         let id = LayerId::random();
         let source = SourceId::random();
         let parts = vec![LayerPart { sector: SectorId::random(), part: 0, offset: 0, length: 1, entries: 1 }];

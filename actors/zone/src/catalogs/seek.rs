@@ -21,7 +21,7 @@ use super::{
     CatalogEntries, Catalogs, CatalogsError, LayerLines, fetch_part, index_of, keep_part, local_part_in, space_for,
 };
 use crate::cache::{CacheLimit, is_write_only};
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::storage::copy_reader::SectorOpener;
 use crate::util::log::dropped;
 use crate::util::lru::Lru;
@@ -39,7 +39,7 @@ pub struct Seeker {
 }
 
 struct Shared {
-    home: Arc<Home>,
+    home: Arc<StateDir>,
     table: SectorTable,
     connect: Connect,
     opener: Mutex<Option<SectorOpener>>,
@@ -74,7 +74,7 @@ impl Catalogs<'_> {
 
 impl Seeker {
     /// Keeps up to `capacity` bytes of parts open.
-    pub fn new(home: &Arc<Home>, table: &SectorTable, capacity: usize, connect: Connect) -> Self {
+    pub fn new(home: &Arc<StateDir>, table: &SectorTable, capacity: usize, connect: Connect) -> Self {
         let home = home.clone();
         let shared =
             Shared { home, table: table.clone(), connect, opener: Mutex::default(), parts: Lru::new(capacity) };

@@ -20,26 +20,26 @@ use super::Zone;
 use crate::Authority;
 use crate::errors::ZoneError;
 use crate::home::allowlist::Consent;
-use crate::home::{Home, files, io_at};
+use crate::home::{StateDir, files, io_at};
 use crate::keys::at_rest;
-use crate::storage::copy_reader::{PrivateCopies, Suspects, Targets};
+use crate::storage::copy_reader::{PrivateCopies, SuspectCopies, Targets};
 use crate::storage::speed_limits::SpeedLimiter;
 
 /// The parts that all handles on a zone share.
 #[derive(Clone)]
 pub struct ZoneParts {
-    pub home: Arc<Home>,
+    pub home: Arc<StateDir>,
     pub keys: Arc<ZoneKeys>,
     pub identity: Arc<NodeIdentity>,
     owner: Arc<OwnerPublic>,
     pub pace: Arc<SpeedLimiter>,
     table: SectorTable,
-    pub suspects: Arc<Suspects>,
+    pub suspects: Arc<SuspectCopies>,
 }
 
 impl ZoneParts {
     /// Loads the parts from a state directory whose zone has this state.
-    pub fn of(home: Arc<Home>, state: &State) -> Result<Self, ZoneError> {
+    pub fn of(home: Arc<StateDir>, state: &State) -> Result<Self, ZoneError> {
         let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
         let owner = owner_of(zone)?;
         let identity = at_rest::identity(&home, owner.sign_public())?;
@@ -134,7 +134,7 @@ fn is_witness(state: &State, me: NodeId) -> bool {
 }
 
 /// Refuses a state that the owner did not sign. This node's certificate has proved the state's signing key.
-fn check_roster(home: &Home, state: &State, me: NodeId) -> Result<(), ZoneError> {
+fn check_roster(home: &StateDir, state: &State, me: NodeId) -> Result<(), ZoneError> {
     // A node that is not in its state yet is still catching up, and can do nothing with it.
     if !state.nodes.contains_key(&me) {
         return Ok(());

@@ -15,7 +15,7 @@ use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
 
 use super::Zone;
 use crate::errors::ZoneError;
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::mounts::probe;
 use crate::storage::borrowed_targets::{LenderSearch, device_name};
 use crate::storage::copy_reader::Targets;
@@ -34,7 +34,7 @@ pub struct UnreachableTarget {
 pub(super) fn open_targets(
     state: &State,
     keys: &ZoneKeys,
-    home: &Home,
+    home: &StateDir,
 ) -> Result<(Targets, Vec<UnreachableTarget>), ZoneError> {
     let mut targets = Targets::new();
     let mut unreachable = Vec::new();
@@ -57,7 +57,7 @@ pub(super) fn open_targets(
 pub fn open_target(
     record: &records::TargetRecord,
     keys: &ZoneKeys,
-    home: Option<&Home>,
+    home: Option<&StateDir>,
 ) -> Result<Arc<dyn Target>, ZoneError> {
     let url = Url::parse_or_path(&record.url).map_err(|e| ZoneError::TargetUrl(Text::of(&e)))?;
     if let Url::File(dir) = &url {
@@ -136,7 +136,7 @@ impl Zone {
     }
 
     /// The targets that this device could not open by itself, also those that it uses through another one.
-    pub fn not_at_hand(&self) -> impl Iterator<Item = &UnreachableTarget> {
+    pub fn unavailable_targets(&self) -> impl Iterator<Item = &UnreachableTarget> {
         self.unreachable.iter().chain(&self.borrowed)
     }
 

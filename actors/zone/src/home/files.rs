@@ -313,7 +313,7 @@ table! {
     /// Held by the process that rolls back.
     ROLLBACK_LOCK = "rollback.lock", Last;
     /// Held by the process that makes a side backup, or hands those over.
-    SIDE_LOCK = "side.lock", Last;
+    OFFLINE_LOCK = "side.lock", Last;
     /// Held by a command that prunes without a daemon.
     PRUNE_LOCK = "prune.lock", Last;
     /// Held by a command that makes long copies without a daemon.

@@ -8,7 +8,7 @@ use zoneward_model::records::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
 
-use crate::home::{Home, HomeFile, files};
+use crate::home::{HomeFile, StateDir, files};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct KitProof {
@@ -38,7 +38,7 @@ impl KitProof {
         HomeFile::of(&files::KIT_PROOF, home).load_if_readable()
     }
 
-    pub fn write(&self, home: &Home) -> std::io::Result<()> {
+    pub fn write(&self, home: &StateDir) -> std::io::Result<()> {
         Ok(HomeFile::of(&files::KIT_PROOF, home.dir()).store(self)?)
     }
 }

@@ -28,7 +28,7 @@ use zoneward_transport::identity::NodeIdentity;
 
 use crate::errors::ZoneError;
 use crate::home::files::{MACHINE_KEY, NODE_IDENTITY, OWNERS_MACHINE_KEY};
-use crate::home::{Home, io_at};
+use crate::home::{StateDir, io_at};
 
 const MAGIC: &[u8; 8] = b"zwsealed";
 /// A secret with its seal has at most this many bytes.
@@ -39,15 +39,15 @@ const CREDENTIAL_LEN_MAX: u64 = MACHINE_KEY.len_max;
 /// The credential that this process opened last, and its key. A TPM can take a second.
 static OPENED: Mutex<Option<(Vec<u8>, Secret32)>> = Mutex::new(None);
 
-fn machine_key(home: &Home) -> PathBuf {
+fn machine_key(home: &StateDir) -> PathBuf {
     MACHINE_KEY.path(home.dir())
 }
 
-fn owners_copy(home: &Home) -> PathBuf {
+fn owners_copy(home: &StateDir) -> PathBuf {
     OWNERS_MACHINE_KEY.path(home.dir())
 }
 
-fn secret_files(home: &Home) -> [PathBuf; 2] {
+fn secret_files(home: &StateDir) -> [PathBuf; 2] {
     [home.zone_secret(), NODE_IDENTITY.path(home.dir())]
 }
 
@@ -64,12 +64,12 @@ fn has_seal(path: &Path) -> bool {
 }
 
 /// Whether all of a state directory's secrets are sealed.
-pub fn is_sealed(home: &Home) -> bool {
+pub fn is_sealed(home: &StateDir) -> bool {
     secret_files(home).iter().all(|path| has_seal(path))
 }
 
 /// The node of a sealed home. It can be read without the key.
-pub fn node(home: &Home) -> Option<NodeId> {
+pub fn node(home: &StateDir) -> Option<NodeId> {
     fsx::read_limited(&owners_copy(home), CREDENTIAL_LEN_MAX).ok()?.first_chunk().copied().map(NodeId)
 }
 
@@ -105,7 +105,7 @@ fn encrypt(key: &Secret32, path: &Path, plain: &[u8]) -> Vec<u8> {
 }
 
 /// The key of a sealed file: the one that systemd gave this unit if it fits, else the TPM's.
-fn key_for(home: &Home, path: &Path, bytes: &[u8]) -> Result<Secret32, ZoneError> {
+fn key_for(home: &StateDir, path: &Path, bytes: &[u8]) -> Result<Secret32, ZoneError> {
     if let Some(key) = tpm::given()
         && decrypt(&key, path, bytes).is_some()
     {
@@ -126,7 +126,7 @@ fn key_for(home: &Home, path: &Path, bytes: &[u8]) -> Result<Secret32, ZoneError
 }
 
 /// Reads a secret file.
-pub(crate) fn read(home: &Home, path: &Path) -> Result<Zeroizing<Vec<u8>>, ZoneError> {
+pub(crate) fn read(home: &StateDir, path: &Path) -> Result<Zeroizing<Vec<u8>>, ZoneError> {
     let bytes = read_private(path)?;
     if !bytes.starts_with(MAGIC) {
         return Ok(bytes);
@@ -136,7 +136,7 @@ pub(crate) fn read(home: &Home, path: &Path) -> Result<Zeroizing<Vec<u8>>, ZoneE
 }
 
 /// Replaces a secret file, durably. One that is sealed stays so.
-pub(crate) fn replace(home: &Home, path: &Path, plain: &[u8]) -> Result<(), ZoneError> {
+pub(crate) fn replace(home: &StateDir, path: &Path, plain: &[u8]) -> Result<(), ZoneError> {
     if !has_seal(path) {
         return write(path, plain);
     }
@@ -145,7 +145,7 @@ pub(crate) fn replace(home: &Home, path: &Path, plain: &[u8]) -> Result<(), Zone
 }
 
 /// The identity in a state directory, which the owner certified.
-pub fn identity(home: &Home, owner: &[u8; 32]) -> Result<NodeIdentity, ZoneError> {
+pub fn identity(home: &StateDir, owner: &[u8; 32]) -> Result<NodeIdentity, ZoneError> {
     let [_, path] = secret_files(home);
     if has_seal(&path) {
         Ok(NodeIdentity::from_bytes(&path, &read(home, &path)?, owner)?)
@@ -159,7 +159,7 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), ZoneError> {
 }
 
 /// Seals the secrets of a state directory that no daemon serves, or finishes that. The owner's key opens them too.
-pub fn seal(home: &Home, node: NodeId, owner: &OwnerPublic) -> Result<(), ZoneError> {
+pub fn seal(home: &StateDir, node: NodeId, owner: &OwnerPublic) -> Result<(), ZoneError> {
     let key = match secret_files(home).iter().find(|path| has_seal(path)) {
         Some(path) => key_for(home, path, &read_private(path)?)?,
         None => {
@@ -186,7 +186,7 @@ pub fn seal(home: &Home, node: NodeId, owner: &OwnerPublic) -> Result<(), ZoneEr
 }
 
 /// Stores the secrets plainly again. With the owner's keys it needs no TPM.
-pub fn unseal(home: &Home, owner: Option<&OwnerKeys>) -> Result<(), ZoneError> {
+pub fn unseal(home: &StateDir, owner: Option<&OwnerKeys>) -> Result<(), ZoneError> {
     for path in secret_files(home).iter().filter(|path| has_seal(path)) {
         let plain = match owner {
             Some(owner) => {
@@ -210,7 +210,7 @@ pub fn unseal(home: &Home, owner: Option<&OwnerKeys>) -> Result<(), ZoneError> {
 }
 
 /// The machine key, from the copy that is wrapped for the owner.
-fn owners_key(home: &Home, owner: &OwnerKeys) -> Result<Secret32, ZoneError> {
+fn owners_key(home: &StateDir, owner: &OwnerKeys) -> Result<Secret32, ZoneError> {
     let path = owners_copy(home);
     let bytes = fsx::read_limited(&path, CREDENTIAL_LEN_MAX).map_err(io_at("read", &path))?;
     let parts = bytes.get(size_of::<NodeId>()..).and_then(<[u8]>::split_first_chunk);

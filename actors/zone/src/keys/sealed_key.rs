@@ -29,7 +29,7 @@ pub use self::unknown::retire;
 use self::unknown::{ChangedSecret, former, resealed};
 use crate::Zone;
 use crate::errors::ZoneError;
-use crate::home::{Home, files};
+use crate::home::{StateDir, files};
 
 /// The size of the largest key file, in bytes.
 pub const KEY_LEN_MAX: u64 = files::OWNER_KEY.len_max;
@@ -60,7 +60,7 @@ struct OwnKeyFile {
 
 impl OwnKeyFile {
     /// `None` if the file cannot be read, or if the zone knows that another file has replaced it.
-    fn read(home: &Home, state: &State) -> Option<Self> {
+    fn read(home: &StateDir, state: &State) -> Option<Self> {
         let bytes = fsx::read_limited(&home.owner_key(), KEY_LEN_MAX).ok()?;
         let file = OwnerKeyFile::from_bytes(&bytes).ok()?;
         let hash = hash_of(&bytes);
@@ -123,7 +123,7 @@ fn read_each(target: &dyn Target, alias: ZoneAlias) -> Vec<Result<Slot, TargetEr
 }
 
 /// Whether `file` is one of the two files on a target. If it is, the other one may be unreadable.
-pub fn lies_on(target: &dyn Target, alias: ZoneAlias, file: &OwnerKeyFile) -> Result<bool, TargetError> {
+pub fn is_stored_on(target: &dyn Target, alias: ZoneAlias, file: &OwnerKeyFile) -> Result<bool, TargetError> {
     let bytes = Some(file.to_bytes());
     let slots = read_each(target, alias);
     if slots.iter().flatten().any(|slot| slot.bytes == bytes) {
@@ -142,7 +142,7 @@ pub fn has_new_words(old: &[u8], new: &[u8]) -> bool {
 }
 
 /// The hashes of the key files that the state or the state directory knows to be old.
-fn retired(home: Option<&Home>, state: &State) -> Vec<Digest> {
+fn retired(home: Option<&StateDir>, state: &State) -> Vec<Digest> {
     let mut hashes = Vec::new();
     if let Some(zone) = &state.zone
         && let Some((_newest, older)) = zone.owner_files.split_last()
@@ -349,7 +349,7 @@ pub fn look(
     state: &State,
     id: TargetId,
     target: &dyn Target,
-    home: Option<&Home>,
+    home: Option<&StateDir>,
     now: impl Fn() -> Option<Digest>,
 ) -> Option<Command> {
     let known = state.targets.get(&id)?;
@@ -381,7 +381,7 @@ pub fn look(
 }
 
 /// The key file with this hash, among the forms of the state directory's own file and the remembered files.
-fn find_in_home(home: &Home, state: &State, wanted: Digest) -> Option<Vec<u8>> {
+fn find_in_home(home: &StateDir, state: &State, wanted: Digest) -> Option<Vec<u8>> {
     let mut candidates: Vec<Vec<u8>> = Vec::new();
     if let Some(own) = OwnKeyFile::read(home, state) {
         candidates.extend(own.forms);

@@ -12,7 +12,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 
 use crate::errors::ZoneError;
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::keys::at_rest;
 use crate::{Authority, Zone};
 
@@ -22,12 +22,12 @@ pub fn held(keys: &ZoneKeys, epoch: u32, check: Digest) -> Option<ZoneSecret> {
 }
 
 /// Writes a state directory's secrets, durably.
-pub fn store(home: &Home, all: &ZoneSecrets) -> Result<(), ZoneError> {
+pub fn store(home: &StateDir, all: &ZoneSecrets) -> Result<(), ZoneError> {
     at_rest::replace(home, &home.zone_secret(), &all.to_json())
 }
 
 /// Keeps a secret: it is on disk when this returns.
-fn keep(home: &Home, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(), ZoneError> {
+fn keep(home: &StateDir, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(), ZoneError> {
     let mut all = keys.secrets();
     all.put(secret)?;
     store(home, &all)?;
@@ -36,7 +36,7 @@ fn keep(home: &Home, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(), ZoneErro
 }
 
 /// Generates and keeps the secret of an epoch that this zone never had. Returns the command that offers it.
-fn make(home: &Home, keys: &ZoneKeys, state: &State) -> Result<Command, ZoneError> {
+fn make(home: &StateDir, keys: &ZoneKeys, state: &State) -> Result<Command, ZoneError> {
     let in_use = state.zone.as_ref().map_or(0, |zone| zone.secret_epoch);
     let newest = keys.secrets().newest().max(in_use);
     let secret = ZoneSecret::generate(newest.saturating_add(1));
@@ -49,7 +49,7 @@ fn make(home: &Home, keys: &ZoneKeys, state: &State) -> Result<Command, ZoneErro
 /// Does this node's part for the next secret, and seals under the zone's current one from now on.
 pub fn renew(
     authority: &dyn Authority,
-    home: &Home,
+    home: &StateDir,
     keys: &ZoneKeys,
     me: NodeId,
     leads: bool,

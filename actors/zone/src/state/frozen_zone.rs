@@ -17,7 +17,7 @@ use zoneward_targets::{Flow, Target};
 use crate::catalogs::Catalogs;
 use crate::catalogs::seek::Seeker;
 use crate::errors::ZoneError;
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::storage::borrowed_targets::Lenders;
 use crate::storage::copy_reader::{OpenerContext, SectorOpener, Targets};
 use crate::storage::distance::TargetDistance;
@@ -54,7 +54,7 @@ impl std::fmt::Debug for FrozenZone {
 impl Zone {
     /// A frozen view of the zone, for reading after the state directory is released.
     pub fn still(&self) -> FrozenZone {
-        let context = OpenerContext { home: Arc::new(Home::guest(self.home.dir())), ..self.opener_context() };
+        let context = OpenerContext { home: Arc::new(StateDir::guest(self.home.dir())), ..self.opener_context() };
         let state = self.shared_state();
         let targets = self.targets().clone();
         let opener = SectorOpener::new(&state, targets.clone(), context.clone());
@@ -68,7 +68,7 @@ impl FrozenZone {
         &self.state
     }
 
-    pub fn home(&self) -> &Home {
+    pub fn home(&self) -> &StateDir {
         &self.context.home
     }
 

@@ -16,7 +16,7 @@ use zoneward_sectors::fsx::{self, LockedFile};
 use zoneward_sectors::ids::NodeId;
 
 use crate::errors::ZoneError;
-use crate::home::{Home, files, io_at};
+use crate::home::{StateDir, files, io_at};
 use crate::state::local_authority::LocalAuthority;
 use crate::{Authority, Zone};
 
@@ -45,19 +45,19 @@ impl Authority for SideStore {
 }
 
 /// True if the state directory has offline backups that it has not handed over.
-pub fn exists(home: &Home) -> bool {
+pub fn exists(home: &StateDir) -> bool {
     files::OFFLINE_STATE.path(home.dir()).exists()
 }
 
 /// True if the state directory has backups that the zone may lack: offline backups, or those of a history that has
 /// ended.
-pub fn has_kept(home: &Home) -> bool {
+pub fn has_kept(home: &StateDir) -> bool {
     exists(home) || files::FORMER_STATE.path(home.dir()).exists()
 }
 
 /// The state directory's private state, if it has one. A damaged one counts as none: the records on the targets have
 /// its backups.
-pub fn read(home: &Home) -> Result<Option<State>, ZoneError> {
+pub fn read(home: &StateDir) -> Result<Option<State>, ZoneError> {
     if !exists(home) {
         return Ok(None);
     }
@@ -81,7 +81,7 @@ fn is_damage(e: &StoreError) -> bool {
 }
 
 /// The private state, unless the zone's has moved on since that was made.
-pub fn current(home: &Home, zone: &State) -> Result<Option<State>, ZoneError> {
+pub fn current(home: &StateDir, zone: &State) -> Result<Option<State>, ZoneError> {
     Ok(read(home)?.filter(|private| continues(private, zone)))
 }
 
@@ -94,13 +94,13 @@ fn continues(private: &State, zone: &State) -> bool {
 }
 
 /// Deletes the private state. The caller holds its lock.
-pub fn remove(home: &Home) -> Result<(), ZoneError> {
+pub fn remove(home: &StateDir) -> Result<(), ZoneError> {
     let path = files::OFFLINE_STATE.path(home.dir());
     Ok(fsx::remove_file(&path).and_then(|()| fsx::sync_dir(home.dir())).map_err(io_at("remove", &path))?)
 }
 
 /// Forks the zone's state. The fork takes over the unfinished copies of an `earlier` one.
-fn begin(home: &Home, zone: &State, me: NodeId, earlier: Option<State>) -> Result<(), ZoneError> {
+fn begin(home: &StateDir, zone: &State, me: NodeId, earlier: Option<State>) -> Result<(), ZoneError> {
     let mut state = depart(zone, me);
     let unfinished = earlier.iter().flat_map(leftovers).filter(|copy| !zone.copies.contains_key(&copy.id));
     state.copies.extend(unfinished.map(|copy| (copy.id, copy)).collect::<BTreeMap<_, _>>());
@@ -116,7 +116,7 @@ impl Zone {
     pub fn aside(self) -> Result<Self, ZoneError> {
         let home = &self.home;
         let me = self.node();
-        let lock = home.lock_side()?;
+        let lock = home.lock_offline_state()?;
         let earlier = read(home)?;
         let is_reusable = earlier.as_ref().is_some_and(|private| continues(private, &self.state));
         if !is_reusable {

@@ -13,7 +13,7 @@ use zoneward_model::records::State;
 
 use crate::errors::ZoneError;
 use crate::follow_status::FollowStatus;
-use crate::home::{Home, HomeError};
+use crate::home::{HomeError, StateDir};
 use crate::storage::copy_reader::{PrivateCopies, SectorOpener, Targets};
 use crate::{Authority, Zone, ZoneParts};
 
@@ -29,8 +29,8 @@ struct ReadOnlyState {
 }
 
 impl ReadOnlyState {
-    fn of(dir: &Path) -> Result<(Arc<Home>, Arc<Self>), ZoneError> {
-        let home = Arc::new(Home::guest(dir));
+    fn of(dir: &Path) -> Result<(Arc<StateDir>, Arc<Self>), ZoneError> {
+        let home = Arc::new(StateDir::guest(dir));
         let state = Arc::new(Store::read_only(&home.state())?);
         Ok((home, Arc::new(Self { state, home: dir.to_owned(), daemon: None })))
     }
@@ -67,7 +67,7 @@ impl Zone {
     }
 
     /// Like [`Self::with_authority`], but opens no target.
-    pub fn without_targets(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
+    pub fn without_targets(home: Arc<StateDir>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         ZoneParts::of(home, &authority.view())?.handle(authority, None, Targets::new())
     }
 

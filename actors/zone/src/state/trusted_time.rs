@@ -15,7 +15,7 @@ use zoneward_sectors::ids::NodeId;
 
 use crate::Authority;
 use crate::errors::ZoneError;
-use crate::home::{Home, HomeFile, files, io_at};
+use crate::home::{HomeFile, StateDir, files, io_at};
 use crate::util::clock::now_ms;
 
 /// The most time that is credited across a restart, ms.
@@ -60,7 +60,7 @@ impl ClockReading {
 }
 
 /// The time since this state directory's last reading. The new reading is stored first, so that no time counts twice.
-fn step(home: &Home) -> Result<u64, ZoneError> {
+fn step(home: &StateDir) -> Result<u64, ZoneError> {
     let file = HomeFile::<ClockReading>::of(&files::CREDITED, home.dir());
     let now = ClockReading::now().map_err(io_at("read the clocks of", home.dir()))?;
     // A state directory whose last reading is missing or unreadable begins to count now.
@@ -73,7 +73,7 @@ fn step(home: &Home) -> Result<u64, ZoneError> {
 }
 
 /// Reports how much time this node saw pass. Time whose report fails is lost, which only makes a grace period longer.
-pub fn report(authority: &dyn Authority, home: &Home, node: NodeId) -> Result<(), ZoneError> {
+pub fn report(authority: &dyn Authority, home: &StateDir, node: NodeId) -> Result<(), ZoneError> {
     let passed = step(home)?;
     let state = authority.view();
     let Some(known) = state.nodes.get(&node) else { return Ok(()) };
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_home_counts_each_moment_once() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::create(&dir.path().join("home")).unwrap();
+        let home = StateDir::create(&dir.path().join("home")).unwrap();
         assert_eq!(step(&home).unwrap(), 0, "it begins now");
         let mut early = ClockReading::now().unwrap();
         early.steady_ms -= 500;

@@ -3,7 +3,7 @@
 //! Any copy may be damaged, or lie on a target that is down, and a restore must go on all the same. [`SectorOpener`]
 //! tries the nearest copy first, takes a bad segment from another copy, and caches open sectors. It decrypts with the
 //! zone's key, or with the owner's where the zone has none. It changes no state: damaged copies are only noted as
-//! [`Suspects`].
+//! [`SuspectCopies`].
 
 use std::collections::HashMap;
 use std::io;
@@ -28,14 +28,14 @@ use zoneward_sectors::restore::{NoReadableCopy, OpenSectors};
 use zoneward_sectors::system::free_space;
 use zoneward_targets::{ReadAccess, ReadAhead, Target, TargetError, TargetReader as _};
 
-use crate::home::Home;
+use crate::home::StateDir;
 use crate::util::log::chain;
 
 mod circuit_breaker;
 mod copies;
 mod suspects;
 
-pub use suspects::Suspects;
+pub use suspects::SuspectCopies;
 
 /// The targets of the zone that are open.
 pub type Targets = HashMap<TargetId, Arc<dyn Target>>;
@@ -95,7 +95,7 @@ impl SectorIn for CopyInput {
 }
 
 /// The copy's stored bytes, if this node holds them for another.
-pub fn staged(home: &Home, copy: CopyId) -> Option<StagedFile> {
+pub fn staged(home: &StateDir, copy: CopyId) -> Option<StagedFile> {
     // A file that cannot be opened counts as absent: another copy may do.
     fsx::open_read(&home.staged(copy)).ok().map(StagedFile)
 }
@@ -127,14 +127,14 @@ impl SectorIn for StagedFile {
 pub(crate) struct OpenerContext {
     pub node: zoneward_sectors::ids::NodeId,
     /// Where copies are staged.
-    pub home: Arc<Home>,
+    pub home: Arc<StateDir>,
     pub keys: Arc<ZoneKeys>,
     pub owner_sign_public: [u8; 32],
     /// The owner's keys, if they are at hand: they open what the zone cannot.
     pub owner: Option<Arc<OwnerKeys>>,
     pub table: SectorTable,
     pub private: PrivateCopies,
-    pub suspects: Arc<Suspects>,
+    pub suspects: Arc<SuspectCopies>,
 }
 
 struct Inner {
@@ -187,7 +187,7 @@ impl SectorOpener {
         copies.records(&copies.known(copy)?, AskPolicy::Always)
     }
 
-    pub fn home(&self) -> &Arc<Home> {
+    pub fn home(&self) -> &Arc<StateDir> {
         &self.0.copies.context.home
     }
 
@@ -245,8 +245,8 @@ impl SectorOpener {
     }
 
     /// Messages about the copies that have failed since the last call. Each copy is named once.
-    pub fn take_told(&self) -> Vec<Text> {
-        self.0.copies.take_told()
+    pub fn take_reported(&self) -> Vec<Text> {
+        self.0.copies.take_reported()
     }
 
     /// Copies of a sector of which wrong bytes were read.

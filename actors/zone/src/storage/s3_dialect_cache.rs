@@ -7,12 +7,12 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{Credentials, Target, TargetError, Url};
 
-use crate::home::{Home, files};
+use crate::home::{StateDir, files};
 use crate::util::log::dropped;
 
 /// Opens a target with its cached dialect, and caches a new one. A failure drops the entry, which may be the cause.
 pub(crate) fn open(
-    home: &Home,
+    home: &StateDir,
     url: &Url,
     id: TargetId,
     credentials: Option<&Credentials>,

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tracing::debug;
 use zoneward_base::message::Text;
-use zoneward_sectors::log_throttle::Repeats;
+use zoneward_sectors::log_throttle::LogThrottle;
 
 use crate::util::clock::now_ms;
 
-static SAID: Repeats = Repeats::new();
+static SAID: LogThrottle = LogThrottle::new();
 
 /// Rate-limits a log line. `Some` means that it is to be logged now, and counts the suppressed repeats.
 pub fn again(subject: impl Hash, what: impl Hash) -> Option<u64> {

@@ -21,9 +21,9 @@ fn step(kind: &str, on: &str) -> Step {
 }
 
 /// The events after which the product still owes everything that the life goes on to ask for.
-fn possible(zone: &Zone, fate: Fate) -> Vec<&'static str> {
+fn possible(zone: &Zone, planned_action: Fate) -> Vec<&'static str> {
     let has_other = zone.devices > 1;
-    let is_alive = fate == Fate::Alive;
+    let is_alive = planned_action == Fate::Alive;
     let all = [
         ("backup", true),
         ("weeks", true),
@@ -41,14 +41,14 @@ fn possible(zone: &Zone, fate: Fate) -> Vec<&'static str> {
         ("trip", has_other && is_alive),
         ("dies", has_other && is_alive),
         ("stolen", has_other && is_alive),
-        ("remove", has_other && fate != Fate::Removed),
+        ("remove", has_other && planned_action != Fate::Removed),
         ("replace", has_other),
     ];
     all.into_iter().filter(|(_, is_possible)| *is_possible).map(|(kind, _)| kind).collect()
 }
 
-fn event(kind: &str, last: &str, fate: Fate, dice: &mut Dice) -> Step {
-    let living = if fate == Fate::Alive && dice.one_in(2) { last } else { DEVICES[0] };
+fn event(kind: &str, last: &str, planned_action: Fate, dice: &mut Dice) -> Step {
+    let living = if planned_action == Fate::Alive && dice.one_in(2) { last } else { DEVICES[0] };
     let mut step = match kind {
         "backup" => step(kind, "devices"),
         "offline" | "kill" => step(kind, living),
@@ -79,22 +79,22 @@ pub fn schedule(seed: u64) -> Schedule {
     let rules = Step { with: Some(format!("{RULES} {}", 1 + dice.below(3))), ..step("type", DEVICES[0]) };
     let save = step("save", "devices");
     let mut steps = vec![rules, save.clone()];
-    let mut fate = Fate::Alive;
+    let mut planned_action = Fate::Alive;
     let mut kinds = Vec::new();
     // A dead device is not left in the zone.
-    while kinds.len() < EVENTS || fate == Fate::Dead {
-        let mut open = if kinds.len() < EVENTS { possible(&zone, fate) } else { vec!["remove", "replace"] };
+    while kinds.len() < EVENTS || planned_action == Fate::Dead {
+        let mut open = if kinds.len() < EVENTS { possible(&zone, planned_action) } else { vec!["remove", "replace"] };
         open.retain(|kind| kinds.len() >= EVENTS || !kinds.contains(kind));
         let kind = open[dice.below(open.len())];
-        let mut next = event(kind, last, fate, dice);
+        let mut next = event(kind, last, planned_action, dice);
         match kind {
-            "dies" => fate = Fate::Dead,
-            "stolen" | "remove" => fate = Fate::Removed,
-            "fire" if fate == Fate::Dead => fate = Fate::Removed,
-            "replace" => fate = Fate::Alive,
+            "dies" => planned_action = Fate::Dead,
+            "stolen" | "remove" => planned_action = Fate::Removed,
+            "fire" if planned_action == Fate::Dead => planned_action = Fate::Removed,
+            "replace" => planned_action = Fate::Alive,
             "turns" => next.steps = vec![save.clone(), step("backup", "devices")],
             "trip" => {
-                let away = [step("backup", last), event("weeks", last, fate, dice)];
+                let away = [step("backup", last), event("weeks", last, planned_action, dice)];
                 next.steps = away.into_iter().filter(|_| !dice.one_in(3)).chain([step("save", last)]).collect();
                 next.steps.push(step("survey", DEVICES[0]));
             }

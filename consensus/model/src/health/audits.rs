@@ -345,8 +345,8 @@ mod tests {
         assert_eq!(say(state, at_ms, claim), CommandOutcome::Done);
         let epoch = state.revision;
         let results = vec![AuditedCopy { copy: s::copy(c), found }];
-        let told = Command::Under { epoch, command: Box::new(Command::Audited { results }) };
-        let outcome = say(state, at_ms, told);
+        let reported = Command::Under { epoch, command: Box::new(Command::Audited { results }) };
+        let outcome = say(state, at_ms, reported);
         assert_eq!(say(state, at_ms, Command::EndLease { epoch }), CommandOutcome::Done);
         outcome
     }

@@ -194,7 +194,7 @@ impl TargetOutlook {
 }
 
 /// Computes a target's outlook. Terms that a person entered take precedence over those that the target reports.
-pub fn outlook(state: &State, target: &TargetRecord, told: Option<&ReportedTerms>, now_ms: u64) -> TargetOutlook {
+pub fn outlook(state: &State, target: &TargetRecord, reported: Option<&ReportedTerms>, now_ms: u64) -> TargetOutlook {
     let mut copies: u64 = 0;
     let mut used_bytes: u64 = 0;
     for copy in state.copies.values().filter(|c| c.target == target.id && c.is_stored()) {
@@ -202,16 +202,16 @@ pub fn outlook(state: &State, target: &TargetRecord, told: Option<&ReportedTerms
         used_bytes = used_bytes.saturating_add(copy.stored_len);
     }
     let terms = &target.terms;
-    let told = told.cloned().unwrap_or_default();
+    let reported = reported.cloned().unwrap_or_default();
     let space = terms.quota_bytes.map(|q| q.saturating_sub(used_bytes));
-    let free_bytes = space.into_iter().chain(told.free_bytes).min();
+    let free_bytes = space.into_iter().chain(reported.free_bytes).min();
     let growth_bytes = growth(stored_of(state, target.id), now_ms);
-    let price = terms.price.clone().or(told.price);
-    let paid_until_ms = terms.paid_until_ms.or(told.ends_ms);
+    let price = terms.price.clone().or(reported.price);
+    let paid_until_ms = terms.paid_until_ms.or(reported.ends_ms);
     TargetOutlook {
         copies,
         used_bytes,
-        quota_bytes: terms.quota_bytes.or(told.quota_bytes),
+        quota_bytes: terms.quota_bytes.or(reported.quota_bytes),
         free_bytes,
         growth_bytes,
         full_in_days: free_bytes.zip(growth_bytes).and_then(|(free, rate)| free.checked_div(rate)),

@@ -38,7 +38,7 @@ impl RestorableBackups {
         let mut within = WholeBackupFinder::target(state, target);
         let mut shown = Self { seq: checkpoint.seq, ..Self::default() };
         for task in &checkpoint.tasks {
-            let mut awaited = within.lacks(&with_folds(state, checkpoint, task));
+            let mut awaited = within.lacks(&with_compactions(state, checkpoint, task));
             awaited.retain(|sector| awaits(state, target, *sector));
             if awaited.is_empty() {
                 if !within.holds(&task.layers) {
@@ -71,7 +71,7 @@ impl RestorableBackups {
 }
 
 /// A task's layers, and those of the folded moments that a recovery applies on top.
-pub(crate) fn with_folds(state: &State, checkpoint: &Checkpoint, task: &Task) -> Vec<LayerId> {
+pub(crate) fn with_compactions(state: &State, checkpoint: &Checkpoint, task: &Task) -> Vec<LayerId> {
     let mut layers = task.layers.clone();
     let Some(base) = &task.base else { return layers };
     let base_in = |c: &Checkpoint| Some(c.task(task.source)?.base.as_ref()?.id);

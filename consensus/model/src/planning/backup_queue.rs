@@ -176,7 +176,7 @@ fn open(checkpoint: &Checkpoint) -> impl Iterator<Item = &Task> {
 }
 
 /// Milliseconds of silence after which a running checkpoint no longer waits for a device.
-pub fn patience_ms(state: &State, checkpoint: &Checkpoint) -> u64 {
+pub fn timeout_ms(state: &State, checkpoint: &Checkpoint) -> u64 {
     let has_stored = state.sectors.of(checkpoint.id).any(|sector| sector.is_sealed());
     if has_stored {
         return OFF_AT_WORK_MS;

@@ -376,7 +376,7 @@ mod tests {
         assert!(ends(&shared, 2_000) && ends(&leaving, 2_000));
 
         let running = zone.running().unwrap().clone();
-        assert!(backup_queue::patience_ms(&zone, &running) < backup_queue::OFF_AT_WORK_MS);
+        assert!(backup_queue::timeout_ms(&zone, &running) < backup_queue::OFF_AT_WORK_MS);
         assert!(!backup_queue::is_stalled(&zone, &running, &|_| backup_queue::DeviceFitness::NoTarget), "it is heard");
         assert!(backup_queue::is_stalled(&zone, &running, &|_| backup_queue::DeviceFitness::Off));
         assert_eq!(

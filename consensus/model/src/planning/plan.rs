@@ -73,12 +73,12 @@ pub fn plan_for(state: &State, takes: &TargetCapacities) -> Vec<Work> {
 
     // A busy target still lacks content, so it gets no system data yet.
     let mut busy = copies(state, content, &placed, &BTreeSet::new(), &mut out);
-    let standing_in = stand_in::copies(state, &placed, &mut out);
-    busy.extend(&standing_in);
+    let member_state_in = stand_in::copies(state, &placed, &mut out);
+    busy.extend(&member_state_in);
     busy.extend(owed_copies(state, &placed, &mut out));
     let mut early_heads = EarlyHeads::of(state, &busy, &out, takes);
     // Only for a swapped disk can a head record that it still lacks its copies as a stand-in.
-    for disk in &standing_in {
+    for disk in &member_state_in {
         let is_swapped = state.targets.get(disk).is_some_and(TargetRecord::is_swapped);
         if !is_swapped {
             early_heads.ahead.remove(disk);

@@ -288,7 +288,7 @@ pub fn out_of_reach(state: &State, absent: &BTreeSet<TargetId>, first: &TargetRe
 
 /// A target's list of files, compared with the copies that the state has there.
 #[derive(Debug, Default)]
-pub struct Listed<'a> {
+pub struct TargetListing<'a> {
     pub whole: Vec<&'a Copy>,
     /// Stored copies that the list lacks, or has with another length.
     pub missing: Vec<&'a Copy>,
@@ -297,8 +297,8 @@ pub struct Listed<'a> {
 }
 
 /// Compares the lengths of a target's files with a state that is older than the list.
-pub fn compare_list<'a>(state: &'a State, target: TargetId, files: &BTreeMap<CopyId, u64>) -> Listed<'a> {
-    let mut out = Listed::default();
+pub fn compare_list<'a>(state: &'a State, target: TargetId, files: &BTreeMap<CopyId, u64>) -> TargetListing<'a> {
+    let mut out = TargetListing::default();
     for copy in state.copies.values().filter(|copy| copy.target == target) {
         let is_listed_whole = files.get(&copy.id) == Some(&copy.stored_len);
         match (copy.state, is_listed_whole) {

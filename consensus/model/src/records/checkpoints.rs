@@ -70,7 +70,7 @@ pub struct Checkpoint<Tasks = Vec<Task>> {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub folds: Vec<crate::sources::continuous::SourceFold>,
+    pub folds: Vec<crate::sources::continuous::SourceCompaction>,
     /// Set if it was imported: when another program took it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_ms: Option<u64>,

@@ -2,7 +2,7 @@
 //! exists only on one target. This module answers each of them once.
 //!
 //! Commands use these answers too, for example to refuse the removal of a target that has the only copy. So an answer
-//! must not change between releases. Only [`State::drop_baseless_folds`] changes the state.
+//! must not change between releases. Only [`State::drop_baseless_compactions`] changes the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::{
 use crate::planning::work::Work;
 use crate::planted::{Bug, planted};
 use crate::records::policy::Maintenance;
-use crate::sources::continuous::SourceFold;
+use crate::sources::continuous::SourceCompaction;
 
 /// Copies by priority: 3 from 10 up, 2 from -10 up, 1 from -50 up, none below.
 pub fn default_copies(priority: i32) -> u8 {
@@ -306,10 +306,11 @@ impl State {
 
     /// Drops the folds whose bases are gone, or go with these checkpoints: none of their moments
     /// can be read. Returns the checkpoints that had such folds.
-    pub fn drop_baseless_folds(&mut self, going: &[CheckpointId]) -> Vec<CheckpointId> {
+    pub fn drop_baseless_compactions(&mut self, going: &[CheckpointId]) -> Vec<CheckpointId> {
         let mut changed = Vec::new();
         let missing = self.missing_bases(going);
-        let has_base = |fold: &SourceFold| fold.runs.iter().any(|run| !missing.contains(&(fold.source, run.base)));
+        let has_base =
+            |fold: &SourceCompaction| fold.runs.iter().any(|run| !missing.contains(&(fold.source, run.base)));
         for checkpoint in self.checkpoints.select_mut(|c| c.is_complete() && !c.folds.iter().all(has_base)) {
             checkpoint.folds.retain(has_base);
             changed.push(checkpoint.id);

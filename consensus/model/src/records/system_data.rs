@@ -169,10 +169,10 @@ impl State {
 
     /// True if a usable target cannot get a sector, because the one copy of its failure domain is out of reach.
     fn shuts_out_a_target(&self, sector: SectorId, answers: impl Fn(TargetId) -> bool) -> bool {
-        let at_hand: Vec<TargetId> = self.usable_targets().map(|t| t.id).filter(|id| answers(*id)).collect();
+        let available: Vec<TargetId> = self.usable_targets().map(|t| t.id).filter(|id| answers(*id)).collect();
         let staying = self.copies.of(sector).filter(|c| c.is_stored() && self.stays(c));
-        let mut away = staying.filter(|c| !at_hand.contains(&c.target));
-        away.any(|copy| at_hand.iter().any(|target| self.exclude_each_other(*target, copy.target)))
+        let mut away = staying.filter(|c| !available.contains(&c.target));
+        away.any(|copy| available.iter().any(|target| self.exclude_each_other(*target, copy.target)))
     }
 }
 

@@ -223,7 +223,7 @@ fn pull_back<'a>(
 /// Dates checkpoints again. They keep their order, and the distances that trusted time measured. Returns the new times
 /// of those that moved.
 fn date_checkpoints(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) -> BTreeMap<CheckpointId, u64> {
-    let by_credit: BTreeMap<CheckpointId, u64> =
+    let by_trusted_time: BTreeMap<CheckpointId, u64> =
         state.checkpoints.values().map(|c| (c.id, begun_ms(state, c, now))).collect();
     let last_right_start = state.checkpoints.values().map(|c| c.started_ms).filter(|ms| *ms <= now).max().unwrap_or(0);
     let mut moved = BTreeMap::new();
@@ -235,7 +235,7 @@ fn date_checkpoints(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) 
         let row = StateRow::Checkpoint(checkpoint.id);
         let old_start = checkpoint.started_ms;
         if old_start > now {
-            let new_start = by_credit.get(&checkpoint.id).copied().unwrap_or(now).max(last_right_start);
+            let new_start = by_trusted_time.get(&checkpoint.id).copied().unwrap_or(now).max(last_right_start);
             if let Some(finished_ms) = &mut checkpoint.finished_ms {
                 let duration_ms = finished_ms.saturating_sub(old_start);
                 *finished_ms = new_start.saturating_add(duration_ms).min(now);

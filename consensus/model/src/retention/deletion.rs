@@ -14,7 +14,7 @@ use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 use crate::planning::plan::stored_len;
 use crate::planning::rotation::WholeBackupFinder;
 use crate::records::{Checkpoint, Copy, CopyState, State, TargetRecord};
-use crate::sources::continuous::SourceFold;
+use crate::sources::continuous::SourceCompaction;
 
 /// The rule for deleting copies, for one state.
 pub struct DeletionRule<'a> {
@@ -125,8 +125,9 @@ pub fn may_delete_journal(state: &State, target: &TargetRecord, runs: &BTreeSet<
     {
         return false;
     }
-    let has_its_moments = |fold: &&SourceFold| fold.runs.iter().any(|folded| runs.contains(&(fold.source, folded.run)));
-    let is_chosen = |fold: &&SourceFold| {
+    let has_its_moments =
+        |fold: &&SourceCompaction| fold.runs.iter().any(|folded| runs.contains(&(fold.source, folded.run)));
+    let is_chosen = |fold: &&SourceCompaction| {
         state.source_ever(fold.source).is_none_or(|source| state.is_chosen(&source.targets, target.id))
     };
     let mut on_target = WholeBackupFinder::target(state, target.id);

@@ -98,9 +98,10 @@ impl State {
         let Some(checkpoint) = self.checkpoints.get(&id) else { return false };
         // The zone tags its folds and repairs as they begin. They go first, and mere folds go even without rules.
         let gets_own_tag = tags.difference(&checkpoint.tags).any(|tag| tag == FOLD || tag == REPAIR);
-        let has_only_fold_tag = tags.iter().eq([FOLD]);
-        let becomes_mere_fold = self.policy.retention.is_none() && has_only_fold_tag && *tags != checkpoint.tags;
-        if checkpoint.is_complete() && (gets_own_tag || becomes_mere_fold) {
+        let has_only_compaction_tag = tags.iter().eq([FOLD]);
+        let becomes_only_a_compaction =
+            self.policy.retention.is_none() && has_only_compaction_tag && *tags != checkpoint.tags;
+        if checkpoint.is_complete() && (gets_own_tag || becomes_only_a_compaction) {
             return true;
         }
         let keeps = |rules: &RetentionPolicy, tags: &BTreeSet<String>| {

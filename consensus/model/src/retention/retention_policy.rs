@@ -221,14 +221,14 @@ fn before(state: &State, changes: Vec<MassChange>) -> BTreeMap<CheckpointId, Mas
 
 /// Everything that checkpoints need: their layers, and the sectors that these name.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Needed {
+pub struct ReferencedData {
     pub layers: BTreeSet<LayerId>,
     pub sectors: BTreeSet<SectorId>,
     /// True if a layer does not list its sectors. Then any sector may be needed.
     pub unknown: bool,
 }
 
-impl Needed {
+impl ReferencedData {
     /// True unless this sector is known to be unneeded.
     pub(crate) fn may_include(&self, sector: SectorId) -> bool {
         self.unknown || self.sectors.contains(&sector)
@@ -237,9 +237,9 @@ impl Needed {
 
 /// Everything that these checkpoints need, including sectors that are being written for them. This is quickest if they
 /// come in the order of their numbers, since each repeats most of the one before.
-pub fn needed<'a>(state: &State, checkpoints: impl Iterator<Item = &'a Checkpoint>) -> Needed {
+pub fn needed<'a>(state: &State, checkpoints: impl Iterator<Item = &'a Checkpoint>) -> ReferencedData {
     let mut earlier_tasks: &[Task] = &[];
-    let mut out = Needed::default();
+    let mut out = ReferencedData::default();
     for checkpoint in checkpoints {
         for (at, task) in checkpoint.tasks.iter().enumerate() {
             match earlier_tasks.get(at) {
@@ -407,7 +407,7 @@ pub(crate) fn live(state: &State) -> impl Iterator<Item = &Checkpoint> {
 }
 
 /// Sectors that nothing needs: no layer of a checkpoint, no head, and no checkpoint that is being made.
-pub(crate) fn unneeded(state: &State, by_live: &Needed) -> BTreeSet<SectorId> {
+pub(crate) fn unneeded(state: &State, by_live: &ReferencedData) -> BTreeSet<SectorId> {
     if !state.is_parallel() && state.running().is_some() {
         return BTreeSet::new();
     }
@@ -419,7 +419,12 @@ pub(crate) fn unneeded(state: &State, by_live: &Needed) -> BTreeSet<SectorId> {
 }
 
 /// True if a sector may be deleted. `replaced_systems` has the system sectors that newer ones have replaced.
-fn is_garbage(state: &State, sector: &RawSector, needed: &Needed, replaced_systems: &BTreeSet<SectorId>) -> bool {
+fn is_garbage(
+    state: &State,
+    sector: &RawSector,
+    needed: &ReferencedData,
+    replaced_systems: &BTreeSet<SectorId>,
+) -> bool {
     let is_of_head = state.head.as_ref().is_some_and(|head| head.sector == sector.id);
     let awaits_adoption = state.zone.as_ref().is_some_and(|zone| zone.awaited.contains(&sector.id));
     if !sector.is_sealed() || is_of_head || awaits_adoption {
@@ -450,9 +455,9 @@ mod tests {
         let content = state.sectors[&id].clone();
         let open = RawSector { state: SectorState::Open, ..content.clone() };
         let system = RawSector { system: true, ..content.clone() };
-        let nothing = Needed::default();
-        let named = Needed { sectors: BTreeSet::from([id]), ..Needed::default() };
-        let unknown = Needed { unknown: true, ..Needed::default() };
+        let nothing = ReferencedData::default();
+        let named = ReferencedData { sectors: BTreeSet::from([id]), ..ReferencedData::default() };
+        let unknown = ReferencedData { unknown: true, ..ReferencedData::default() };
         let kept: BTreeSet<SectorId> = BTreeSet::new();
         let replaced = BTreeSet::from([id]);
         assert!(is_garbage(&state, &content, &nothing, &kept));

@@ -2,7 +2,7 @@
 //! *moments* go to a journal, and the state records only their outline.
 //!
 //! A [`MomentBase`] is a backup that moments build on. A *run* is the series of moments that one device recorded on one
-//! base. A [`SourceFold`] holds the moments that a checkpoint has taken over from journals. A moment cannot be restored
+//! base. A [`SourceCompaction`] holds the moments that a checkpoint has taken over from journals. A moment cannot be restored
 //! without its base, so retention must keep the checkpoints that [`State::for_moments`] names.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,7 +81,7 @@ impl MomentBase {
 
 /// The moments of one source that a checkpoint has taken over from journals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SourceFold {
+pub struct SourceCompaction {
     pub source: SourceId,
     /// The catalog of the moments (`docs/dev/journal.md`).
     pub layers: Vec<LayerId>,

@@ -314,8 +314,9 @@ pub fn findings(state: &State, mut found: JournalRecords, listed: &BTreeSet<Targ
         }
     }
     found.retain(|_, journal| {
-        let is_needed =
-            |run: &RunRecord| run.waits || is_on_newest_base(state, run) || replaces_fold(state, run, &journal.on);
+        let is_needed = |run: &RunRecord| {
+            run.waits || is_on_newest_base(state, run) || replaces_compaction(state, run, &journal.on)
+        };
         let is_needed = journal.runs.iter().any(is_needed);
         is_needed && !state.has_ended_journals(journal.node) && !planted(Bug::UnknownJournalPassed)
     });
@@ -350,7 +351,7 @@ fn is_on_newest_base(state: &State, run: &RunRecord) -> bool {
 }
 
 /// True if one of these targets lacks a fold of the run, so that it can restore those moments only from the journal.
-fn replaces_fold(state: &State, run: &RunRecord, targets: &BTreeSet<TargetId>) -> bool {
+fn replaces_compaction(state: &State, run: &RunRecord, targets: &BTreeSet<TargetId>) -> bool {
     let folds = state.history().flat_map(|checkpoint| &checkpoint.folds).filter(|fold| fold.source == run.source);
     let folds = Vec::from_iter(folds.filter(|fold| fold.runs.iter().any(|folded| folded.base == run.base)));
     targets.iter().any(|target| {

@@ -178,14 +178,14 @@ impl<'a> House<'a> {
         demand(false, "X1", "the work has no end")
     }
 
-    fn is_at_hand(&self, sector: SectorId) -> bool {
+    fn is_available(&self, sector: SectorId) -> bool {
         self.shelves.iter().any(|(id, shelf)| self.answers(*id) && shelf.files.values().any(|s| *s == sector))
     }
 
     /// Does one piece of work, if its targets answer.
     fn work(&mut self, work: Work) {
         match work {
-            Work::Copy { sector, target } if self.answers(target) && self.is_at_hand(sector) => {
+            Work::Copy { sector, target } if self.answers(target) && self.is_available(sector) => {
                 let copy = s::copy(self.write(sector.0[15], target.0[15]));
                 self.say(&[Command::StoreCopy { copy, stored_len: STORED_LEN, stored_id: None }]);
             }

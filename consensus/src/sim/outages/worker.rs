@@ -136,8 +136,8 @@ impl Zone {
 
     /// True if a target that answers has an intact copy that the zone counts on. Reading reveals the lost ones.
     pub(super) fn read(&mut self, sector: SectorId) -> bool {
-        let at_hand = self.state.copies.of(sector).filter(|copy| copy.is_stored() && self.answers(copy.target));
-        for (target, copy) in Vec::from_iter(at_hand.map(|copy| (copy.target, copy.id))) {
+        let available = self.state.copies.of(sector).filter(|copy| copy.is_stored() && self.answers(copy.target));
+        for (target, copy) in Vec::from_iter(available.map(|copy| (copy.target, copy.id))) {
             if self.oracle.has_file(target, copy) {
                 return true;
             }

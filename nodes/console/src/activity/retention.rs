@@ -14,7 +14,7 @@ use crate::{MenuEntry, Page, PageResult, Visit};
 
 #[post("/activity/{id}")]
 pub async fn change(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> PageResult {
-    let fate = match fields.text("do").as_str() {
+    let planned_action = match fields.text("do").as_str() {
         "pin" => KeepingChange::Pin,
         "unpin" => KeepingChange::Unpin,
         "tag" => KeepingChange::Tag(fields.text("label")),
@@ -24,7 +24,7 @@ pub async fn change(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
         _ => return Err(Problem::value("/do", "choose one of the options on the page")),
     };
     let to = format!("activity/{id}#keeping");
-    match decide(&api, &id, fate).await {
+    match decide(&api, &id, planned_action).await {
         Err(problem) if problem.failure.is(table::BAD_TAG) => {
             v.show(&api, bad_label(&v, &to).status(problem.status)).await
         }
@@ -47,7 +47,7 @@ pub fn section(v: &Visit, id: &str, k: &KeepingView) -> Markup {
     html! {
         section #keeping {
             h2 { (say!(v, "Keep or delete this checkpoint")) }
-            div #fate .card.last data-live {
+            div #planned_action .card.last data-live {
                 @if k.is_forgotten {
                     p { (state(StatusColor::Warn, say!(v, "It will be removed permanently {grace} after it was deleted."))) }
                     (button("undelete", &say!(v, "Undelete"), ""))

@@ -114,9 +114,9 @@ pub fn join(v: &Visit, retry: &FormRetry) -> Page {
 
 pub fn joining(v: &Visit, j: &JoinProgress, warned: &[Text]) -> Page {
     let (top, rest) = match (&j.end, &j.words) {
-        (Some(Ok(is_heir)), _) => {
+        (Some(Ok(is_successor)), _) => {
             let second = say!(v, "It uses the same backup targets as your other computers.");
-            let on = if *is_heir { super::missing(v).2 } else { button(v, "folders", say!(v, "Choose folders")) };
+            let on = if *is_successor { super::missing(v).2 } else { button(v, "folders", say!(v, "Choose folders")) };
             (hero(StatusColor::Good, Icon::Tick, say!(v, "This computer has joined"), second, on), warnings(v, warned))
         }
         (Some(Err(why)), _) => {

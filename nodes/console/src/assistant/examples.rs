@@ -34,7 +34,7 @@ pub fn all() -> Vec<Example> {
     vec![
         one("assistant-empty", welcome),
         one("assistant-good", |v| tasks(v, &computer(), &[])),
-        one("assistant-untold", |v| tasks(v, &Computer { is_nobody_told: true, ..computer() }, &[])),
+        one("assistant-untold", |v| tasks(v, &Computer { has_no_recipient: true, ..computer() }, &[])),
         one("assistant-bad", |v| tasks(v, &Computer { runs: false, ..computer() }, &[])),
         one("assistant-closed", closed),
         one("assistant-stranger", stranger),

@@ -20,7 +20,7 @@ use crate::widgets::parts::{back, name, named};
 use crate::{MenuEntry, Page, PageResult, Visit, alarm};
 
 /// How long the button waits for the count, so that a small folder comes without a page in between.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The sizes of parts that the page offers.
 const SIZES: [(u64, &str); 4] =
     [(500 << 20, "500 MiB"), (PART_SIZE, "2 GiB"), (10 << 30, "10 GiB"), (50 << 30, "50 GiB")];
@@ -44,7 +44,7 @@ pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fiel
     let of = exact(&fields, "of").unwrap_or_default();
     let on = exact(&fields, "on");
     let size = number(&fields, "part_size")?;
-    let view = download::parts((&api, &own.share()), &of, on.as_deref(), size, PATIENCE).await?;
+    let view = download::parts((&api, &own.share()), &of, on.as_deref(), size, TIMEOUT).await?;
     // A page that asks by itself cannot save a file, and whoever has chosen a size wants to see the result.
     if view.parts.len() == 1 && size.is_none() && !v.is_automatic {
         return Ok(v.redirect(of_version("archive", &view.of, &view.on)));

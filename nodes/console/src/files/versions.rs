@@ -12,7 +12,7 @@ use super::rows::fitting;
 use super::{being_read, owner_only, parted, restore_command};
 use crate::access::signed_in::SignedIn;
 use crate::restores::new::{put_back_button, put_back_effect, put_back_form};
-use crate::visit::{PATIENCE, encoded};
+use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses::{self, of_version};
 use crate::widgets::form::{Fields, exact};
 use crate::widgets::parts::{StatusColor, back, command, heading, moment_warnings, name, state};
@@ -30,8 +30,7 @@ pub fn download_address(path: &str, on: impl ToString) -> String {
 pub async fn versions(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let of = exact(&fields, "of").unwrap_or_default();
     let cursor = exact(&fields, "before");
-    let view =
-        queries::versions((&api, &own.share()), (of.as_str(), true), (cursor.as_deref(), PAGE), PATIENCE).await?;
+    let view = queries::versions((&api, &own.share()), (of.as_str(), true), (cursor.as_deref(), PAGE), TIMEOUT).await?;
     v.show(&api, page(&v, &view)).await
 }
 

@@ -37,7 +37,7 @@ const LOOK: Duration = Duration::from_secs(5);
 /// Shows a code on the terminal.
 type CodePrinter = Box<dyn Fn(&str) + Send + Sync>;
 
-struct Desk {
+struct RecoveryForm {
     console_auth: ConsoleAuth,
     course: Arc<RecoveryProgress>,
     invite: CodePrinter,
@@ -48,7 +48,7 @@ struct Desk {
     end_is_seen: Condvar,
 }
 
-impl Desk {
+impl RecoveryForm {
     /// Shows a new code unless the last one is still good. A recovery outlasts a code, and `zoneward ui` needs a
     /// daemon.
     fn offer_code(&self) {
@@ -76,7 +76,7 @@ impl Desk {
 
 /// Dropping it stops it.
 pub struct RecoveryServer {
-    desk: Data<Desk>,
+    desk: Data<RecoveryForm>,
     _running: RunningServer,
 }
 
@@ -89,7 +89,7 @@ impl RecoveryServer {
     ) -> io::Result<Self> {
         let console_auth = ConsoleAuth::open(zone.home.dir(), zone.node(), DAY_MS);
         let (code, looked) = Default::default();
-        let desk = Data::new(Desk { console_auth, course, invite, code, looked, end_is_seen: Condvar::new() });
+        let desk = Data::new(RecoveryForm { console_auth, course, invite, code, looked, end_is_seen: Condvar::new() });
         let shared = desk.clone();
         let _running = start_small("page", listener, move || {
             let pages = App::new().app_data(shared.clone()).service((assets::asset, ask, enter, show, listen));
@@ -103,13 +103,13 @@ impl RecoveryServer {
 impl Drop for RecoveryServer {
     fn drop(&mut self) {
         let mut looked = self.desk.looked.lock();
-        let patience = looked.map_or(Duration::ZERO, |at| LOOK.saturating_sub(at.elapsed()));
-        self.desk.end_is_seen.wait_while_for(&mut looked, |looked| looked.is_some(), patience);
+        let timeouts = looked.map_or(Duration::ZERO, |at| LOOK.saturating_sub(at.elapsed()));
+        self.desk.end_is_seen.wait_while_for(&mut looked, |looked| looked.is_some(), timeouts);
     }
 }
 
 /// `Some` is the answer, in the place of the handler's.
-async fn check(req: &mut ServiceRequest, desk: &Desk, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
+async fn check(req: &mut ServiceRequest, desk: &RecoveryForm, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
     if !names_no_host(req) {
         return Err(Problem::host());
     }
@@ -124,7 +124,7 @@ async fn check(req: &mut ServiceRequest, desk: &Desk, v: &Visit) -> Result<Optio
 }
 
 async fn front(
-    desk: Data<Desk>,
+    desk: Data<RecoveryForm>,
     mut req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
@@ -142,7 +142,7 @@ async fn front(
 }
 
 #[get("/login")]
-async fn ask(desk: Data<Desk>, req: HttpRequest, v: Visit) -> HttpResponse {
+async fn ask(desk: Data<RecoveryForm>, req: HttpRequest, v: Visit) -> HttpResponse {
     if desk.is_in(&req) {
         return v.redirect("recovery");
     }
@@ -150,7 +150,7 @@ async fn ask(desk: Data<Desk>, req: HttpRequest, v: Visit) -> HttpResponse {
 }
 
 #[post("/login")]
-async fn enter(desk: Data<Desk>, req: HttpRequest, v: Visit, fields: Fields) -> HttpResponse {
+async fn enter(desk: Data<RecoveryForm>, req: HttpRequest, v: Visit, fields: Fields) -> HttpResponse {
     let taken = desk.console_auth.codes().take(&fields.text("secret"), v.now_ms);
     let refusal = match taken {
         Some(Ok(())) => {
@@ -164,7 +164,7 @@ async fn enter(desk: Data<Desk>, req: HttpRequest, v: Visit, fields: Fields) -> 
 }
 
 #[get("/recovery")]
-async fn show(desk: Data<Desk>, v: Visit) -> HttpResponse {
+async fn show(desk: Data<RecoveryForm>, v: Visit) -> HttpResponse {
     let now = desk.course.now();
     *desk.looked.lock() = now.ended.is_none().then(Instant::now);
     desk.end_is_seen.notify_all();

@@ -16,7 +16,7 @@ use zoneward_sectors::ids::RestoreId;
 use super::paths;
 use crate::access::signed_in::SignedIn;
 use crate::files::{owner_only, parted, restore_command};
-use crate::visit::{PATIENCE, encoded};
+use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::failures;
 use crate::widgets::form::{Field, Fields, exact};
 use crate::widgets::parts::{StatusColor, back, callout, heading, moment_warnings, name, named, told};
@@ -44,7 +44,7 @@ impl Chosen {
 
     async fn preview(self, api: &Data<Api>, to: Option<String>) -> Result<PreviewView, Problem> {
         let share = self.share.clone();
-        preview((api, &share), move |node| self.ask(node, to.as_deref()), PATIENCE).await
+        preview((api, &share), move |node| self.ask(node, to.as_deref()), TIMEOUT).await
     }
 }
 

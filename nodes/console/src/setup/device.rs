@@ -171,8 +171,9 @@ pub fn page(v: &Visit, setup: &Setup, n: &NodeView, retry: &FormRetry) -> Page {
 
 /// The effects of a device's absence.
 fn risks(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
-    let is_heard = |id: &String| setup.nodes.iter().any(|other| other.id == *id && other.up);
-    let waiting: Vec<_> = sources(setup, n).filter(|s| !s.nodes.is_empty() && !s.nodes.iter().any(is_heard)).collect();
+    let is_reachable = |id: &String| setup.nodes.iter().any(|other| other.id == *id && other.up);
+    let waiting: Vec<_> =
+        sources(setup, n).filter(|s| !s.nodes.is_empty() && !s.nodes.iter().any(is_reachable)).collect();
     let behind: Vec<_> = setup.targets.iter().filter(|t| !t.up && t.reached_by.contains(&n.id)).collect();
     let voters = || setup.nodes.iter().filter(|other| other.voter);
     let no_majority = n.voter && voters().filter(|other| other.up).count() * 2 <= voters().count();

@@ -374,7 +374,7 @@ pub fn examples() -> Vec<Example> {
     vec![
         one("setup-empty", |v| page(v, &empty())),
         one("setup-good", |v| page(v, &good())),
-        one("setup-untold", |v| page(v, &Setup { is_nobody_told: true, ..good() })),
+        one("setup-untold", |v| page(v, &Setup { has_no_recipient: true, ..good() })),
         one("setup-bad", |v| page(v, &bad())),
         one("setup-store-bad", |v| page(v, &with_store())),
         one("schedule-good", |v| schedule::page(v, &good(), "daily", false, &FormRetry::default())),

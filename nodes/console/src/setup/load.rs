@@ -9,7 +9,7 @@ use zoneward_http::api::views::SourceView;
 use zoneward_http::api::{Api, queries};
 use zoneward_model::sources::workloads::{DatabaseFamily, Workload};
 
-use crate::visit::{PATIENCE, encoded};
+use crate::visit::{TIMEOUT, encoded};
 use crate::widgets::addresses;
 use crate::widgets::form::{Field, Fields, exact};
 use crate::widgets::parts::{self, back, choice, heading, name};
@@ -32,7 +32,7 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
     if let Some(time) = exact_time.filter(|time| *time != on) {
         return Ok(v.redirect(addresses::load(&id, &time)));
     }
-    let found = if on.is_empty() { None } else { Some(databases(&api, &id, Some(&on), PATIENCE).await) };
+    let found = if on.is_empty() { None } else { Some(databases(&api, &id, Some(&on), TIMEOUT).await) };
     let page = match found.transpose() {
         Ok(Some(view)) => data_page(&v, &setup, source, (&on, exact(&fields, "database")), &view),
         Ok(None) => time_page(&v, source, &backups(&api, &id)?, &FormRetry::default()),

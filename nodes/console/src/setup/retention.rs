@@ -12,7 +12,7 @@ use zoneward_ops::retention::standard;
 use zoneward_ops::text::units::bytes;
 
 use super::up;
-use crate::visit::PATIENCE;
+use crate::visit::TIMEOUT;
 use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{self, StatusColor, callout, command, english_sentence, heading, name, on_devices, state};
 use crate::widgets::retry::FormRetry;
@@ -55,7 +55,7 @@ pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
         Some(Ok(tried)) => (rules(&api, Some(tried)).await?, FormRetry::default()),
         Some(Err(problem)) => (now, FormRetry::of(fields, problem)),
     };
-    v.show(&api, page(&v, &with_freed(&api, view, PATIENCE).await?, &retry)).await
+    v.show(&api, page(&v, &with_freed(&api, view, TIMEOUT).await?, &retry)).await
 }
 
 #[post("/rules")]

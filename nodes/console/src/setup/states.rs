@@ -57,7 +57,7 @@ impl SetupStatus {
 /// The problems of an entry that its standing does not tell, the worst first.
 fn others<'a>(setup: &'a Setup, id: &'a str) -> impl Iterator<Item = &'a HealthIssue> {
     use RatingCause::{NeverStored, NodeDown, Refused, SourceWaits, TargetAway};
-    let is_told = |kind: &HealthIssueKind| match kind {
+    let is_reported = |kind: &HealthIssueKind| match kind {
         HealthIssueKind::Level(
             NeverStored { .. } | NodeDown { .. } | Refused { .. } | SourceWaits { .. } | TargetAway { .. },
         )
@@ -68,7 +68,7 @@ fn others<'a>(setup: &'a Setup, id: &'a str) -> impl Iterator<Item = &'a HealthI
         other => other.area() == zoneward_ops::health::issues::HealthIssueArea::Kit,
     };
     let own = setup.troubles.iter().filter(move |(of, _)| of == id).map(|(_, issue)| issue);
-    own.filter(move |t| t.severity > Severity::Info && !is_told(&t.kind))
+    own.filter(move |t| t.severity > Severity::Info && !is_reported(&t.kind))
 }
 
 fn tone(issue: &HealthIssue) -> StatusColor {

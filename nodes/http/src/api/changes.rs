@@ -21,8 +21,8 @@ const KEY_LEN_MAX: usize = 128;
 
 impl Api {
     /// The context of an operation. Operations block, so they run away from the server's own threads.
-    pub(super) fn context(&self, asker: Caller) -> OpContext<'_> {
-        OpContext::of_node(&self.node, &self.home, asker, || Arc::new(self.node.reports()))
+    pub(super) fn context(&self, caller: Caller) -> OpContext<'_> {
+        OpContext::of_node(&self.node, &self.home, caller, || Arc::new(self.node.reports()))
     }
 }
 
@@ -64,12 +64,12 @@ pub async fn ask_zone<T: Send + 'static>(
 /// Runs an operation away from the server's own threads.
 pub async fn operate<T: Send + 'static>(
     api: &web::Data<Api>,
-    asker: Caller,
+    caller: Caller,
     operation: impl FnOnce(&OpContext) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Problem> {
     let own = api.clone();
     let span = Span::current();
-    let run = move || operation(&own.context(asker));
+    let run = move || operation(&own.context(caller));
     aside(move || span.in_scope(run)).await?.map_err(|failure| Problem::of_failure(api, failure))
 }
 

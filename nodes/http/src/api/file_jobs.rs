@@ -108,11 +108,11 @@ impl FileJobs {
     async fn ask<T: Clone + Send + Sync + 'static>(
         &self,
         jobs: &JobRegistry,
-        (lane, patience): (FileJobLane, Duration),
+        (lane, timeouts): (FileJobLane, Duration),
         (key, is_kept): (String, bool),
         work: impl FnOnce(Arc<QueryProgress>) -> Result<T, Problem> + Send + 'static,
     ) -> Result<Result<T, FileJobPending>, Problem> {
-        let until = Instant::now() + patience;
+        let until = Instant::now() + timeouts;
         let is_same = |job: &Job<FileJob>| job.kind.key == key;
         let known = jobs.lock().find(is_same);
         let job = match known {
@@ -183,7 +183,7 @@ pub fn prepare(api: &Api) {
 /// The history has the moments of the `followed` folders. If there are any, the answer is given once.
 pub async fn run_job<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     (api, share): (&Data<Api>, &SourceShare),
-    (lane, patience): (FileJobLane, Duration),
+    (lane, timeouts): (FileJobLane, Duration),
     followed: Vec<SourceId>,
     question: Q,
     work: fn(&Zone, &History, Q) -> Result<T, ZoneError>,
@@ -199,14 +199,14 @@ pub async fn run_job<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static
         });
         answer.map_err(|e| unread(&own, e))
     };
-    api.file_jobs.ask(&api.jobs, (lane, patience), (key, !has_moments), work).await
+    api.file_jobs.ask(&api.jobs, (lane, timeouts), (key, !has_moments), work).await
 }
 
 /// Like [`run_job`], for the sources around some names in a checkpoint or at a moment. An answer about the newest
 /// moment is given once.
 pub async fn run_job_at<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     (api, share): (&Data<Api>, &SourceShare),
-    (lane, patience): (FileJobLane, Duration),
+    (lane, timeouts): (FileJobLane, Duration),
     (checkpoint, when, names): (CheckpointId, RestoreTime, Vec<Vec<u8>>),
     question: Q,
     work: fn(&ZoneAtTime, &History, Q) -> Result<T, ZoneError>,
@@ -218,20 +218,20 @@ pub async fn run_job_at<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'sta
         let view = share.zone(&own.node).and_then(|zone| when.open(zone, checkpoint, &names, &watch.stop));
         view.and_then(|view| work(&view, &History::watched(&view.zone, watch), question)).map_err(|e| unread(&own, e))
     };
-    api.file_jobs.ask(&api.jobs, (lane, patience), (key, when != RestoreTime::Newest), work).await
+    api.file_jobs.ask(&api.jobs, (lane, timeouts), (key, when != RestoreTime::Newest), work).await
 }
 
 /// Like [`run_job`], for a question whose answer depends on a disk too. So it is given once, and not kept.
 pub async fn run_job_once<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     api: &Data<Api>,
-    (lane, patience): (FileJobLane, Duration),
+    (lane, timeouts): (FileJobLane, Duration),
     question: Q,
     work: fn(&Api, &Arc<QueryProgress>, Q) -> Result<T, ZoneError>,
 ) -> Result<Result<T, FileJobPending>, Problem> {
     let key = key_of::<T>(api, lane, &question);
     let own = api.clone();
     let work = move |watch: Arc<QueryProgress>| work(&own, &watch, question).map_err(|e| unread(&own, e));
-    api.file_jobs.ask(&api.jobs, (lane, patience), (key, false), work).await
+    api.file_jobs.ask(&api.jobs, (lane, timeouts), (key, false), work).await
 }
 
 fn key_of<T>(api: &Api, lane: FileJobLane, question: &impl Debug) -> String {

@@ -125,7 +125,7 @@ pub const REQUESTS: &str = "zoneward_http_request_duration_seconds";
 const KINDS: [&str; 9] = ["pack", "stage", "upload", "rebuild", "system", "publish", "tidy", "store", "finish"];
 
 /// The inputs of the metrics.
-struct Figures<'a> {
+struct MetricValues<'a> {
     version: &'a str,
     state: &'a State,
     raft: &'a ConsensusMetrics,
@@ -158,7 +158,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     };
     let completed = web::block(count).await.map_err(|_| Problem::internal("the daemon is shutting down"))?;
     let following = api.node.followed();
-    let figures = Figures {
+    let figures = MetricValues {
         completed,
         version: zoneward_ops::process::release::RELEASE,
         state: &state,
@@ -222,7 +222,7 @@ struct OnTarget {
 /// Samples of one metric: labels and value.
 type Samples = Vec<(String, f64)>;
 
-impl Figures<'_> {
+impl MetricValues<'_> {
     fn text(&self) -> String {
         let mut all = self.of_sources();
         all.extend(self.of_targets());
@@ -448,8 +448,8 @@ mod tests {
         assert!(used.len() >= 6, "{used:?}");
         assert!(used.is_subset(&known), "{:?}", used.difference(&known).collect::<Vec<_>>());
         let page = std::fs::read_to_string(root.join("docs/dev/metrics.md")).unwrap();
-        let told = names(&page);
-        assert_eq!(told, known);
+        let reported = names(&page);
+        assert_eq!(reported, known);
     }
 
     #[test]

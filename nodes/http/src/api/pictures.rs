@@ -209,13 +209,13 @@ fn convert(
     content: &mut (dyn Read + Send),
     gap: Range<u64>,
     size: PictureSize,
-    patience: &WaitLimits,
+    timeouts: &WaitLimits,
 ) -> Result<Vec<u8>, Text> {
     let mut head = Vec::new();
     content.take(16).read_to_end(&mut head).map_err(|e| Text::of(&e))?;
     let format = PictureFormat::of_content(&head).ok_or("this file is not an image")?;
     let run = |name: &str, job: PictureJob<'_>, input: &mut (dyn Read + Send)| {
-        let tool = Tool::start(name, &mut zoneward_pictures::child(size, unused_id(), job), patience);
+        let tool = Tool::start(name, &mut zoneward_pictures::child(size, unused_id(), job), timeouts);
         tool.and_then(|tool| tool.filter(input)).map_err(|e| Text::of(&e))
     };
     let content = &mut head.chain(content);

@@ -26,10 +26,10 @@ pub enum SourceShare {
 impl SourceShare {
     pub fn covers(&self, state: &State, source: &Source) -> bool {
         let Self::Only(given) = self else { return true };
-        let lies_in = |outer: &Source| {
+        let is_under = |outer: &Source| {
             source.path.starts_with(b"/") && is_within(&source.path, &outer.path) && !source.clashes(outer)
         };
-        given.contains(&source.id) || given.iter().filter_map(|id| state.source_ever(*id)).any(lies_in)
+        given.contains(&source.id) || given.iter().filter_map(|id| state.source_ever(*id)).any(is_under)
     }
 
     fn sources<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Source> {

@@ -29,12 +29,12 @@ const VISITED: Duration = Duration::from_secs(90);
 
 /// Moments that the watch and the handlers tell each other.
 #[derive(Default)]
-pub struct Marks {
+pub struct WatchTimes {
     visited: Mutex<Option<Instant>>,
     repair_state: Mutex<Option<Instant>>,
 }
 
-impl Marks {
+impl WatchTimes {
     pub fn visit(&self) {
         *self.visited.lock() = Some(Instant::now());
     }

@@ -24,7 +24,7 @@ struct Tries {
 
 /// The tries of each address. `None` is the shared count.
 #[derive(Default)]
-pub struct Guesses(BTreeMap<Option<IpAddr>, Tries>);
+pub struct LoginAttempts(BTreeMap<Option<IpAddr>, Tries>);
 
 /// One machine can have all addresses of an IPv6 network.
 fn network(ip: IpAddr) -> IpAddr {
@@ -43,7 +43,7 @@ fn wait_ms(tries: u32) -> u64 {
     (FIRST_WAIT_MS << doublings).min(WAIT_MS_MAX)
 }
 
-impl Guesses {
+impl LoginAttempts {
     /// Counts a try, or answers how long to wait.
     pub fn take(&mut self, from: Option<IpAddr>, now_ms: u64) -> Result<(), u64> {
         self.0.retain(|_, tries| now_ms.abs_diff(tries.last_ms) < FORGET_MS);
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn five_wrong_passwords_are_free_and_then_each_waits_twice_as_long() {
-        let (mut all, mut now) = (Guesses::default(), 1);
+        let (mut all, mut now) = (LoginAttempts::default(), 1);
         (0..FREE).for_each(|n| all.take(ip(&format!("2001:db8::{n}")), now).unwrap());
         for minutes in [1, 2, 4, 8, 16, 32, 60, 60] {
             assert_eq!(all.take(ip("2001:db8::9"), now), Err(minutes * 60_000));
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn many_addresses_get_a_bounded_number_of_tries() {
-        let mut all = Guesses::default();
+        let mut all = LoginAttempts::default();
         let taken = (0..=255).filter(|n| all.take(ip(&format!("192.0.2.{n}")), 1).is_ok()).count();
         assert_eq!((taken, all.0.len()), (ADDRESSES_MAX + FREE as usize, ADDRESSES_MAX + 1));
         assert_eq!((all.take(ip("192.0.2.255"), 1 + FORGET_MS), all.0.len()), (Ok(()), 1));

@@ -37,9 +37,9 @@ impl Outages {
         }
         let taking = self.taking(state, status);
         let mut all = self.awaited(&taking, |target| reaching(target, status).next().is_none(), Instant::now());
-        let is_heard = |node: &NodeId| status.reports.get(node).is_some_and(|report| is_fresh(&report));
+        let is_reachable = |node: &NodeId| status.reports.get(node).is_some_and(|report| is_fresh(&report));
         all.retain(|target| match self.holders.get(target) {
-            Some(holders) => holders.iter().any(is_heard),
+            Some(holders) => holders.iter().any(is_reachable),
             None => false,
         });
         all.retain(|target| state.usable_targets().any(|t| t.id == *target));

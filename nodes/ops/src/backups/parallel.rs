@@ -14,7 +14,7 @@ use zoneward_model::records::{Checkpoint, CheckpointKind, Source, State, Task, T
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::run::{BackupResult, StoredParts, begins_after, given_up, stuck};
-use super::watch::{BackupWatch, PATIENCE};
+use super::watch::{BackupWatch, TIMEOUT};
 use super::{WaitingSources, all_accepted, removed, seen};
 use crate::OpContext;
 use crate::errors::Failure;
@@ -47,7 +47,7 @@ pub fn follow(
 ) -> Result<BackupResult, Failure> {
     let mut begun = BegunCheckpoints::new();
     let started = Instant::now();
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     let mut status = watch.poll_patiently(cx)?;
     let mut parts = StoredParts::default();
     loop {
@@ -63,14 +63,14 @@ pub fn follow(
         let mut awaited = Vec::new();
         let mut has_free = false;
         for source in sources {
-            let is_patient = named || state.can_read(cx.me(), source) || started.elapsed() < PATIENCE;
+            let is_patient = named || state.can_read(cx.me(), source) || started.elapsed() < TIMEOUT;
             match stage_of(state, source, &begun, &seen(state, &status.reports, OFF_MS))? {
                 SourceStage::Took(id) => {
                     finished.took.insert(source.id, id);
                 }
                 SourceStage::Reading(own) => awaited.push(own),
                 SourceStage::Behind(earlier) if is_patient => {
-                    if told.insert(earlier.id) {
+                    if reported.insert(earlier.id) {
                         watch.say(&begins_after(state, earlier));
                     }
                     awaited.push(earlier);
@@ -114,7 +114,7 @@ pub fn follow(
         };
         let ids: Vec<CheckpointId> = awaited.iter().map(|c| c.id).collect();
         let (waits, still) = watch.progress(state, &status, &ids);
-        if still > PATIENCE {
+        if still > TIMEOUT {
             if begun.is_empty() {
                 return Err(stuck(first.seq, &waits));
             }

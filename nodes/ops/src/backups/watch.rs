@@ -2,7 +2,7 @@
 //! and a copy for an unplugged disk may never come.
 //!
 //! [`BackupWatch`] polls the daemon and the state, shows the progress, and measures how long nothing has moved. After
-//! [`PATIENCE`] it returns the remaining work in words, and leaves it to the daemons. An election, a daemon's restart
+//! [`TIMEOUT`] it returns the remaining work in words, and leaves it to the daemons. An election, a daemon's restart
 //! or a short outage of a target must not count as a standstill. Backups of other sources must not count as progress,
 //! unless they are ahead on a target that is needed.
 
@@ -44,7 +44,7 @@ const POLLS: usize = 3;
 /// How often devices that hold work back are told that a person waits.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Work that makes no progress for this long is left to the daemons.
-pub const PATIENCE: Duration = Duration::from_secs(8);
+pub const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The user interface of a person who waits: it asks the state directory's daemon, and shows the progress.
 pub trait Observer {
@@ -104,7 +104,7 @@ impl BackupWatch {
     /// The daemon's status. Blocks while a needed target has an outage, up to its limit. Fails if the zone has lost its
     /// majority.
     pub(super) fn poll(&mut self, cx: &OpContext) -> Result<NodeStatus, Failure> {
-        let mut told = false;
+        let mut reported = false;
         self.await_log(cx);
         loop {
             let status = self.status_with_majority(cx)?;
@@ -118,9 +118,9 @@ impl BackupWatch {
             let scope = Scope::of(state, &self.watched);
             let sends = |work: &Work| matches!(work, Work::Pack { .. } | Work::Copy { .. }) && scope.has(work);
             let mut steps = status.reports.values().filter(is_fresh).flat_map(|r| &r.steps);
-            let moves = steps.any(|step| step.work.iter().any(sends) && step.still_seconds < PATIENCE.as_secs());
-            if !moves && !told {
-                told = true;
+            let moves = steps.any(|step| step.work.iter().any(sends) && step.still_seconds < TIMEOUT.as_secs());
+            if !moves && !reported {
+                reported = true;
                 let name = target_name(state, target);
                 let limit = outage::LIMIT.as_secs();
                 self.observer.warn(&t!("stalled: target {name} is unreachable; waiting up to {limit} s for it"));
@@ -153,7 +153,7 @@ impl BackupWatch {
     /// both, so its time is no standstill. If the read fails, the standstill goes on.
     fn await_log(&mut self, cx: &OpContext) {
         let begun = Instant::now();
-        let is_still = self.seen.is_some() && self.still_since.elapsed() > PATIENCE / 2;
+        let is_still = self.seen.is_some() && self.still_since.elapsed() > TIMEOUT / 2;
         if is_still && cx.confirmed_state().is_ok() {
             self.still_since += begun.elapsed();
         }
@@ -336,7 +336,7 @@ impl BackupWatch {
             if left.is_empty() || !checkpoints.iter().any(alive) {
                 return Ok(Vec::new());
             }
-            if still > PATIENCE {
+            if still > TIMEOUT {
                 return Ok(left);
             }
             self.pause()?;

@@ -77,7 +77,7 @@ fn counts_again(before: CopyState, depth: CheckDepth) -> bool {
 }
 
 /// Does the pending `work` on the targets' parity, and warns of each target on which parity has repaired damage.
-pub fn tell_repaired(zone: &Zone, work: ParityWork, reporter: &dyn Reporter) {
+pub fn report_repaired(zone: &Zone, work: ParityWork, reporter: &dyn Reporter) {
     let due = parity_repair::due(zone.state());
     for (id, files) in parity_repair::tend(zone, work, |id| due.contains(&id)) {
         let name = zone.state().targets.get(&id).map_or("", |t| &t.name);

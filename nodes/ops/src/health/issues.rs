@@ -151,9 +151,9 @@ impl HealthIssue {
 
     /// The problem as it may be told outside the zone: `instead` replaces the words of errors and the names of files.
     pub fn without_details(&self, instead: &'static str) -> Self {
-        let mut told = self.clone();
-        told.kind.replace_private(instead);
-        told
+        let mut reported = self.clone();
+        reported.kind.replace_private(instead);
+        reported
     }
 
     /// Replaces the usual severity of its kind if the condition holds.

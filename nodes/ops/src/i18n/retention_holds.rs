@@ -18,7 +18,7 @@ pub(crate) fn is_measured_in_percent(name: &str) -> bool {
 }
 
 /// A mass change in words.
-pub(crate) fn sudden_text(path: &str, seq: u64, files: u64, of: u64) -> Text {
+pub(crate) fn mass_change_text(path: &str, seq: u64, files: u64, of: u64) -> Text {
     if is_measured_in_percent(path) {
         return t!("in checkpoint {seq}, {files} percent of the data in {path} was changed or deleted at once");
     }
@@ -33,7 +33,7 @@ pub fn changes_under_corruption(state: &State) -> Vec<Text> {
         if state.alarm_records().any(|alarm| alarm.source == source && alarm.is_open() && alarm.is_of_corruption())
             && let Some(source) = state.source_ever(source)
         {
-            all.push(sudden_text(&show_path(&state.full_name(source)), seq, files, of));
+            all.push(mass_change_text(&show_path(&state.full_name(source)), seq, files, of));
         }
     }
     all
@@ -47,7 +47,10 @@ pub fn hold_text(state: &State, hold: &RetentionHold) -> Text {
             t!("{} has no other checkpoint that was verified as intact", path(*source))
         }
         RetentionHold::Pinned(MassChange { source, seq, files, of }) => {
-            t!("it contains the files from before a mass change: {}", sudden_text(&path(*source), *seq, *files, *of))
+            t!(
+                "it contains the files from before a mass change: {}",
+                mass_change_text(&path(*source), *seq, *files, *of)
+            )
         }
         RetentionHold::Alarm(source) => t!("it is kept because of an alarm for {}", path(*source)),
         RetentionHold::Much { gone, of } => t!("{} of {} would no longer be needed", bytes(*gone), bytes(*of)),

@@ -27,7 +27,7 @@ use super::program::{self, ProgramCommands};
 use super::ransomware_check::{SuspectFiles, alarm_in, finding};
 use super::setup::refuse_overlap;
 use super::update::{bring, newest, outcome};
-use super::{MirrorObserver, change, in_brief, is_heard, known, own_mirror, path_of, portability, refused, word};
+use super::{MirrorObserver, change, in_brief, is_reachable, known, own_mirror, path_of, portability, refused, word};
 use crate::errors::{Failure, exit, table};
 use crate::health::alarms;
 use crate::text::units::{plural, show_path};
@@ -76,7 +76,7 @@ pub struct Takeover {
 fn answers(cx: &OpContext, node: NodeId) -> bool {
     for _ in 0..3 {
         if let Some(reports) = cx.reports()
-            && is_heard(&reports, node)
+            && is_reachable(&reports, node)
         {
             return true;
         }

@@ -33,7 +33,7 @@ pub(super) fn newest(state: &State, source: &Source) -> Result<MirrorVersion, Fa
 }
 
 /// The number of the first checkpoint that an alarm doubts; 0 if there is none.
-fn first_sudden(state: &State, source: SourceId) -> u64 {
+fn first_mass_change(state: &State, source: SourceId) -> u64 {
     let Some(alarm) = state.alarm_of(source) else { return 0 };
     match alarm.good {
         Some(good) => good.seq + 1,
@@ -56,7 +56,7 @@ pub fn update(
     }
     let mut trees = watch.lock(|| MirrorTrees::try_lock(cx.home(), id))?;
     if is_live {
-        tell_aside(cx, &trees, id)?;
+        report_aside(cx, &trees, id)?;
         return Ok(OpOutcome::new(None));
     }
     let OpOutcome { value, mut warnings } =
@@ -83,13 +83,13 @@ pub(super) fn keep_good(
     let Some(good) = last_good(&cx.newest_state(), id) else { return Ok(()) };
     let kept = cx.read_zone(|zone| Ok(trees.keep_beside(zone, &request(cx, zone, id, good)?, watch.progress)?));
     // The zone is told also if that has failed.
-    let told = tell_aside(cx, trees, id);
+    let reported = report_aside(cx, trees, id);
     kept?;
-    told
+    reported
 }
 
 /// Reports the older versions and the put-aside files that are beside the folder.
-pub(super) fn tell_aside(cx: &OpContext, trees: &MirrorTrees, id: SourceId) -> Result<(), Failure> {
+pub(super) fn report_aside(cx: &OpContext, trees: &MirrorTrees, id: SourceId) -> Result<(), Failure> {
     let state = cx.newest_state();
     let Some(own) = known(&state, id)?.mirrors.folders.get(&cx.me()) else { return Ok(()) };
     let MirrorReport { kept, put_aside, .. } = trees.report();
@@ -103,9 +103,9 @@ pub(super) fn tell_aside(cx: &OpContext, trees: &MirrorTrees, id: SourceId) -> R
 /// A finished update, and whether the zone could be told of it.
 type Brought = (MirrorVersion, MirrorUpdate, Result<(), Failure>);
 
-pub(super) fn outcome((version, updated, told): Brought) -> OpOutcome<(MirrorVersion, MirrorUpdate)> {
+pub(super) fn outcome((version, updated, reported): Brought) -> OpOutcome<(MirrorVersion, MirrorUpdate)> {
     let mut warnings = Vec::new();
-    if let Err(failure) = told {
+    if let Err(failure) = reported {
         warnings.push(t!("the update will be reported to the zone later: {}", failure.what));
     }
     if let Some(why) = &updated.untidy {
@@ -123,7 +123,7 @@ pub(super) fn request(
 ) -> Result<UpdateRequest, Failure> {
     let settings = MirrorRecords::of(cx.home(), id).settings()?;
     let good = last_good(zone.state(), id).map(|good| good.layer);
-    let keep = VersionRetention { newest: settings.keep.into(), before_seq: first_sudden(zone.state(), id), good };
+    let keep = VersionRetention { newest: settings.keep.into(), before_seq: first_mass_change(zone.state(), id), good };
     let threads = zone.pace().threads(crate::process::machine::threads());
     Ok(UpdateRequest { version, keep, as_stored: settings.as_stored, threads })
 }
@@ -159,8 +159,8 @@ pub(super) fn bring(
         }
         Ok(_) => MirrorReport { checked: Some(source.mirrors.turn), ..trees.report() },
     };
-    let told = if report == *before { Ok(()) } else { change(cx, id, MirrorChange::Report { report }).map(drop) };
-    Ok((version, done?, told))
+    let reported = if report == *before { Ok(()) } else { change(cx, id, MirrorChange::Report { report }).map(drop) };
+    Ok((version, done?, reported))
 }
 
 /// This device's folder, if it was live when another device took over.

@@ -98,7 +98,7 @@ pub struct MoveView {
 }
 
 /// Whether a device has just answered.
-pub fn is_heard(reports: &BTreeMap<NodeId, NodeReport>, node: NodeId) -> bool {
+pub fn is_reachable(reports: &BTreeMap<NodeId, NodeReport>, node: NodeId) -> bool {
     reports.get(&node).is_some_and(|report| now_ms().saturating_sub(report.at_ms) < SILENT_MS)
 }
 
@@ -115,21 +115,21 @@ pub fn behind_since(state: &State, source: &Source, folder: &MirrorFolder) -> Op
 
 impl MirrorView {
     /// All folders of a source, the live one first.
-    pub fn all(state: &State, source: &Source, is_heard: &dyn Fn(NodeId) -> bool) -> Vec<Self> {
+    pub fn all(state: &State, source: &Source, is_reachable: &dyn Fn(NodeId) -> bool) -> Vec<Self> {
         let folders = source.mirrors.folders.iter();
         let mut all: Vec<Self> =
-            folders.map(|(node, folder)| Self::of(state, source, *node, folder, is_heard(*node))).collect();
+            folders.map(|(node, folder)| Self::of(state, source, *node, folder, is_reachable(*node))).collect();
         all.sort_by_key(|view| (view.state != FolderState::Live, view.device.clone()));
         all
     }
 
-    pub fn of(state: &State, source: &Source, node: NodeId, folder: &MirrorFolder, is_heard: bool) -> Self {
+    pub fn of(state: &State, source: &Source, node: NodeId, folder: &MirrorFolder, is_reachable: bool) -> Self {
         let report = &folder.report;
         let device = state.label(node);
         let is_live = source.is_live_on(node);
         let is_current = state.is_current(source, folder);
         let is_due = source.mirror_on(node).is_some() && !is_current;
-        let off = (is_due && !is_heard).then(|| t!("{device} does not respond"));
+        let off = (is_due && !is_reachable).then(|| t!("{device} does not respond"));
         let why = off.or_else(|| report.failure.clone());
         let shown = match report.holds {
             _ if is_live => FolderState::Live,
@@ -179,10 +179,10 @@ impl MoveView {
 }
 
 /// One line for each folder that is not live, and one for each source's last move.
-pub fn status_lines(state: &State, is_heard: &dyn Fn(NodeId) -> bool) -> Vec<Text> {
+pub fn status_lines(state: &State, is_reachable: &dyn Fn(NodeId) -> bool) -> Vec<Text> {
     let mut lines = Vec::new();
     for source in state.sources.values() {
-        let folders = MirrorView::all(state, source, is_heard).into_iter().filter(|m| m.state != FolderState::Live);
+        let folders = MirrorView::all(state, source, is_reachable).into_iter().filter(|m| m.state != FolderState::Live);
         lines.extend(folders.map(
             |MirrorView { source, device, state, as_of_ms, .. }| match as_of_ms.map(local_time) {
                 Some(time) => {

@@ -14,8 +14,8 @@ use zoneward_zone::Zone;
 use zoneward_zone::device_records::DeviceRecords;
 use zoneward_zone::util::clock::now_ms;
 
-use super::quorum::{ZoneVotes, is_heard};
-use super::set_standing;
+use super::quorum::{ZoneVotes, is_reachable};
+use super::set_member_state;
 use crate::errors::{Failure, table, typed};
 use crate::health::status::NodeStatus;
 use crate::text::units::show_path;
@@ -44,7 +44,7 @@ pub fn ask_votes(state: &State, client: &dyn Membership) -> Result<ZoneVotes, Fa
     let mut tries = 1..ASK_TRIES;
     loop {
         let mut status = client.status()?;
-        let is_late = status.reports.iter().any(|(id, r)| r.at_ms < asked_ms && is_heard(&status, *id));
+        let is_late = status.reports.iter().any(|(id, r)| r.at_ms < asked_ms && is_reachable(&status, *id));
         if !is_late || tries.next().is_none() {
             status.reports.retain(|_, r| r.at_ms >= asked_ms);
             return Ok(ZoneVotes::of(state, &status));
@@ -126,14 +126,14 @@ pub fn ended(zone: &mut Zone, reporter: &dyn Reporter, holds: impl Fn(&State) ->
 fn drain(zone: &mut Zone, reporter: &dyn Reporter, id: NodeId) -> Result<(), Failure> {
     let standing = zone.state().nodes.get(&id).map(|n| n.standing);
     if !matches!(standing, Some(MemberState::Draining | MemberState::Standby)) {
-        set_standing(&OpContext::of_zone(zone, || None), id, MemberState::Draining)?;
+        set_member_state(&OpContext::of_zone(zone, || None), id, MemberState::Draining)?;
     }
     ended(zone, reporter, |s| s.leases.values().any(|l| l.node == id))
 }
 
 /// Restores the node's standing after a failed removal. If that fails too, the help names the command for it.
 fn taken_back(zone: &mut Zone, id: NodeId, node: &str, before: MemberState, failed: Failure) -> Failure {
-    let back = set_standing(&OpContext::of_zone(zone, || None), id, before);
+    let back = set_member_state(&OpContext::of_zone(zone, || None), id, before);
     match back {
         Ok(()) => failed.help(t!("{node} remains in the zone, unchanged; try again")),
         Err(_) => failed
@@ -178,7 +178,7 @@ impl Departure<'_> {
             walk(client, self.way)
         };
         let may_hold_work = matches!(before, MemberState::Member | MemberState::Draining | MemberState::Standby);
-        if is_heard(self.status, self.id) && may_hold_work {
+        if is_reachable(self.status, self.id) && may_hold_work {
             return match drain(zone, reporter, self.id).and_then(|()| leave(zone)) {
                 Err(failed) if before == MemberState::Member => {
                     Err(taken_back(zone, self.id, self.name, before, failed))

@@ -9,7 +9,7 @@ use zoneward_zone::util::clock::now_ms;
 
 use crate::health::status::NodeStatus;
 
-pub fn is_heard(status: &NodeStatus, node: NodeId) -> bool {
+pub fn is_reachable(status: &NodeStatus, node: NodeId) -> bool {
     status.node == node || status.reports.get(&node).is_some_and(|r| now_ms().saturating_sub(r.at_ms) < SILENT_MS)
 }
 
@@ -28,7 +28,7 @@ pub struct ZoneVotes {
 
 impl ZoneVotes {
     pub fn of(state: &State, status: &NodeStatus) -> Self {
-        let heard: BTreeSet<NodeId> = status.members.keys().copied().filter(|n| is_heard(status, *n)).collect();
+        let heard: BTreeSet<NodeId> = status.members.keys().copied().filter(|n| is_reachable(status, *n)).collect();
         let fit = |n: &NodeId| {
             state.nodes.get(n).is_some_and(|n| matches!(n.standing, MemberState::Member | MemberState::Witness))
         };

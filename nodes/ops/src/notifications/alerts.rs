@@ -20,7 +20,7 @@ mod tracking;
 
 pub use self::changes::has_untold_changes;
 pub use self::delivery::test_is_well;
-pub use self::message::{NoticeSender, failure_message, test_message};
+pub use self::message::{AlertSender, failure_message, test_message};
 pub use self::notifier::Notifier;
 pub use self::round::{changes_without_daemon, without_daemon};
 pub use self::server::ServerNotifier;

@@ -66,15 +66,15 @@ pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, O
     })
 }
 
-/// The folder targets that are in a source at this path, or around it. Only those `at_hand` are touched: another may be
+/// The folder targets that are in a source at this path, or around it. Only those `available` are touched: another may be
 /// on a share that never answers.
-pub fn targets_met(state: &State, path: &Path, at_hand: impl Fn(TargetId) -> bool) -> Vec<String> {
+pub fn targets_met(state: &State, path: &Path, available: impl Fn(TargetId) -> bool) -> Vec<String> {
     let source = real(path);
     let meets = |t: &&TargetRecord| match Url::parse_or_path(&t.url) {
         Ok(Url::File(dir)) => dir.canonicalize().is_ok_and(|dir| dir.starts_with(&source) || source.starts_with(&dir)),
         _ => false,
     };
-    state.targets.values().filter(|t| at_hand(t.id)).filter(meets).map(|t| t.name.clone()).collect()
+    state.targets.values().filter(|t| available(t.id)).filter(meets).map(|t| t.name.clone()).collect()
 }
 
 /// The link that a path itself is, with the links above it followed. Those of `/proc` are of the moment.

@@ -22,7 +22,7 @@ use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use super::owner::{OwnerKeyPrompt, owner_word};
 use super::tags::{kept_tag_warnings, tags_command, unused_tag_warnings};
-use super::{credit_time, in_grace, numbers, older_half, propose_in_order, records, tell};
+use super::{advance_trusted_time, in_grace, numbers, older_half, propose_in_order, records, tell};
 use crate::errors::{Failure, as_conflict, table};
 use crate::i18n::retention_holds::hold_text;
 use crate::notifications::alerts::changes::ChangeKind;
@@ -169,7 +169,7 @@ pub fn forget(
         Some(unlock) => Some(cx.read_zone(unlock)?),
         None => None,
     };
-    credit_time(cx)?;
+    advance_trusted_time(cx)?;
     let mut state = cx.state();
     for batch in batches(&checkpoints) {
         // A signature counts once, so each batch is signed for the state that the last one left.

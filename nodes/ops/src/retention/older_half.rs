@@ -17,7 +17,7 @@ use zoneward_zone::Zone;
 use super::in_grace;
 
 /// The rules that keep the newer half. Hourly folds of journals are many, so they are halved apart from other backups.
-struct Halves {
+struct RetentionHalves {
     /// How many backups and how many folds stay.
     backups: usize,
     folds: usize,
@@ -29,7 +29,7 @@ struct Halves {
 
 /// The checkpoints that go, and the judgement of each. With `now`, also those that are in their grace period.
 pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<JudgedCheckpoint>) {
-    let halves = Halves::of(zone);
+    let halves = RetentionHalves::of(zone);
     let unkept =
         |judged: &[JudgedCheckpoint]| Vec::from_iter(judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id));
     let judged = halves.judge(zone.state().clone());
@@ -65,14 +65,14 @@ fn has_base(checkpoint: &Checkpoint, bases: &BTreeSet<CheckpointId>) -> bool {
     own_bases.any(|base| bases.contains(&base.id))
 }
 
-impl Halves {
+impl RetentionHalves {
     /// Each count is half of that of the source that has most.
     fn of(zone: &Zone) -> Self {
         let state = zone.state();
         let mut all = state.complete();
         all.retain(|c| c.rewrite.is_none() && !grace_is_over(state, c));
-        let half = |of_folds: bool| {
-            let of_kind = || all.iter().filter(|c| c.tags.contains(FOLD) == of_folds);
+        let half = |of_compactions: bool| {
+            let of_kind = || all.iter().filter(|c| c.tags.contains(FOLD) == of_compactions);
             let counts = state.sources_ever().map(|s| of_kind().filter(|c| c.reads().any(|id| id == s.id)).count());
             counts.max().unwrap_or(0) / 2
         };
@@ -116,12 +116,12 @@ impl Halves {
             }
         }
         let as_backups = self.keep_last(&state, 1);
-        let as_folds = self.keep_last(&state, self.folds.max(1));
-        for (judged, (as_backup, as_fold)) in all.iter_mut().zip(as_backups.into_iter().zip(as_folds)) {
+        let as_compactions = self.keep_last(&state, self.folds.max(1));
+        for (judged, (as_backup, as_compaction)) in all.iter_mut().zip(as_backups.into_iter().zip(as_compactions)) {
             if !judged.reasons.is_empty() {
                 continue;
             }
-            judged.reasons = if folds.contains(&judged.id) { as_fold.reasons } else { as_backup.reasons };
+            judged.reasons = if folds.contains(&judged.id) { as_compaction.reasons } else { as_backup.reasons };
             if self.under_absent.contains(&judged.id) {
                 judged.reasons.push("for moments");
             }

@@ -48,7 +48,7 @@ pub fn excuse(cx: &OpContext, node: NodeId, unlock: OwnerKeyPrompt<'_>) -> Resul
 }
 
 /// Unlocks the keys with a passphrase that needs no prompt. A wrong one only adds a warning: signing is optional here.
-pub(super) fn keys_at_hand(
+pub(super) fn available_keys(
     cx: &OpContext,
     unlock: Option<OwnerKeyPrompt<'_>>,
     warnings: &mut Vec<Text>,

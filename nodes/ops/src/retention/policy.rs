@@ -19,9 +19,9 @@ use zoneward_model::retention::retention_policy::RetentionPolicy;
 use zoneward_model::sources::continuous::KEEP_RANGE_S;
 use zoneward_sectors::ids::Digest;
 
-use super::owner::{OwnerKeyPrompt, keys_at_hand, owner_word};
+use super::owner::{OwnerKeyPrompt, available_keys, owner_word};
 use super::tags::{check_tags, unused_tag_warnings};
-use super::{credit_time, in_grace, numbers, previous_policy};
+use super::{advance_trusted_time, in_grace, numbers, previous_policy};
 use crate::errors::{Failure, table};
 use crate::notifications::alerts::changes::{self, ChangeKind};
 use crate::text::units::{show_path, span};
@@ -38,14 +38,14 @@ pub struct SetRetention<'a> {
     /// Prompts the owner. Required for a shorter grace period. If given, it also lets shorter rules apply at once.
     pub owner: Option<OwnerKeyPrompt<'a>>,
     /// A passphrase that needs no prompt. It signs shorter policy, but never a shorter grace period.
-    pub at_hand: Option<OwnerKeyPrompt<'a>>,
+    pub available: Option<OwnerKeyPrompt<'a>>,
     /// The hash of the settings that the asker saw. The zone refuses the change if they differ by then.
     pub seen: Option<Digest>,
 }
 
 /// Changes the retention. All values are checked before the owner is asked and the first command is proposed.
 pub fn set(cx: &OpContext, request: SetRetention<'_>) -> Result<OpOutcome<()>, Failure> {
-    let SetRetention { rules, grace_s, auto_prune, keep_moments_s, owner, at_hand, mut seen } = request;
+    let SetRetention { rules, grace_s, auto_prune, keep_moments_s, owner, available, mut seen } = request;
     let state = cx.state();
     let confirmed =
         ConfirmedChanges { rules: rules.is_some(), moments: keep_moments_s.is_some(), ..ConfirmedChanges::default() };
@@ -80,11 +80,11 @@ pub fn set(cx: &OpContext, request: SetRetention<'_>) -> Result<OpOutcome<()>, F
     let mut warnings = Vec::new();
     let keys = match owner {
         Some(unlock) if cuts_grace || may_sign => Some(cx.read_zone(unlock)?),
-        None if may_sign => keys_at_hand(cx, at_hand, &mut warnings),
+        None if may_sign => available_keys(cx, available, &mut warnings),
         _ => None,
     };
     if cuts_history {
-        credit_time(cx)?;
+        advance_trusted_time(cx)?;
     }
     let tell = |unsigned_kind: ChangeKind, undo_command: Text| {
         let kind = if keys.is_some() { ChangeKind::ShortenedByOwner } else { unsigned_kind };

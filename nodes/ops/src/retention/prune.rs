@@ -13,7 +13,7 @@ use zoneward_model::commands::owner_approval::OwnerApproval;
 use zoneward_model::records::State;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 use zoneward_sources::kinds::shared::image::stored::is_served;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::util::clock::now_ms;
 
 use crate::OpContext;
@@ -51,7 +51,7 @@ pub fn awaited_readers(cx: &OpContext) -> Vec<Text> {
     let state = cx.state();
     let reading: Vec<NodeId> = match cx.reports() {
         Some(reports) => reports.values().filter(|r| r.is_waited_for(now_ms())).map(|r| r.node).collect(),
-        None if readers::any(&Home::guest(cx.home())) => vec![cx.me()],
+        None if readers::any(&StateDir::guest(cx.home())) => vec![cx.me()],
         None => Vec::new(),
     };
     let line = |device: NodeId| {

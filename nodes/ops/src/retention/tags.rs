@@ -17,8 +17,8 @@ use zoneward_model::retention::alarms::{AlarmAnswer, AlarmVerdict, THAT_WAS_ME};
 use zoneward_model::retention::previous_policy::ConfirmedChanges;
 use zoneward_sectors::ids::{CheckpointId, Digest, SourceId};
 
-use super::owner::{OwnerKeyPrompt, keys_at_hand, owner_word, unsigned};
-use super::{credit_time, previous_policy, propose_in_order, records, tell};
+use super::owner::{OwnerKeyPrompt, available_keys, owner_word, unsigned};
+use super::{advance_trusted_time, previous_policy, propose_in_order, records, tell};
 use crate::errors::{Failure, as_conflict, table, typed};
 use crate::notifications::alerts::changes::ChangeKind;
 use crate::{OpContext, OpOutcome};
@@ -92,7 +92,7 @@ pub fn tag_as_owner(
     ids: &[CheckpointId],
     tags: &TagChange,
     seen: Option<Digest>,
-    at_hand: Option<OwnerKeyPrompt<'_>>,
+    available: Option<OwnerKeyPrompt<'_>>,
 ) -> Result<OpOutcome<Vec<CheckpointId>>, Failure> {
     let state = cx.state();
     let (added, removed): (Vec<&String>, &[String]) = match tags {
@@ -124,11 +124,11 @@ pub fn tag_as_owner(
     let untagged =
         Vec::from_iter(records(&state, ids).filter(|c| state.loses_kept_tag(c.id, &tags.of(c))).map(|c| c.id));
     if !untagged.is_empty() {
-        credit_time(cx)?;
+        advance_trusted_time(cx)?;
     }
     propose_in_order(cx, seen, commands)?;
     if !untagged.is_empty() {
-        match keys_at_hand(cx, at_hand, &mut warnings) {
+        match available_keys(cx, available, &mut warnings) {
             Some(keys) => {
                 let confirmed =
                     ConfirmedChanges { untagged: untagged.into_iter().collect(), ..ConfirmedChanges::default() };
@@ -139,7 +139,7 @@ pub fn tag_as_owner(
     }
     let answers_alarms = added.iter().any(|tag| *tag == THAT_WAS_ME);
     if answers_alarms
-        && let Some(unlock) = at_hand
+        && let Some(unlock) = available
         && let Err(failure) = sign_answers(cx, ids, &state, unlock)
     {
         warnings.push(unsigned(&failure));

@@ -12,7 +12,7 @@ use zoneward_model::retention::unreferenced::{LEVEL, MarkChange, ReleasedFile};
 use zoneward_restore::unreferenced::{FileStatus, TargetScan, UnknownFile};
 use zoneward_sectors::ids::{CopyId, NodeId, TargetId};
 use zoneward_sectors::keys::owner::OwnerKeys;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::state::offline_state;
 use zoneward_zone::util::clock::now_ms;
 
@@ -42,7 +42,7 @@ pub fn free(cx: &OpContext, apply: bool, unlock: OwnerKeyPrompt<'_>) -> Result<O
     let owner = cx.read_zone(unlock)?;
     let scan = cx.read_zone(|zone| Ok(TargetScan::read(zone, &owner)))?;
     let present = present_nodes(cx)?;
-    super::credit_time(cx)?;
+    super::advance_trusted_time(cx)?;
     let state = cx.confirmed_state()?;
     if let Some(id) = scan.failed_with_unknown_head(&state) {
         let name = state.targets.get(&id).map_or_else(|| id.to_string(), |target| target.name.clone());
@@ -85,7 +85,7 @@ pub fn cancel(cx: &OpContext) -> Result<OpOutcome<u64>, Failure> {
 /// The nodes that answer now. Fails if one of them has backups that the zone has yet to adopt.
 fn present_nodes(cx: &OpContext) -> Result<BTreeSet<NodeId>, Failure> {
     let asked_ms = now_ms();
-    let mut answers = BTreeMap::from([(cx.me(), offline_state::has_kept(&Home::guest(cx.home())))]);
+    let mut answers = BTreeMap::from([(cx.me(), offline_state::has_kept(&StateDir::guest(cx.home())))]);
     if let Some(reports) = cx.reports() {
         for report in reports.values().filter(|report| report.at_ms >= asked_ms) {
             answers.insert(report.node, report.has_unadopted_backups);

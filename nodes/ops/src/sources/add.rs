@@ -137,7 +137,7 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
     if let Some(consent) = cx.consent(&state)
         && !is_named
         && request.if_known != IfKnown::Refuse
-        && cx.asker.is_of_this_device(consent)?
+        && cx.caller.is_of_this_device(consent)?
     {
         consent.allow_source(&change.source, |node| node != me || is_here)?;
         if is_here && !was_listed && change.source.is_on(me) {

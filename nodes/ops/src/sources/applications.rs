@@ -41,7 +41,7 @@ pub fn find(state: &State, me: NodeId) -> Vec<Application> {
         kind: ApplicationKind::Database,
         path: s.free_name(state, me, &all),
         from: Some(s.from()),
-        in_other_source: s.is_covered(state, me) || state.sources.values().any(|source| s.lies_in(state, me, source)),
+        in_other_source: s.is_covered(state, me) || state.sources.values().any(|source| s.is_under(state, me, source)),
     });
     let named =
         |kind| move |path: String| Application { id: path.clone(), kind, path, from: None, in_other_source: false };

@@ -121,7 +121,7 @@ pub fn remove(cx: &OpContext, id: SourceId, seen: Option<Digest>) -> Result<OpOu
     if let Some(consent) = cx.consent(&before)
         && source.write_only
         && source.is_on(cx.me())
-        && cx.asker.is_of_this_device(consent)?
+        && cx.caller.is_of_this_device(consent)?
     {
         admission::allow_readable(ReadingDevice { home: cx.home(), state: &before, node: cx.me() }, source)?;
     }
@@ -258,7 +258,7 @@ impl SourcePut<'_> {
             Some(old) => source.is_on(cx.me()) && !old.is_on(cx.me()),
             None => false,
         };
-        if comes_here && matches!(cx.asker, Caller::Typed) && !cx.is_rehearsal() {
+        if comes_here && matches!(cx.caller, Caller::Typed) && !cx.is_rehearsal() {
             allowed::take_over(cx.home(), &source)?;
         }
         continuous::check(cx, &source)?;
@@ -274,7 +274,7 @@ impl SourcePut<'_> {
         // The consent comes before the zone learns of the source, because a backup may begin at once.
         let state = cx.state();
         if let Some(consent) = cx.consent(&state)
-            && cx.asker.is_of_this_device(consent)?
+            && cx.caller.is_of_this_device(consent)?
         {
             note_share(&state, cx.me(), &mut source);
             consent.note(&Command::PutSource { source: source.clone() })?;

@@ -59,8 +59,8 @@ pub fn restore_step(state: &State, source: &Source, before: &[NodeId]) -> Option
     if source.workload().is_some() {
         return None;
     }
-    let heir = source.nodes.iter().find(|n| !before.is_empty() && !before.contains(n))?;
-    let device = state.label(*heir);
+    let successor = source.nodes.iter().find(|n| !before.is_empty() && !before.contains(n))?;
+    let device = state.label(*successor);
     let path = crate::i18n::next_commands::path(&source.path);
     let is_stored = state.layers.values().any(|l| l.source == source.id);
     is_stored

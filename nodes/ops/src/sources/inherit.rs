@@ -6,7 +6,7 @@ use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State};
 use zoneward_sectors::ids::NodeId;
 use zoneward_sources::companions::{folder_of, was_found_in};
-use zoneward_sources::discovery::{self, Running};
+use zoneward_sources::discovery::{self, RunningDatabase};
 use zoneward_sources::excludes::restricted::{is_stricter, path_in, place_in};
 
 use super::{ChangeSource, SourceSettings};
@@ -102,6 +102,6 @@ fn is_excluded(state: &State, me: NodeId, database: &Source) -> bool {
     server_of(me, database).is_some_and(|server| server.folder_source(state, me).is_none())
 }
 
-fn server_of(me: NodeId, database: &Source) -> Option<Running> {
+fn server_of(me: NodeId, database: &Source) -> Option<RunningDatabase> {
     discovery::servers_now().into_iter().find(|server| database.is_on(me) && server.is_dumped_by(database))
 }

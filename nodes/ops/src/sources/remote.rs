@@ -78,7 +78,7 @@ pub(super) fn complete(
 /// Whether a person in this device's console has given the login of another computer. That counts as consent, because
 /// reading it runs no program of their choice.
 pub(super) fn is_given_in_console(cx: &OpContext, login: Option<&Credentials>) -> bool {
-    matches!(cx.asker, Caller::Browser) && login.is_some()
+    matches!(cx.caller, Caller::Browser) && login.is_some()
 }
 
 /// Logs in with credentials that were just given, and gives the warnings about that server.

@@ -106,7 +106,7 @@ impl PatternChange {
             return Ok(PatternNotes::default());
         }
         let resolver = PatternResolver::of(&source.path, &source.nodes, cx.me());
-        let mut resolver = if matches!(cx.asker, Caller::Typed) { resolver } else { resolver.elsewhere() };
+        let mut resolver = if matches!(cx.caller, Caller::Typed) { resolver } else { resolver.elsewhere() };
         let mut take = |patterns: &[String]| {
             resolver.take(patterns).map_err(|e| match e {
                 PatternRefusal::Slip(e) => invalid(e),

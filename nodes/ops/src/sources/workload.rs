@@ -53,7 +53,7 @@ pub(super) fn path(name: SourceName<'_>) -> Result<Vec<u8>, Failure> {
 
 /// Makes a typed path of a disk or a QMP socket absolute.
 pub(super) fn complete_path(cx: &OpContext, source: &mut Source) {
-    let is_here = matches!(cx.asker, Caller::Typed) && source.has_images() && source.is_on(cx.me());
+    let is_here = matches!(cx.caller, Caller::Typed) && source.has_images() && source.is_on(cx.me());
     if is_here
         && let Some(from) = &mut source.reading.from
         && !from.contains("://")
@@ -143,7 +143,7 @@ pub(super) fn admit(
         Some(old) if !is_all_typed => allowed::has_workload(cx.home(), old, allowed::WorkloadUse::Read)?,
         _ => true,
     };
-    let is_trusted = matches!(cx.asker, Caller::Typed)
+    let is_trusted = matches!(cx.caller, Caller::Typed)
         || typed.is_found
         || remote::is_given_in_console(cx, typed.credentials.as_ref());
     if !is_trusted || !is_known_here || cx.rehearsal() == Some(DryRunDepth::Offline) {

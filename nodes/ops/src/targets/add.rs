@@ -89,14 +89,14 @@ pub fn caveat(TargetAccess { url, credentials }: &TargetAccess) -> Option<Text> 
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Added {
+pub struct AddedTarget {
     pub id: TargetId,
     /// It has sectors of this zone, from before it was removed.
     pub has_old_copies: bool,
 }
 
 /// Makes the target, and records it in the zone.
-pub fn add(cx: &OpContext, new: TargetCandidate) -> Result<OpOutcome<Added>, Failure> {
+pub fn add(cx: &OpContext, new: TargetCandidate) -> Result<OpOutcome<AddedTarget>, Failure> {
     if cx.is_rehearsal() {
         return rehearse(cx, new).map(OpOutcome::new);
     }
@@ -108,13 +108,13 @@ pub fn add(cx: &OpContext, new: TargetCandidate) -> Result<OpOutcome<Added>, Fai
         let id = add_target(zone, &access, &name, domain, shared)?;
         // Only this handle has the target open yet. `check` names one that cannot be listed.
         let has_old_copies = readded_target::unknown_on(zone, id).is_ok_and(|files| !files.is_empty());
-        Ok(Added { id, has_old_copies })
+        Ok(AddedTarget { id, has_old_copies })
     })?;
     Ok(OpOutcome::with_warnings(added, warnings))
 }
 
 /// Records a target that is not made.
-fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<Added, Failure> {
+fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<AddedTarget, Failure> {
     let TargetCandidate { address: TargetAddress { access, shared, .. }, name, domain } = new;
     let id = TargetId::random();
     let alias = cx.read_zone(|zone| {
@@ -124,7 +124,7 @@ fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<Added, Failure> {
         Ok(zone.keys().alias(id))
     })?;
     cx.propose(Command::AddTarget { target: id, name, url: access.url.to_string(), alias, domain, credentials: None })?;
-    Ok(Added { id, has_old_copies: false })
+    Ok(AddedTarget { id, has_old_copies: false })
 }
 
 /// The way to have old copies count.

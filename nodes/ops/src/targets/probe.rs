@@ -52,7 +52,7 @@ pub enum ProbeFinding {
         time: Duration,
     },
     Keeps(ProtectionStatus),
-    Moved(Moved),
+    Moved(TransferSample),
     /// The other zones that have a folder there.
     Zones(Vec<ZoneAlias>),
     /// Whether a range could be tried.
@@ -62,12 +62,12 @@ pub enum ProbeFinding {
 }
 
 /// Bytes that were written or read, and the time for it.
-pub struct Moved {
+pub struct TransferSample {
     pub len: u64,
     pub seconds: f64,
 }
 
-impl Moved {
+impl TransferSample {
     fn since(len: u64, begun: Instant) -> Self {
         Self { len, seconds: begun.elapsed().as_secs_f64().max(0.001) }
     }
@@ -184,7 +184,7 @@ pub fn takes_bytes(target: &dyn Target, alias: ZoneAlias) -> Result<bool, Target
 }
 
 /// Writes noise as a sector that is never sealed, goes on with it once, and throws it away.
-fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<Moved, TargetError> {
+fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<TransferSample, TargetError> {
     let copy = CopyId::random();
     let begun = Instant::now();
     let mut piece = vec![0u8; PIECE];
@@ -206,7 +206,7 @@ fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<Moved, Targ
             }
         }
         drop(sector);
-        Ok(Moved::since(size, begun))
+        Ok(TransferSample::since(size, begun))
     })();
     let cleared = target.discard_incoming(alias, copy);
     let moved = done.and_then(|moved| cleared.map(|()| moved))?;
@@ -219,10 +219,10 @@ fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<Moved, Targ
 }
 
 /// Reads the beginning of a sector.
-fn read(target: &dyn Target, alias: ZoneAlias, copy: CopyId, size: u64) -> Result<Moved, TargetError> {
+fn read(target: &dyn Target, alias: ZoneAlias, copy: CopyId, size: u64) -> Result<TransferSample, TargetError> {
     let reader = target.reader(alias, copy)?;
     let begun = Instant::now();
-    Ok(Moved::since(read_some(&*reader, size, Duration::MAX)?, begun))
+    Ok(TransferSample::since(read_some(&*reader, size, Duration::MAX)?, begun))
 }
 
 /// Reads up to `size` bytes of a sector, and ends early when the time is up. Returns how many it read.

@@ -36,12 +36,12 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::files::STATE;
 use zoneward_zone::home::kit_proof::KitProof;
-use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::home::{HomeError, StateDir};
 use zoneward_zone::init::{TargetAccess, put_owner_key};
 use zoneward_zone::keys::sealed_key;
 use zoneward_zone::util::log::{chain, dropped};
 
-pub use self::devices::{STOP_OLD_NODES, tell_steps};
+pub use self::devices::{STOP_OLD_NODES, report_steps};
 pub use self::files::{FileRecovery, files};
 use self::find_zone::{ChosenZone, choose, lacking, takes_passphrase};
 pub use self::finish::end;
@@ -65,9 +65,9 @@ pub trait RecoveryUi: ReplacementUi {
         open: &dyn Fn(&str) -> Result<ChosenZone, Failure>,
     ) -> Result<ChosenZone, Failure>;
 
-    fn hear_of_state(&self, found: &FoundState, owner: &Digest);
+    fn report_state(&self, found: &FoundState, owner: &Digest);
 
-    fn hear_of_moment(&self, zone: &Zone, view: &ZoneAtTime);
+    fn report_recovery_point(&self, zone: &Zone, view: &ZoneAtTime);
 
     /// Runs the plan, with its progress and its result shown.
     fn restore_files(
@@ -202,13 +202,13 @@ pub fn look(home: &Path, search: &ZoneSearch<'_>, is_list: bool, person: &dyn Re
         found.adopt_offline_backups(&chosen.keys)?;
     }
     found.fall_back();
-    person.hear_of_state(&found, &chosen.keys.public().fingerprint());
+    person.report_state(&found, &chosen.keys.public().fingerprint());
     state_trust::judge(person, search, is_list, known, &found)?;
     if let Some(text) = search.gaps_of
         && let Ok(checkpoint) = found.state.find_checkpoint(text)
     {
-        state_trust::tell_fallbacks(person, &found.state, &found.fallbacks);
-        state_trust::tell_gap(person, &found.state, checkpoint, &found.at_hand);
+        state_trust::report_fallbacks(person, &found.state, &found.fallbacks);
+        state_trust::report_gap(person, &found.state, checkpoint, &found.available);
         for name in ransomware::predict(person, &found.state, checkpoint) {
             person.warn(&t!("or keep all later changes, and run this after the recovery: zoneward undo {name}"));
         }
@@ -238,7 +238,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     let LostZone { target, place, chosen, mut found } = look(dir, search, false, person)?;
     let channels = channels::inherit(&mut found);
     let ChosenZone { alias, mut file, keys: owner, fresh } = chosen;
-    let is_on_target = sealed_key::lies_on(target.as_ref(), alias, &file).map_err(ZoneError::from)?;
+    let is_on_target = sealed_key::is_stored_on(target.as_ref(), alias, &file).map_err(ZoneError::from)?;
     let doubt = found.doubt();
     let lacking = if fresh { lacking(&found.state, &owner) } else { None };
     let replaces = devices::replaced(&found.state, request.replaces, request.in_place, person)?;
@@ -250,18 +250,18 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     }
     take_over(dir, found, &owner, (&file, is_on_target), (target.id(), &place), &name, replaces).map_err(failed)?;
     // The person still had this login after losing the zone, so it counts as kept with the kit.
-    let state = Store::read_only(&Home::guest(dir).state()).map_err(ZoneError::from)?;
+    let state = Store::read_only(&StateDir::guest(dir).state()).map_err(ZoneError::from)?;
     crate::access::kit::credentials::note_of(dir, state.targets.get(&target.id()).into_iter())?;
     if !file.has_passphrase() && !fresh {
         // Only the words open such a file, so the kit has just been tried.
-        dropped("note that the kit was tried", KitProof::of(&state).write(&Home::guest(dir)));
+        dropped("note that the kit was tried", KitProof::of(&state).write(&StateDir::guest(dir)));
     }
     for line in &channels {
         person.say(line);
     }
     // If this fails, the people stay on the list of what is not back yet.
     if let Err(failure) = pending::take_own_people(dir, &owner, person) {
-        person.hear_of_failure(&failure);
+        person.report_failure(&failure);
     }
     match lacking {
         Some(key) => person.warn(&t!(

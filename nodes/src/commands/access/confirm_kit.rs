@@ -13,7 +13,7 @@ use zoneward_ops::i18n::next_commands;
 use zoneward_ops::text::advice::needs_sudo;
 use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use zoneward_zone::Zone;
-use zoneward_zone::home::{Home, files};
+use zoneward_zone::home::{StateDir, files};
 use zoneward_zone::init::put_owner_key;
 
 use crate::cli::GlobalArgs;
@@ -27,7 +27,7 @@ pub(crate) fn ask(g: &GlobalArgs, out: Out, kit: &Path, passphrase_on_targets: b
         return Ok(false);
     }
     let html = confirmation::read(kit)?;
-    let is_in_home = kit == Home::guest(&home(g)?).recovery_kit();
+    let is_in_home = kit == StateDir::guest(&home(g)?).recovery_kit();
     explain(out, kit, is_in_home);
     if types_words(out, &html) {
         confirmation::confirm(&open_for(g, ZoneUse::Read)?, &html)?;

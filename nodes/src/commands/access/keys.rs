@@ -72,7 +72,7 @@ fn kit_path(zone: &Zone, kit: Option<&Path>) -> std::path::PathBuf {
     kit.map_or_else(|| zone.home.recovery_kit(), Path::to_owned)
 }
 
-fn tell_kit(out: Out, zone: &Zone, kit: &Path) {
+fn report_kit(out: Out, zone: &Zone, kit: &Path) {
     let fingerprint = zone.state().zone.as_ref().map(|z| z.owner_fingerprint);
     out.json(&serde_json::json!({"schema": "zoneward.key/1", "recovery_kit": zoneward_ops::text::units::shown(kit), "owner_fingerprint": fingerprint}));
     out.say(t!("The new recovery kit is in {}", kit.display()));
@@ -147,7 +147,7 @@ pub fn key(g: &GlobalArgs, out: Out, command: KeyCommand) -> Result<i32, Failure
     if !matches!(command, KeyCommand::Passphrase { .. }) {
         refuse_foreign(&kit, zone.state().zone.as_ref().map(|z| z.id))?;
     }
-    crate::commands::cluster::node::confirm::tell_cut_off(out, &zone);
+    crate::commands::cluster::node::confirm::report_cut_off(out, &zone);
     let mut u = unlock(g, &zone)?;
     try_owner_key(&zone).map_err(|e| {
         Failure::from(e)
@@ -193,7 +193,7 @@ fn change(out: Out, zone: &mut Zone, u: &mut UnlockedKeys, command: &KeyCommand,
         change::rotate(&mut u.keys, rsa_size(rsa_bits))?;
     }
     change::new_words(zone, &u.keys, passphrase, kit)?;
-    tell_kit(out, zone, kit);
+    report_kit(out, zone, kit);
     if let KeyCommand::Rotate { .. } = command {
         let old = zone.state().copies.values().filter(|c| !c.is_open()).count();
         out.say(t!("{old} stored copies are still encrypted with the old key; the new kit contains both keys"));

@@ -7,13 +7,13 @@ use zoneward_base::message::Text;
 use zoneward_consensus::store::Store;
 use zoneward_ops::access::kit::printing::OTHER_KEY_FILE;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::notifications::alerts::{NoticeSender, failure_message};
+use zoneward_ops::notifications::alerts::{AlertSender, failure_message};
 use zoneward_ops::notifications::channels::delivery_state::DeliveryFile;
 use zoneward_ops::notifications::channels::send::send;
 use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::{Home, files};
+use zoneward_zone::home::{StateDir, files};
 use zoneward_zone::keys::at_rest;
 use zoneward_zone::util::clock::now_ms;
 
@@ -61,7 +61,7 @@ pub(crate) fn seal(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
 
 pub(crate) fn unseal(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     refuse_daemon(g)?;
-    let home = Home::open(&home(g)?)?;
+    let home = StateDir::open(&home(g)?)?;
     match at_rest::unseal(&home, None) {
         Err(ZoneError::Sealed(why)) => {
             out.warn(t!("the TPM cannot unseal this node's secrets, so the owner's key is needed: {why}"));
@@ -79,7 +79,7 @@ pub(crate) fn unseal(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
 /// as it is.
 pub(crate) fn offer(g: &GlobalArgs, out: Out) {
     let is_open = |dir: std::path::PathBuf| {
-        let home = Home::guest(&dir);
+        let home = StateDir::guest(&dir);
         home.zone_secret().exists() && !at_rest::is_sealed(&home)
     };
     if !is_person(g, out) || !home(g).is_ok_and(is_open) || !at_rest::can_seal() {
@@ -93,15 +93,15 @@ pub(crate) fn offer(g: &GlobalArgs, out: Out) {
 }
 
 /// Tells the zone's channels, once a day, that backups have stopped because the secrets do not open.
-pub(crate) fn tell_failure(g: &GlobalArgs, out: Out, failure: &Failure) {
+pub(crate) fn report_failure(g: &GlobalArgs, out: Out, failure: &Failure) {
     if !failure.is(table::SEALED_ELSEWHERE) || std::io::stderr().is_terminal() {
         return;
     }
     let tell = || -> Result<(), Failure> {
-        let home = Home::guest(&home(g)?);
+        let home = StateDir::guest(&home(g)?);
         let shelf = DeliveryFile::of_home(home.dir());
-        let told = files::SEAL_FAILURE_SENT.path(home.dir());
-        let age = std::fs::metadata(&told).and_then(|meta| meta.modified()).ok().and_then(|at| at.elapsed().ok());
+        let reported = files::SEAL_FAILURE_SENT.path(home.dir());
+        let age = std::fs::metadata(&reported).and_then(|meta| meta.modified()).ok().and_then(|at| at.elapsed().ok());
         let Some(me) = at_rest::node(&home) else { return Ok(()) };
         if age.is_some_and(|age| age <= NOTICE_PAUSE) {
             return Ok(());
@@ -111,7 +111,7 @@ pub(crate) fn tell_failure(g: &GlobalArgs, out: Out, failure: &Failure) {
         let mut arrived = false;
         for (_, channel) in book.live().filter(|(_, channel)| channel.can_be_used_by(me)) {
             let message =
-                failure_message(NoticeSender::Node { state: &state, me }, channel.lang(), now_ms(), failure.code);
+                failure_message(AlertSender::Node { state: &state, me }, channel.lang(), now_ms(), failure.code);
             match send(&channel.way, shelf.home(), &message, &zoneward_ops::process::interrupt::stop()) {
                 Ok(_) => arrived = true,
                 Err(why) => {

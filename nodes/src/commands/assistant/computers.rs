@@ -176,7 +176,7 @@ async fn join(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
             *desk.computers.joined_as.lock() = Some(me);
             crate::commands::begin(g, g.out(), 0)?;
             await_others(desk, me)?;
-            is_heir(desk)
+            is_successor(desk)
         });
         note(&|j| j.end = Some(end.clone()));
     })?;
@@ -192,7 +192,7 @@ fn await_others(desk: &AssistantDesk, me: NodeId) -> Result<(), Failure> {
 }
 
 /// Whether this computer has joined in a lost one's place. Only the records of the others say so.
-fn is_heir(desk: &AssistantDesk) -> Result<bool, Failure> {
+fn is_successor(desk: &AssistantDesk) -> Result<bool, Failure> {
     let Some(me) = *desk.computers.joined_as.lock() else { return Ok(false) };
     Ok(DeviceRecords::read(&desk.home).losses().any(|(_, loss)| loss.heir == Some(me)))
 }
@@ -202,7 +202,7 @@ async fn follow_join(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
     let Some(mut now) = desk.computers.joining.lock().clone() else { return Ok(v.redirect("")) };
     // The other computer records the heir after the hand-over, so its first records may not name one.
     if matches!(now.end, Some(Ok(false))) {
-        now.end = Some(Ok(ask(&desk, is_heir).await?));
+        now.end = Some(Ok(ask(&desk, is_successor).await?));
     }
     Ok(respond(&v, pages::joining(&v, &now, &warnings())))
 }

@@ -8,7 +8,7 @@ use zoneward_http::api::Problem;
 use zoneward_ops::access::kit::{confirmation, word_in};
 use zoneward_ops::errors::Failure;
 use zoneward_sectors::keys::keyfile::WORD_COUNT;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 
 use super::{AssistantDesk, AssistantResponse, MemorySecretFile, ask, task};
 use crate::commands::{ZoneUse, open_for};
@@ -19,7 +19,7 @@ pub fn pages(config: &mut ServiceConfig) {
 }
 
 fn read(desk: &AssistantDesk) -> Result<Zeroizing<String>, Failure> {
-    confirmation::read(&Home::guest(&desk.home).recovery_kit())
+    confirmation::read(&StateDir::guest(&desk.home).recovery_kit())
 }
 
 fn next(has_folders: bool) -> &'static str {

@@ -57,7 +57,7 @@ pub fn undo(desk: &AssistantDesk, id: &str) -> Result<(), Failure> {
         desk.g.out().warn(line);
     }
     desk.rest.show_undone(undone);
-    report.is_told();
+    report.is_reported();
     has_ended?;
     // Both hold the state directory's lock.
     drop((found, zone));

@@ -22,7 +22,7 @@ use zoneward_ops::targets::TargetAddress;
 use zoneward_ops::text::units::show_path;
 use zoneward_ops::workloads::WorkloadProgress;
 use zoneward_ops::zone::recover::find_zone::ChosenZone;
-use zoneward_ops::zone::recover::notes::{note, side_note};
+use zoneward_ops::zone::recover::notes::{note, offline_note};
 use zoneward_ops::zone::recover::pending::{ConsentRequest, ReplacementUi};
 use zoneward_ops::zone::recover::progress::RecoveryProgress;
 use zoneward_ops::zone::recover::{self, FileRecovery, RecoverRequest, RecoveryUi, ZoneSearch};
@@ -40,7 +40,7 @@ use crate::commands::daemon;
 use crate::commands::reading::recover::page;
 use crate::commands::reading::recover::pending::take_people;
 use crate::commands::reading::restore;
-use crate::commands::reading::stored_names::tell_taken;
+use crate::commands::reading::stored_names::report_taken;
 use crate::commands::{ZoneUse, open_for};
 use crate::output::warnings;
 
@@ -92,7 +92,7 @@ impl ReplacementUi for BrowserRecovery<'_> {
         self.desk
             .rest
             .works_on(&plan.with_request(|request| request.within.first().map(|it| show_path(it)).unwrap_or_default()));
-        restore::run_and_tell(&self.desk.g, zone, plan)
+        restore::run_and_report(&self.desk.g, zone, plan)
     }
 
     fn watch(&self, name: &str, work: &mut dyn FnMut(&WorkloadProgress)) {
@@ -108,7 +108,7 @@ impl ReplacementUi for BrowserRecovery<'_> {
         daemon::status_if_answered(&self.desk.g)
     }
 
-    fn hear_of_failure(&self, failure: &Failure) {
+    fn report_failure(&self, failure: &Failure) {
         self.desk.rest.failed(failure.clone());
     }
 }
@@ -122,16 +122,16 @@ impl RecoveryUi for BrowserRecovery<'_> {
         open(&self.way()?.words)
     }
 
-    fn hear_of_state(&self, found: &zoneward_restore::recover::FoundState, _: &Digest) {
+    fn report_state(&self, found: &zoneward_restore::recover::FoundState, _: &Digest) {
         // The pages name the targets that are away.
         let notes = found.notes.iter().filter(|it| !matches!(it, SearchNote::Away { .. })).map(note);
-        for line in notes.chain(found.offline_backups.iter().map(side_note)) {
+        for line in notes.chain(found.offline_backups.iter().map(offline_note)) {
             self.warn(&line);
         }
     }
 
-    fn hear_of_moment(&self, zone: &Zone, view: &ZoneAtTime) {
-        tell_taken(self.desk.g.out(), zone, view, RestoreTime::Newest);
+    fn report_recovery_point(&self, zone: &Zone, view: &ZoneAtTime) {
+        report_taken(self.desk.g.out(), zone, view, RestoreTime::Newest);
     }
 
     fn restore_files(
@@ -184,7 +184,7 @@ fn open(desk: &AssistantDesk, way: Way) -> Result<FoundZone, Failure> {
     let found = seen.found;
     let fingerprint = zoneward_ops::access::kit::grouped(&seen.chosen.keys.public().fingerprint());
     let state = found.state;
-    let away = state.targets.values().filter(|t| !found.at_hand.contains(&t.id)).map(|t| t.name.clone()).collect();
+    let away = state.targets.values().filter(|t| !found.available.contains(&t.id)).map(|t| t.name.clone()).collect();
     *desk.loss.way.lock() = Some(way.into());
     let folders = |id| state.sources.values().filter(|s| s.is_on(id)).map(|s| show_path(&s.path)).collect();
     let mut computers: Vec<_> = state.devices().into_iter().map(|id| (state.label(id), folders(id))).collect();

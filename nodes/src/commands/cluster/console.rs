@@ -68,7 +68,7 @@ pub(crate) fn may_show_link(out: Out) -> bool {
 }
 
 /// A link for a new state directory, at the address that `up` will take. A service has settings of its own, so its link
-/// comes from [`tell_of_service`]. If another program has the address, there is none: that program would get the code.
+/// comes from [`report_service`]. If another program has the address, there is none: that program would get the code.
 pub(crate) fn link_before_up(home: &Path, out: Out) -> Option<String> {
     if !may_show_link(out) || crate::commands::cluster::service::is_set_up(home) {
         return None;
@@ -83,7 +83,7 @@ pub(crate) fn link_before_up(home: &Path, out: Out) -> Option<String> {
 }
 
 /// Shows a link to the console of a service that has just started.
-pub(crate) fn tell_of_service(g: &GlobalArgs, home: &Path, out: Out) {
+pub(crate) fn report_service(g: &GlobalArgs, home: &Path, out: Out) {
     if may_show_link(out)
         && crate::daemon::client::DaemonClient::connect(home).is_ok()
         && let Ok(Invitation { code, places, .. }) = invitation(g)

@@ -155,7 +155,7 @@ pub(crate) fn client_failed(e: ClientError) -> Failure {
 }
 
 /// One node, as `node ls` shows it.
-pub(crate) struct Known {
+pub(crate) struct NodeRow {
     pub name: String,
     pub standing: &'static str,
     /// Whether a wipe of its state directory was asked for, or is done.
@@ -182,7 +182,7 @@ pub(crate) fn standing(s: MemberState) -> &'static str {
 }
 
 /// The nodes of a zone, by name.
-pub(crate) fn known(zone: &Zone, status: Option<&NodeStatus>) -> Vec<(NodeId, Known)> {
+pub(crate) fn known(zone: &Zone, status: Option<&NodeStatus>) -> Vec<(NodeId, NodeRow)> {
     let mut all: Vec<_> = zone
         .state()
         .nodes
@@ -206,7 +206,7 @@ pub(crate) fn known(zone: &Zone, status: Option<&NodeStatus>) -> Vec<(NodeId, Kn
             let version = n.version.clone();
             (
                 n.id,
-                Known {
+                NodeRow {
                     name,
                     standing,
                     wipe: n.wipe,
@@ -243,7 +243,7 @@ pub(crate) fn show(out: Out, zone: &Zone, status: Option<&NodeStatus>) {
 }
 
 /// One node as a line, with its words translated by `shown`.
-pub(crate) fn line(id: NodeId, n: &Known, me: NodeId, shown: fn(Text) -> String) -> Text {
+pub(crate) fn line(id: NodeId, n: &NodeRow, me: NodeId, shown: fn(Text) -> String) -> Text {
     let heard = match n.heard_s {
         _ if id == me => t!("this node"),
         Some(s) if s * 1000 < SILENT_MS => t!("seen just now"),

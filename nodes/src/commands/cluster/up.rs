@@ -21,7 +21,7 @@ use zoneward_ops::process::release::RELEASE;
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::input_file;
 use zoneward_transport::{InviteCode, InviteError, JoinError, LinkFailure};
-use zoneward_zone::home::{Home, HomeError};
+use zoneward_zone::home::{HomeError, StateDir};
 use zoneward_zone::util::log::chain;
 
 use crate::cli::{GlobalArgs, JoinArgs, UpArgs};
@@ -61,8 +61,8 @@ fn settings(a: &UpArgs) -> Result<DaemonSettings, Failure> {
 /// Announces the start to commands. A second daemon is refused here, or its error would be "address in use".
 fn announce(dir: &Path) -> Result<Option<Presence>, Failure> {
     // This lock comes first, so that a command that finds the state directory taken knows by whom.
-    let presence = Home::guest(dir).state().exists().then(|| Presence::take(dir));
-    let pid = match Home::open(dir) {
+    let presence = StateDir::guest(dir).state().exists().then(|| Presence::take(dir));
+    let pid = match StateDir::open(dir) {
         Err(HomeError::Busy { pid, .. }) if DaemonClient::connect(dir).is_ok() => pid,
         Err(busy @ HomeError::Busy { .. }) => return Err(busy.into()),
         Ok(_) => return Ok(presence.transpose()?),
@@ -296,7 +296,7 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let dir = home(g)?;
     let version = RELEASE;
     let daemon = serving(g);
-    let file = Home::guest(&dir).state();
+    let file = StateDir::guest(&dir).state();
     // An upgrade is the cure for a daemon that hangs, or that is too old to answer.
     let answer = daemon.as_ref().filter(|client| !client.hangs()).map(|client| client.state(None));
     let state = match answer.filter(|answer| !matches!(answer, Err(ClientError::Outdated))) {

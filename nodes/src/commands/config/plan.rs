@@ -35,8 +35,8 @@ const NOTED_MAX: usize = 10_000;
 #[derive(Default)]
 pub struct ConfigPlan {
     pub steps: Vec<ConfigStep>,
-    pub only_in_zone: Vec<Extra>,
-    pub waiting: Vec<Waiting>,
+    pub only_in_zone: Vec<UnlistedSetting>,
+    pub waiting: Vec<DeferredTable>,
     /// A message for each setting that is gone from the file, and stays because a reset could cost backups.
     pub not_reset: Vec<Text>,
     /// The hashes of the tables that were left out, because they have not changed.
@@ -71,7 +71,7 @@ pub enum ConfigAction {
 }
 
 /// A record that the file does not name, or one setting of a record that it names.
-pub struct Extra {
+pub struct UnlistedSetting {
     pub table: &'static ConfigTable,
     pub name: String,
     /// The key and its value.
@@ -79,7 +79,7 @@ pub struct Extra {
 }
 
 /// A table that this device cannot apply now.
-pub struct Waiting {
+pub struct DeferredTable {
     pub entry: ConfigEntry,
     pub why: Text,
 }
@@ -249,7 +249,7 @@ impl<'a> ConfigSession<'a> {
         }
         if let Some(why) = (table.waits)(self, entry)? {
             self.named.extend(before.map(|record| (table.name, record.id)));
-            plan.waiting.push(Waiting { entry: entry.clone(), why });
+            plan.waiting.push(DeferredTable { entry: entry.clone(), why });
             return Ok(());
         }
         if before.as_ref().is_some_and(|record| self.is_named(table, &record.id)) {
@@ -263,7 +263,7 @@ impl<'a> ConfigSession<'a> {
         self.named.insert((table.name, after.id.clone()));
         for setting in after.settings.iter().filter(|setting| !entry.has(setting.key) && setting.reset().is_some()) {
             let setting = Some((setting.key, setting.shown().unwrap_or_default()));
-            plan.only_in_zone.push(Extra { table, name: after.name.clone(), setting });
+            plan.only_in_zone.push(UnlistedSetting { table, name: after.name.clone(), setting });
         }
         let differences = after.differences(before.as_ref());
         if before.is_none() {
@@ -286,7 +286,7 @@ impl<'a> ConfigSession<'a> {
                 if may_remove && record.if_unnamed == IfUnnamed::Remove && table.remove.is_some() {
                     self.plan_removal(table, record, plan)?;
                 } else {
-                    plan.only_in_zone.push(Extra { table, name: record.name, setting: None });
+                    plan.only_in_zone.push(UnlistedSetting { table, name: record.name, setting: None });
                 }
             }
         }

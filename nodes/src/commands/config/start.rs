@@ -48,7 +48,7 @@ const LOOK: Duration = Duration::from_millis(200);
 const MAJORITY_TRIES: u32 = 360;
 const MAJORITY_PAUSE: Duration = Duration::from_secs(10);
 
-pub(super) struct Made {
+pub(super) struct ConfiguredZone {
     pub kit: PathBuf,
     /// The zone stays if a step fails after all.
     pub plan: Result<ConfigPlan, Failure>,
@@ -61,7 +61,7 @@ pub(super) fn make_zone(
     home: &Path,
     file: &SettingsFile,
     passphrase: &dyn Fn() -> Result<Zeroizing<String>, Failure>,
-) -> Result<Made, Failure> {
+) -> Result<ConfiguredZone, Failure> {
     let entry = tables::zone::entry(file)?;
     let settings: ZoneEntry = keys::parse(file, entry).map_err(|failure| file.locate(entry, failure))?;
     let node_name = settings.node.clone().unwrap_or_else(host_name);
@@ -102,7 +102,7 @@ pub(super) fn make_zone(
     let plan = applier
         .plan(zone, PlanScope::Named)
         .and_then(|plan| applier.carry_out(zone, &plan, &|step| show_step(out, step)).map(|()| plan));
-    Ok(Made { kit: made.kit, plan })
+    Ok(ConfiguredZone { kit: made.kit, plan })
 }
 
 /// The place of a target, unless a zone has been there.
@@ -197,7 +197,7 @@ pub(crate) fn follow(g: &GlobalArgs, home: &Path, place: &Path) -> Result<(), Fa
         refuse_other_device(&file)?;
         match make_zone(g, out, home, &file, &|| first_passphrase(g))?.plan {
             Ok(plan) => show_waiting(out, &plan),
-            Err(failure) => tell_unapplied(out, &failure),
+            Err(failure) => report_unapplied(out, &failure),
         }
         return Ok(());
     }
@@ -206,7 +206,7 @@ pub(crate) fn follow(g: &GlobalArgs, home: &Path, place: &Path) -> Result<(), Fa
     let place = place.to_owned();
     let work = move || {
         if let Err(failure) = apply_edits(&g, out, &home, &place) {
-            tell_unapplied(out, &failure);
+            report_unapplied(out, &failure);
         }
     };
     std::thread::Builder::new()
@@ -305,7 +305,7 @@ fn await_majority(home: &Path) -> Result<(), Failure> {
     daemon.need_majority().map_err(client_failed)
 }
 
-fn tell_unapplied(out: Out, failure: &Failure) {
+fn report_unapplied(out: Out, failure: &Failure) {
     tell(Text::of(failure));
     out.warn("the settings file was not applied. The daemon continues with the zone's current settings");
 }

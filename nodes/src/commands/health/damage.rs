@@ -4,7 +4,7 @@ use zoneward_backup::health::suspects::examine;
 use zoneward_ops::errors::Failure;
 use zoneward_targets::ParityWork;
 use zoneward_zone::Zone;
-use zoneward_zone::storage::copy_reader::Suspects;
+use zoneward_zone::storage::copy_reader::SuspectCopies;
 
 use crate::cli::{CliCommand, GlobalArgs};
 use crate::commands::ZoneUse;
@@ -13,13 +13,13 @@ use crate::commands::cluster::majority;
 /// Records the damage that a zone's readers met, and returns whether there was any. A failure is only a warning: the
 /// files matter more, and the state directory may be read-only or busy.
 pub(crate) fn record(g: &GlobalArgs, zone: &mut Zone) -> bool {
-    zoneward_ops::health::check::tell_repaired(zone, ParityWork::Rewrite, &g.out());
+    zoneward_ops::health::check::report_repaired(zone, ParityWork::Rewrite, &g.out());
     let suspects = zone.suspects().clone();
     !suspects.is_empty() && tell(g, mark(g, zone, &suspects))
 }
 
 /// Like [`record`], for a command that has let go of the state directory.
-pub(crate) fn record_later(g: &GlobalArgs, suspects: &Suspects) {
+pub(crate) fn record_later(g: &GlobalArgs, suspects: &SuspectCopies) {
     if !suspects.is_empty() {
         tell(g, crate::commands::open_home(g, ZoneUse::Read).and_then(|mut zone| mark(g, &mut zone, suspects)));
     }
@@ -39,13 +39,13 @@ pub(crate) fn may_rewrite(command: &CliCommand) -> bool {
 pub(crate) fn rewrite_repaired(g: &GlobalArgs) {
     if zoneward_targets::has_any_file_to_rewrite() {
         match crate::commands::open_home(g, ZoneUse::Read) {
-            Ok(zone) => zoneward_ops::health::check::tell_repaired(&zone, ParityWork::Rewrite, &g.out()),
+            Ok(zone) => zoneward_ops::health::check::report_repaired(&zone, ParityWork::Rewrite, &g.out()),
             Err(failure) => _ = tell(g, Err(failure)),
         }
     }
 }
 
-fn mark(g: &GlobalArgs, zone: &mut Zone, suspects: &Suspects) -> Result<u64, Failure> {
+fn mark(g: &GlobalArgs, zone: &mut Zone, suspects: &SuspectCopies) -> Result<u64, Failure> {
     majority::need(g)?;
     Ok(examine(zone, suspects, &zoneward_ops::process::interrupt::stop())?)
 }

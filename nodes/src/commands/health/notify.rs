@@ -13,7 +13,7 @@ use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::health::issues::{HealthIssue, HealthIssueKind, Subject, device_name};
 use zoneward_ops::i18n::{Lang, local};
 use zoneward_ops::notifications::alerts::channel_editor::{AddedChannel, ChannelEditor, named};
-use zoneward_ops::notifications::alerts::{self, NoticeSender, channel_editor};
+use zoneward_ops::notifications::alerts::{self, AlertSender, channel_editor};
 use zoneward_ops::notifications::channels::delivery_state::{ChannelDeliveries, DeliveryFile, DeliveryState};
 use zoneward_ops::notifications::channels::{Channel, ChannelKind};
 use zoneward_ops::process::machine::host_name;
@@ -42,12 +42,12 @@ pub fn notify(g: &GlobalArgs, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
         Some(data) => {
             host = host_name();
             accounts = BTreeMap::new();
-            let sender = NoticeSender::Server { host: &host, accounts: &accounts };
+            let sender = AlertSender::Server { host: &host, accounts: &accounts };
             NotifyContext { g, out, zone: None, sender, shelf: server::shelf(data)? }
         }
         None => {
             opened = open(g)?;
-            let sender = NoticeSender::Node { state: opened.state(), me: opened.node() };
+            let sender = AlertSender::Node { state: opened.state(), me: opened.node() };
             NotifyContext { g, out, zone: Some(&opened), sender, shelf: DeliveryFile::of_home(opened.home.dir()) }
         }
     };
@@ -129,7 +129,7 @@ struct NotifyContext<'a> {
     out: Out,
     /// `None` for a target server.
     zone: Option<&'a Zone>,
-    sender: NoticeSender<'a>,
+    sender: AlertSender<'a>,
     shelf: DeliveryFile,
 }
 

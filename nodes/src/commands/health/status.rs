@@ -29,7 +29,7 @@ use zoneward_ops::workloads::DrillView;
 use zoneward_transport::zone_fingerprint;
 use zoneward_zone::Zone;
 use zoneward_zone::cache::CacheUsage;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::keys::at_rest;
 use zoneward_zone::locations::{Locations, is_encrypted};
 use zoneward_zone::util::clock::now_ms;
@@ -360,7 +360,7 @@ fn cache_lines(usage: CacheUsage) -> Vec<Text> {
 }
 
 /// Says what a thief gets from the disk with the zone's keys.
-fn theft_line(is_encrypted: Option<bool>, home: &Home) -> Text {
+fn theft_line(is_encrypted: Option<bool>, home: &StateDir) -> Text {
     let is_sealed = at_rest::is_sealed(home);
     match is_encrypted {
         _ if is_sealed && home.recovery_kit().exists() => {

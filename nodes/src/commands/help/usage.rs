@@ -10,7 +10,7 @@ use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::i18n::{Lang, spoken, translated};
 
 use crate::cli::{Cli, GlobalArgs, help};
-use crate::output::{put, put_failure, tell, tell_as_it_is};
+use crate::output::{put, put_failure, report_unchanged, tell};
 
 /// Commands of other backup tools, each with a hint.
 const HINTS: [(&str, &str); 6] = [
@@ -90,10 +90,10 @@ pub fn not_run(e: &clap::Error, args: &[OsString]) -> i32 {
         Some(english) => {
             let ours = if spoken() == Lang::En { None } else { help::mistakes::describe(e) };
             let what = ours.unwrap_or_else(|| Text::plain(english.trim_end()));
-            tell_as_it_is(&translated(spoken(), t!("error[ZW-{}] {}", table::BAD_COMMAND_LINE.number, what)));
+            report_unchanged(&translated(spoken(), t!("error[ZW-{}] {}", table::BAD_COMMAND_LINE.number, what)));
         }
         // A command that lacks its arguments shows its help, which gets no number.
-        None => tell_as_it_is(help::for_reader(args, stderr()).unwrap_or(text).trim_end()),
+        None => report_unchanged(help::for_reader(args, stderr()).unwrap_or(text).trim_end()),
     }
     if let Some((_, hint)) = args.get(1).and_then(|w| HINTS.iter().find(|(k, _)| w == k)) {
         tell(t!("hint: {:t}", *hint));

@@ -34,7 +34,7 @@ pub use self::versions::versions;
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, GlobalArgs, LsArgs};
 use crate::columns::{listed, word};
 use crate::commands::reading::in_image;
-use crate::commands::reading::stored_names::{CheckpointPath, is_for_person, tell_doubts};
+use crate::commands::reading::stored_names::{CheckpointPath, is_for_person, report_doubts};
 use crate::commands::source::find_source_ever;
 use crate::commands::{ZoneUse, open_for, threads};
 use crate::output::{LongAnswer, Out};
@@ -312,14 +312,14 @@ pub fn find(g: &GlobalArgs, out: Out, a: &FindArgs) -> Result<i32, Failure> {
         true => found::by_file(out, &history, &chosen, rules.clone().into(), None)?,
         false => by_backup(out, &history, &chosen, rules.clone())? + covered::by_base(out, &history, rules.clone())?,
     };
-    tell_doubts(out, &history);
+    report_doubts(out, &history);
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.find/1", "found": n}));
     if history.loss().is_some() {
         return Ok(exit::DAMAGE);
     }
     if n == 0 && !out.json && !out.quiet {
         let has_more = wanted.len() < sources.len();
-        if has_more && covered::tell_matches(out, &with_journals(g, zone)?, &sources, rules)? {
+        if has_more && covered::report_matches(out, &with_journals(g, zone)?, &sources, rules)? {
             return Ok(exit::FAILED);
         }
         if for_person && found::wider(out, &history, &chosen, &a.pattern)? {

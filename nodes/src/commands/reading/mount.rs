@@ -30,7 +30,7 @@ use zoneward_zone::util::log::chain;
 
 use crate::cli::{GlobalArgs, MountArgs};
 use crate::commands::health::damage;
-use crate::commands::reading::stored_names::{is_for_person, tell_taken, warn_of_alarms, warn_of_moments};
+use crate::commands::reading::stored_names::{is_for_person, report_taken, warn_of_alarms, warn_of_moments};
 use crate::commands::{ZoneUse, open_for};
 use crate::output::Out;
 
@@ -179,7 +179,7 @@ fn moment_of(out: Out, zone: &Zone, a: &MountArgs) -> Result<Option<moment::Zone
         view => view?,
     };
     if let Some(view) = &view {
-        tell_taken(out, zone, view, when);
+        report_taken(out, zone, view, when);
     }
     let is_shown = |view: &moment::ZoneAtTime| when != RestoreTime::Newest || view.moment_ms().is_some();
     Ok(view.filter(is_shown).map(|view| view.beside(zone.state())))

@@ -22,7 +22,7 @@ use zoneward_ops::restore::CheckedRestore;
 use zoneward_ops::targets::restorable::RestorableView;
 use zoneward_ops::text::units::{bytes, local_time, plural, utc_time};
 use zoneward_ops::zone::recover::find_zone::ChosenZone;
-use zoneward_ops::zone::recover::notes::{WAS_IT_YOU, note, side_note};
+use zoneward_ops::zone::recover::notes::{WAS_IT_YOU, note, offline_note};
 use zoneward_ops::zone::recover::pending::ReplacementUi;
 use zoneward_ops::zone::recover::progress::RecoveryProgress;
 use zoneward_ops::zone::recover::{self, FileRecovery, RecoverRequest, RecoveryUi, ZoneSearch};
@@ -41,7 +41,7 @@ use crate::commands::access::keys::VARIABLE;
 use crate::commands::cluster::node::{has_keyboard, is_watched};
 use crate::commands::home;
 use crate::commands::question::agrees;
-use crate::commands::reading::stored_names::{print_json, tell_taken};
+use crate::commands::reading::stored_names::{print_json, report_taken};
 use crate::commands::storage::target::code::way_in;
 use crate::output::Out;
 use crate::passphrase;
@@ -88,7 +88,7 @@ fn recover_zone(g: &GlobalArgs, out: Out, a: &RecoverArgs) -> Result<i32, Failur
         recover::end(dir, person)?;
         out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
         out.say(recover::STOP_OLD_NODES);
-        recover::tell_steps(person, &person.open()?);
+        recover::report_steps(person, &person.open()?);
         return person.begin(0);
     }
     let request = RecoverRequest {
@@ -171,12 +171,12 @@ impl RecoveryUi for TerminalRecovery<'_> {
         chosen.map_err(|f| passphrase::named(f, file, VARIABLE))
     }
 
-    fn hear_of_state(&self, found: &FoundState, owner: &Digest) {
-        tell_found(self.out, found, owner);
+    fn report_state(&self, found: &FoundState, owner: &Digest) {
+        report_found(self.out, found, owner);
     }
 
-    fn hear_of_moment(&self, zone: &Zone, view: &ZoneAtTime) {
-        tell_taken(Out { quiet: true, ..self.out }, zone, view, RestoreTime::Newest);
+    fn report_recovery_point(&self, zone: &Zone, view: &ZoneAtTime) {
+        report_taken(Out { quiet: true, ..self.out }, zone, view, RestoreTime::Newest);
         print_json(self.out, view);
         for TakenView { source, local, .. } in
             TakenView::all(view.zone.state(), zone.node(), &view.taken).into_iter().filter(|t| t.moment)
@@ -247,11 +247,11 @@ fn offer_passphrase(out: Out, file: &mut OwnerKeyFile, owner: &OwnerKeys) -> Res
     Ok(())
 }
 
-fn tell_found(out: Out, found: &FoundState, owner: &Digest) {
+fn report_found(out: Out, found: &FoundState, owner: &Digest) {
     let state = &found.state;
     let name = state.zone.as_ref().map_or("", |z| &z.name);
     let newest = state.complete().last().copied();
-    let notes: Vec<Text> = found.notes.iter().map(note).chain(found.offline_backups.iter().map(side_note)).collect();
+    let notes: Vec<Text> = found.notes.iter().map(note).chain(found.offline_backups.iter().map(offline_note)).collect();
     out.json(&serde_json::json!({
         "type": "state", "schema": "zoneward.recover/1", "zone": state.zone.as_ref().map(|z| z.id), "name": name,
         "head": found.head.as_ref().map(|h| h.n), "written": utc_time(found.time_ms), "checkpoint": newest.map(|c| c.seq),

@@ -22,7 +22,7 @@ use zoneward_ops::zone::recover::pending::note_restored;
 use zoneward_restore::planning::dry_run_summary::{DryRunItem, DryRunTotals};
 use zoneward_restore::planning::size::wanted_size;
 use zoneward_restore::{DryRunReport, GroupStage, RestoreOptions};
-use zoneward_sectors::extract::{MovedAside, Overwrite};
+use zoneward_sectors::extract::{DisplacedEntry, Overwrite};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::{RestoreProgress, RestoreReport};
 use zoneward_zone::Zone;
@@ -149,14 +149,14 @@ fn restore_from(
 }
 
 /// Runs the restore of folders or buckets, with its progress and its result shown.
-pub(crate) fn run_and_tell(g: &GlobalArgs, zone: &Zone, plan: &CheckedRestore) -> Result<RestoreReport, Failure> {
+pub(crate) fn run_and_report(g: &GlobalArgs, zone: &Zone, plan: &CheckedRestore) -> Result<RestoreReport, Failure> {
     let started = Instant::now();
     let report = if plan.buckets.is_empty() { run(g, zone, plan) } else { objects::run(g, zone, plan, None) }?;
-    Ok(tell_after_loss(g.out(), zone, plan, report, started))
+    Ok(report_after_loss(g.out(), zone, plan, report, started))
 }
 
 /// [`tell`], where a target that does not answer has been named already.
-pub(crate) fn tell_after_loss(
+pub(crate) fn report_after_loss(
     out: Out,
     zone: &Zone,
     plan: &CheckedRestore,
@@ -164,7 +164,7 @@ pub(crate) fn tell_after_loss(
     started: Instant,
 ) -> RestoreReport {
     if report.failed_count == 0 {
-        for target in zone.not_at_hand() {
+        for target in zone.unavailable_targets() {
             report.bad_copies.retain(|why| {
                 !why.english().split_once(": ").is_some_and(|(copy, _)| copy.ends_with(&format!(" {}", target.name)))
             });
@@ -216,7 +216,7 @@ pub(crate) fn run_by_source(
         Err(e) => {
             // Files that were already put aside are still named.
             let out = g.out();
-            tell_aside(out, &total);
+            report_aside(out, &total);
             for m in &total.put_aside {
                 let path = show_path(&m.from);
                 let kept = show_path(&m.to);
@@ -256,19 +256,19 @@ pub(crate) fn shown(path: &[u8], in_place: bool) -> String {
     }
 }
 
-fn tell_aside(out: Out, r: &RestoreReport) {
-    let aside = |m: &MovedAside| {
+fn report_aside(out: Out, r: &RestoreReport) {
+    let aside = |m: &DisplacedEntry| {
         t!("{} may not be in any checkpoint: it was saved as {}", show_path(&m.from), show_path(&m.to))
     };
     out.warn_some(r.put_aside.iter().map(aside), r.put_aside_count);
     for folder in &r.left_by_cut {
-        tell_left(out, folder);
+        report_left(out, folder);
     }
-    r.is_told();
+    r.is_reported();
 }
 
 /// Names a kept folder that an interrupted restore left.
-fn tell_left(out: Out, folder: &[u8]) {
+fn report_left(out: Out, folder: &[u8]) {
     out.warn(t!(
         "an earlier restore was interrupted before it could report the files that it had moved aside: they are in {}",
         show_path(folder)
@@ -287,19 +287,20 @@ fn predicted_line(path: &str, word: &'static str, kept: Option<String>, why: Opt
 fn dry_run(zone: &Zone, out: Out, plan: &CheckedRestore) -> Result<i32, Failure> {
     let mut sums = DryRunTotals::default();
     let progress = RestoreProgress { stop: zoneward_ops::process::interrupt::stop(), ..RestoreProgress::default() };
-    let DryRunReport { left_by_cut: left, owners, torn } = plan.foresee(zone, &progress, &mut |path, fate, wish| {
-        let DryRunItem { action: word, kept, why } = sums.add(&fate, wish);
-        let plain = show_path(bare(path));
-        let path = show_path(path);
-        out.json(&serde_json::json!({
-            "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,
-        }));
-        out.say(predicted_line(&path, word, kept.map(show_path), why));
-    })?;
+    let DryRunReport { left_by_cut: left, owners, torn } =
+        plan.predict(zone, &progress, &mut |path, planned_action, wish| {
+            let DryRunItem { action: word, kept, why } = sums.add(&planned_action, wish);
+            let plain = show_path(bare(path));
+            let path = show_path(path);
+            out.json(&serde_json::json!({
+                "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,
+            }));
+            out.say(predicted_line(&path, word, kept.map(show_path), why));
+        })?;
     for folder in &left {
-        tell_left(out, folder);
+        report_left(out, folder);
     }
-    limits::tell_owners(out, &owners);
+    limits::report_owners(out, &owners);
     out.warn_some(torn.iter().map(|file| t!("{}: {}", show_path(&file.path), file.warning())), torn.len() as u64);
     let DryRunTotals { entries, bytes: size, put_aside: kept_count, impossible } = sums;
     out.json(&serde_json::json!({
@@ -318,7 +319,7 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
     out.warn_some(r.flaws.iter().map(|(p, why)| t!("{}: {why}", shown(p, in_place))), r.flaws_count);
     limits::tell(out, r, in_place);
     out.warn_some(r.bad_copies.iter().map(|why| t!("not read: {why}")), r.bad_copies.len() as u64);
-    tell_aside(out, r);
+    report_aside(out, r);
     if let Some(folder) = &r.roots_only {
         let shown = show_path(folder);
         let typed = next_commands::path(folder);

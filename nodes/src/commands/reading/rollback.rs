@@ -127,7 +127,7 @@ fn refuse_short(seen: &RollbackPreview) -> Result<(), Failure> {
         }
     };
     let what = t!("there is not enough space on the disk that holds {}", s.place.display());
-    Err(Failure::new(table::ROLLBACK_NO_ROOM, what)
+    Err(Failure::new(table::ROLLBACK_NO_SPACE, what)
         .why(t!("{why}: the current files are kept until you release them"))
         .help(
             "free up space, or restore only the files you need: zoneward restore CP PATH --in-place. Nothing was \

@@ -99,8 +99,8 @@ pub(crate) fn without_state(
     make_destination(to)?;
     let stop = zoneward_ops::process::interrupt::stop();
     let found = zoneward_restore::salvage::without_state(&target, chosen.alias, &chosen.keys, to, &stop)?;
-    tell_files(out, &found, &[]);
-    Ok(tell_sum(out, &found))
+    report_files(out, &found, &[]);
+    Ok(report_sum(out, &found))
 }
 
 pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, Failure> {
@@ -202,7 +202,7 @@ pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, 
             }
         }
     }
-    tell_files(out, &found, &wanted);
+    report_files(out, &found, &wanted);
     if found.newer_sectors > 0 {
         out.warn(
             "the record of a newer checkpoint is destroyed, or its backup did not finish. Its files are taken \
@@ -211,10 +211,10 @@ pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, 
     } else if wanted.is_empty() && found.undated_count + found.gaps == 0 && found.unopened.is_empty() {
         return Ok(code);
     }
-    Ok(tell_sum(out, &found))
+    Ok(report_sum(out, &found))
 }
 
-fn tell_files(out: Out, found: &SalvageReport, wanted: &[SourceToSalvage]) {
+fn report_files(out: Out, found: &SalvageReport, wanted: &[SourceToSalvage]) {
     let older = |path: &Vec<u8>| t!("/{}: this may be an older version, or a file that was deleted", show_path(path));
     out.warn_some(found.older.iter().map(older), found.older_count);
     let uncertain = |path: &Vec<u8>| {
@@ -246,7 +246,7 @@ fn tell_files(out: Out, found: &SalvageReport, wanted: &[SourceToSalvage]) {
     }));
 }
 
-fn tell_sum(out: Out, found: &SalvageReport) -> i32 {
+fn report_sum(out: Out, found: &SalvageReport) -> i32 {
     out.say(t!("salvaged from the sectors: {}, {}", plural(found.files, "file", "files"), bytes(found.bytes)));
     out.warn(
         "recovery points, hard links, duplicate files and changes within large files can only be restored with a \

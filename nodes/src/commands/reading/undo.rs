@@ -206,7 +206,7 @@ pub(crate) fn give_back(
     for folder in alarms::kept_folders(&report) {
         out.say(t!("the files that were replaced are kept in {folder}"));
     }
-    report.is_told();
+    report.is_reported();
     let has_ended = done?;
     let mut line = summary(found, Some(&report));
     line["alarm_ended"] = json!(has_ended);

@@ -12,7 +12,7 @@ use zoneward_zone::Zone;
 use crate::output::{Out, tell};
 
 /// Prints the notes on the source's path.
-pub(crate) fn tell_path(change: &ChangedSource) {
+pub(crate) fn report_path(change: &ChangedSource) {
     let path = show_path(&change.source.path);
     for note in &change.notes {
         tell(&match note {
@@ -37,7 +37,7 @@ pub(crate) fn tell_path(change: &ChangedSource) {
 }
 
 /// Says what follows from drills that were just switched on.
-pub(super) fn tell_drills(state: &State, out: Out, change: &ChangedSource) {
+pub(super) fn report_drills(state: &State, out: Out, change: &ChangedSource) {
     let was_on = change.before.as_ref().is_some_and(Source::has_auto_drill);
     match state.sources.get(&change.source.id).filter(|source| source.has_auto_drill() && !was_on) {
         Some(source) if source.write_only => out.say("the source is write-only, so only a manual drill can verify it"),
@@ -53,7 +53,7 @@ pub(super) fn tell_drills(state: &State, out: Out, change: &ChangedSource) {
 }
 
 /// Prints how the typed patterns are understood, and which match nothing.
-pub(crate) fn tell_patterns(change: &ChangedSource, is_try: bool) {
+pub(crate) fn report_patterns(change: &ChangedSource, is_try: bool) {
     let path = show_path(&change.source.path);
     for n in change.pattern_notes.texts(is_try) {
         tell(t!("warning: {path}: {n}"));
@@ -61,7 +61,7 @@ pub(crate) fn tell_patterns(change: &ChangedSource, is_try: bool) {
 }
 
 /// Names the readers, commands and patterns that a change took away, so that nobody loses one by mistake.
-pub(super) fn tell_dropped(state: &State, change: &ChangedSource) {
+pub(super) fn report_dropped(state: &State, change: &ChangedSource) {
     let Some(old) = &change.before else { return };
     let new = &change.source;
     let path = show_path(&new.path);
@@ -80,7 +80,7 @@ pub(super) fn tell_dropped(state: &State, change: &ChangedSource) {
 }
 
 /// Explains that a switch to or from write-only does not change earlier backups.
-pub(super) fn tell_write_only(state: &State, me: zoneward_sectors::ids::NodeId, out: Out, change: &ChangedSource) {
+pub(super) fn report_write_only(state: &State, me: zoneward_sectors::ids::NodeId, out: Out, change: &ChangedSource) {
     let s = &change.source;
     let is_switched = change.before.as_ref().is_some_and(|old| old.write_only != s.write_only);
     if is_switched && !s.write_only && state.nodes.keys().any(|n| *n != me && state.can_read(*n, s)) {
@@ -99,7 +99,7 @@ pub(super) fn tell_write_only(state: &State, me: zoneward_sectors::ids::NodeId, 
 }
 
 /// Explains that the source's other readers have to allow its new commands.
-pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
+pub(super) fn report_commands(zone: &Zone, out: Out, source: &Source) {
     let state = zone.state();
     if state.nodes.keys().any(|n| *n != zone.node() && state.can_read(*n, source)) {
         out.say(
@@ -114,13 +114,13 @@ pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
 }
 
 /// Names the other devices that got a source, and what they need. `before` are its earlier readers.
-pub(crate) fn tell_readers(zone: &Zone, out: Out, source: &Source, before: Option<&Source>) {
+pub(crate) fn report_readers(zone: &Zone, out: Out, source: &Source, before: Option<&Source>) {
     let state = zone.state();
     let is_new = |id: NodeId| id != zone.node() && source.is_on(id) && !before.is_some_and(|s| s.is_on(id));
     let others = state.nodes.values().filter(|n| n.standing != MemberState::Witness && is_new(n.id));
     let others: Vec<String> = others.map(|n| state.label(n.id)).collect();
     if !others.is_empty() && source.workload().is_some() {
-        tell_commands(zone, out, source);
+        report_commands(zone, out, source);
     } else if !others.is_empty() && state.is_folder(source) {
         out.say(
             t!(

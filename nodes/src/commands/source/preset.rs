@@ -8,7 +8,7 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
 
-use super::{remember, tell_readers};
+use super::{remember, report_readers};
 use crate::cli::{GlobalArgs, Preset, SourceArgs};
 use crate::output::Out;
 
@@ -46,7 +46,7 @@ pub(super) fn add(
         a.priority = Some(priority);
         let change = remember(g, zone, Path::new(path), &a, false)?;
         out.say(t!("{path} added, with priority {priority}"));
-        tell_readers(zone, out, &change.source, None);
+        report_readers(zone, out, &change.source, None);
     }
     if !missing.is_empty() {
         out.say(t!("not mapped, or does not exist: {missing}"));

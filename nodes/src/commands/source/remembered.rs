@@ -24,7 +24,7 @@ pub(crate) fn remember(
     dry_run: bool,
 ) -> Result<ChangedSource, Failure> {
     let request = request::add(zone, path, a, dry_run)?;
-    operate(g, zone, |cx| sources::add(cx, request)).inspect(notes::tell_path)
+    operate(g, zone, |cx| sources::add(cx, request)).inspect(notes::report_path)
 }
 
 /// Undoes the changes to sources that no backup took: a dry run or a refused backup changes no setting. Reports the
@@ -38,7 +38,7 @@ pub(crate) fn put_back(
     zone.refresh();
     for change in changes.into_iter().filter(ChangedSource::is_undoable) {
         if zone.state().checkpoints.values().any(|c| counts(c) && has_taken(c, change.source.id)) {
-            notes::tell_dropped(zone.state(), &change);
+            notes::report_dropped(zone.state(), &change);
         } else {
             operate(g, zone, |cx| sources::undo(cx, change))?;
         }

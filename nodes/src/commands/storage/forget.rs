@@ -35,7 +35,7 @@ pub(crate) fn owner_keys(g: &GlobalArgs) -> impl Fn(&Zone) -> Result<OwnerKeys, 
 }
 
 /// Whether [`owner_keys`] would ask no question.
-fn is_at_hand(g: &GlobalArgs) -> bool {
+fn is_available(g: &GlobalArgs) -> bool {
     crate::passphrase::is_given(g.passphrase_file.as_deref(), crate::commands::access::keys::VARIABLE)
 }
 
@@ -56,7 +56,7 @@ pub fn forget(g: &GlobalArgs, out: Out, a: &ForgetArgs) -> Result<i32, Failure> 
     let ForgetPlan { checkpoints: ids, judged, needs_owner } =
         operate(g, &mut zone, |cx| operations::plan(cx, selection, a.now))?;
     let state = zone.state();
-    tell_judged(out, state, &judged);
+    report_judged(out, state, &judged);
     let grace = span(u64::from(state.policy.grace_s));
     let document = |applied: bool, state: &State, room: Option<zoneward_ops::retention::freed::SpaceEstimate>| {
         let kept = judged.iter().filter(|j| !j.reasons.is_empty());
@@ -122,7 +122,7 @@ pub fn forget(g: &GlobalArgs, out: Out, a: &ForgetArgs) -> Result<i32, Failure> 
     Ok(0)
 }
 
-fn tell_judged(out: Out, state: &State, judged: &[JudgedCheckpoint]) {
+fn report_judged(out: Out, state: &State, judged: &[JudgedCheckpoint]) {
     for j in judged.iter().filter(|j| !j.reasons.is_empty()) {
         if let Some(c) = state.checkpoints.get(&j.id) {
             out.say(t!("keep {}  {}", line(c), Text::join(j.reasons.iter(), ", ")));

@@ -141,7 +141,7 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         out.say(message);
     }
     if made.rewritten.is_some() {
-        return Ok(made.tell_with(out, zone.state(), seconds, &document(&seen, Some((&made, seconds)))));
+        return Ok(made.report_with(out, zone.state(), seconds, &document(&seen, Some((&made, seconds)))));
     }
     // Daemons did the work. Scripts rely on getting the document of a backup then.
     let code = made.tell(out, zone.state(), seconds);

@@ -45,7 +45,7 @@ pub fn store(g: &GlobalArgs, out: Out, command: StoreCommand) -> Result<i32, Fai
         }
         StoreCommand::Set { copies, apply, lose_copies } => {
             watched(g, zone, |cx, watch| bucket_store::set_copies(cx, copies, apply, lose_copies, watch))?;
-            tell_new_store(out, zone, apply);
+            report_new_store(out, zone, apply);
         }
     }
     if out.json { list(g, out, zone) } else { Ok(exit::OK) }
@@ -60,7 +60,7 @@ pub(crate) fn watched<T>(
     operate(g, zone, |cx| operation(cx, &watch))
 }
 
-fn tell_new_store(out: Out, zone: &Zone, is_applied: bool) {
+fn report_new_store(out: Out, zone: &Zone, is_applied: bool) {
     out.say(match is_applied {
         true => "the old store was abandoned. Its folders remain: delete them once everything is restored. Next steps:",
         false => {
@@ -76,12 +76,12 @@ fn tell_new_store(out: Out, zone: &Zone, is_applied: bool) {
 }
 
 fn bucket(g: &GlobalArgs, out: Out, zone: &mut Zone, command: BucketCommand) -> Result<(), Failure> {
-    let tell_key = |file: &Path| out.say(t!("its key is in {}. The region is us-east-1", shown(file)));
+    let report_key = |file: &Path| out.say(t!("its key is in {}. The region is us-east-1", shown(file)));
     match command {
         BucketCommand::Add { name, credentials_file } => {
             watched(g, zone, |cx, watch| bucket_store::add_bucket(cx, &name, Some(&credentials_file), watch))?;
             out.say(t!("created bucket {name} in the store. It is backed up as {}", dfs_path(&name)));
-            tell_key(&credentials_file);
+            report_key(&credentials_file);
             let own = zone.state().engine_on(zone.node()).and_then(|engine| engine.contact.as_ref());
             if let Some(contact) = own {
                 out.say(t!("this node serves it at http://{}", contact.api));
@@ -89,7 +89,7 @@ fn bucket(g: &GlobalArgs, out: Out, zone: &mut Zone, command: BucketCommand) -> 
         }
         BucketCommand::Key { name, credentials_file, renew } => {
             watched(g, zone, |cx, watch| bucket_store::write_key(cx, &name, &credentials_file, renew, watch))?;
-            tell_key(&credentials_file);
+            report_key(&credentials_file);
         }
         BucketCommand::Remove { name, apply } => {
             let objects = count(watched(g, zone, |cx, watch| bucket_store::remove_bucket(cx, &name, apply, watch))?);
@@ -121,7 +121,7 @@ fn disk(g: &GlobalArgs, out: Out, zone: &mut Zone, command: DiskCommand) -> Resu
     let served = daemon::status(g)?;
     let seen = seen(zone, served.as_ref());
     let plan = operate(g, zone, |cx| DiskChangePlan::of(cx, &seen, &request))?;
-    tell_forecast(out, &plan.forecast);
+    report_forecast(out, &plan.forecast);
     if apply {
         operate(g, zone, |cx| plan.apply(cx))?;
     }
@@ -139,7 +139,7 @@ fn disk(g: &GlobalArgs, out: Out, zone: &mut Zone, command: DiskCommand) -> Resu
     Ok(exit::OK)
 }
 
-fn tell_forecast(out: Out, Forecast { before, after, move_bytes, lacks_devices }: &Forecast) {
+fn report_forecast(out: Out, Forecast { before, after, move_bytes, lacks_devices }: &Forecast) {
     let [now, then] = [before, after].map(|o| format!("R{} A{}", o.reliability, o.availability));
     out.say(t!("the store's safety and availability ratings: {now} now, {then} afterwards"));
     out.say(t!("usable space: {} now, {} afterwards", bytes(before.usable_bytes), bytes(after.usable_bytes)));
@@ -160,7 +160,7 @@ pub(crate) fn free_device(g: &GlobalArgs, zone: &mut Zone, node: NodeId, lose: b
         return Ok(());
     }
     let seen = seen(zone, daemon::status(g)?.as_ref());
-    let tell = |forecast: &Forecast| tell_forecast(g.out(), forecast);
+    let tell = |forecast: &Forecast| report_forecast(g.out(), forecast);
     watched(g, zone, |cx, watch| bucket_store::free_device(cx, &seen, (node, lose), tell, watch))
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn add(
     let url = new.url().clone();
     // A doubt may explain why adding fails, so it is shown first.
     warn_of_doubts(&g.out(), &url, &targets::doubts(&context(g, zone), &url)?);
-    let targets::Added { id, has_old_copies } = operate(g, zone, |cx| targets::add(cx, new))?;
+    let targets::AddedTarget { id, has_old_copies } = operate(g, zone, |cx| targets::add(cx, new))?;
     place::tell(g.out(), zone, id);
     if has_old_copies {
         match crate::commands::access::keys::unlock(g, zone) {

@@ -149,9 +149,9 @@ impl Trial<'_> {
 
     fn finish_backup(&self, checkpoint: CheckpointId) -> Result<(), Failure> {
         let killed = Instant::now();
-        let heir = &self.daemons[wait_for(&t!("no other node took over the backup"), || self.packer())?];
+        let successor = &self.daemons[wait_for(&t!("no other node took over the backup"), || self.packer())?];
         let pause = duration(killed.elapsed().as_secs_f64());
-        heir.device.run(&["schedule", "limit", "--clear"])?;
+        successor.device.run(&["schedule", "limit", "--clear"])?;
         for daemon in &self.daemons {
             wait_for(&t!("the backup did not finish"), || {
                 let state = daemon.state()?;
@@ -159,7 +159,7 @@ impl Trial<'_> {
                 Ok((is_done && is_on_each_target(&state)).then_some(()))
             })?;
         }
-        let name = heir.device.name;
+        let name = successor.device.name;
         self.out.say(t!("4. {name} took over after {pause}. The backup is complete, with a copy on each target"));
         Ok(())
     }

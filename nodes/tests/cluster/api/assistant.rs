@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use serde_json::Value;
-use zoneward_restore::recover::pending_items::note_heir;
+use zoneward_restore::recover::pending_items::note_successor;
 use zoneward_sectors::ids::NodeId;
 
 use super::console::{cookie_of, led_to, says};
@@ -59,7 +59,7 @@ fn offers_the_list_to_a_late_heir(assistant: &Daemon, cookie: &str) {
         own["id"].as_str()?.parse().ok()
     });
     drop(joined);
-    note_heir(&assistant.home(), NodeId([1; 16]), heir).unwrap();
+    note_successor(&assistant.home(), NodeId([1; 16]), heir).unwrap();
     assert!(says(&assistant.page(cookie, "/joining"), "See what is missing"), "the page needs the daemon");
 }
 

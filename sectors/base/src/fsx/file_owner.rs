@@ -171,7 +171,7 @@ impl<'p> PendingFile<'p> {
         Ok(file)
     }
 
-    pub fn has_heir(&self) -> bool {
+    pub fn has_successor(&self) -> bool {
         self.heir.is_some()
     }
 }

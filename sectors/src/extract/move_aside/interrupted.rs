@@ -10,7 +10,7 @@ use std::os::fd::OwnedFd;
 use rustix::fs::{AtFlags, DirEntry, FlockOperation, Mode, OFlags, flock, openat, statat, unlinkat};
 use rustix::io::Errno;
 
-use super::{AsideFolders, KEPT_PREFIX, hold, joined};
+use super::{DisplacedFolders, KEPT_PREFIX, hold, joined};
 use crate::extract::Extractor;
 use crate::extract::dirs::ExtractDir;
 
@@ -79,7 +79,7 @@ impl UnreportedFolder {
     }
 }
 
-impl AsideFolders {
+impl DisplacedFolders {
     /// Records that the user has seen the folders of interrupted restores, so that no later restore names them.
     pub fn left_is_told(&self) {
         let mut now = self.now.lock();
@@ -97,7 +97,7 @@ impl AsideFolders {
 }
 
 impl Extractor<'_> {
-    /// Adds the unreported kept folders in a directory to the root's [`AsideFolders`], and removes the empty ones.
+    /// Adds the unreported kept folders in a directory to the root's [`DisplacedFolders`], and removes the empty ones.
     pub fn note_left(&mut self, path: &[u8]) {
         let Some(aside) = self.root.aside.clone() else { return };
         for left in self.find_left(path) {

@@ -7,7 +7,7 @@ use super::*;
 impl Yard {
     /// A place that keeps what it replaces.
     fn keeping(&self) -> ExtractRoot {
-        self.root().with_aside(Arc::new(AsideFolders::new("now")), b"")
+        self.root().with_aside(Arc::new(DisplacedFolders::new("now")), b"")
     }
 
     fn kept(&self) -> PathBuf {

@@ -80,7 +80,7 @@ impl Yard {
     fn knowing(&self, things: &Things) -> ExtractRoot {
         let top = self.dest.canonicalize().unwrap();
         let ways = Arc::new(LinkPolicy::new(Stored { top, things: things.clone() }));
-        self.root().with_aside(Arc::new(AsideFolders::new("now")), b"").with_link_policy(ways)
+        self.root().with_aside(Arc::new(DisplacedFolders::new("now")), b"").with_link_policy(ways)
     }
 }
 
@@ -199,7 +199,7 @@ fn places_of_one_restore_share_what_links_lead_to() {
         symlink(&y.outside, y.dest.join(name)).unwrap();
     }
     let ways = Arc::new(LinkPolicy::default());
-    let aside = Arc::new(AsideFolders::new("now"));
+    let aside = Arc::new(DisplacedFolders::new("now"));
     for name in ["one", "two", "one"] {
         let root = y.root().with_aside(aside.clone(), b"").with_link_policy(ways.clone());
         root.worker().make_parent(name.as_bytes()).unwrap();

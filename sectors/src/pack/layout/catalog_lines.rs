@@ -106,19 +106,19 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
         }
         let lost = fallback.lost;
         self.fall_back(path.clone(), fallback)?;
-        if self.fate_of(&path) == Some(UnreadFate::Unlisted) {
+        if self.action_of(&path) == Some(UnreadFate::Unlisted) {
             self.report.lacking.push((path, lost));
         }
         Ok(())
     }
 
     /// `None` unless reading the path has failed.
-    fn fate_of(&self, path: &[u8]) -> Option<UnreadFate> {
+    fn action_of(&self, path: &[u8]) -> Option<UnreadFate> {
         self.current.as_ref()?.failed.get(path).copied()
     }
 
     fn has_failed(&self, path: &[u8]) -> bool {
-        self.fate_of(path).is_some()
+        self.action_of(path).is_some()
     }
 
     /// Writes the base's entry in place of one that could not be read, if the layer is a full one and the base has any.
@@ -130,15 +130,16 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
         let line = match fallback.line {
             // A hard link stays only if the entry that it links to was written again too.
             Some(link)
-                if link.meta.kind == EntryKind::HardLink && self.fate_of(&link.link) != Some(UnreadFate::Rewritten) =>
+                if link.meta.kind == EntryKind::HardLink
+                    && self.action_of(&link.link) != Some(UnreadFate::Rewritten) =>
             {
                 None
             }
             line => line,
         };
-        let fate = if line.is_some() { UnreadFate::Rewritten } else { UnreadFate::Unlisted };
+        let planned_action = if line.is_some() { UnreadFate::Rewritten } else { UnreadFate::Unlisted };
         if let Some(current) = &mut self.current {
-            current.failed.insert(path, fate);
+            current.failed.insert(path, planned_action);
         }
         match line {
             Some(line) => self.write_again(&line),

@@ -10,7 +10,7 @@ const SAMPLES: &str = "bmp tif tiff ppm pgm pnm tga psd exr dcm nii fits wav aif
 
 /// The content that an extension promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Promise {
+pub(crate) enum ExpectedContent {
     Text,
     /// A format with a signature. Programs write such a file from start to end.
     Signature,
@@ -24,7 +24,7 @@ pub(crate) enum Promise {
     Noise,
 }
 
-fn promise(ending: &[u8]) -> Option<Promise> {
+fn promise(ending: &[u8]) -> Option<ExpectedContent> {
     let mut buffer = [0; 8];
     let lower = buffer.get_mut(..ending.len())?;
     lower.copy_from_slice(ending);
@@ -37,15 +37,15 @@ fn promise(ending: &[u8]) -> Option<Promise> {
         b"mp4" | b"m4a" | b"m4v" | b"mov" | b"mkv" | b"webm" | b"avi" | b"wav" | b"flac" | b"ogg" | b"opus" => {}
         b"txt" | b"md" | b"csv" | b"rtf" | b"tex" | b"eml" | b"vcf" | b"ics" | b"svg" | b"html" | b"htm" | b"xml"
         | b"json" | b"yaml" | b"yml" | b"toml" | b"sql" | b"css" | b"js" | b"py" | b"rs" | b"go" | b"c" | b"h"
-        | b"cpp" | b"cs" | b"java" | b"php" | b"sh" => return Some(Promise::Text),
-        b"doc" | b"xls" | b"ppt" | b"msg" => return Some(Promise::SignatureOrText),
-        b"kdbx" => return Some(Promise::Vault),
+        | b"cpp" | b"cs" | b"java" | b"php" | b"sh" => return Some(ExpectedContent::Text),
+        b"doc" | b"xls" | b"ppt" | b"msg" => return Some(ExpectedContent::SignatureOrText),
+        b"kdbx" => return Some(ExpectedContent::Vault),
         b"pst" | b"mp3" | b"aac" | b"wma" | b"wmv" | b"mpg" | b"mts" | b"bmp" | b"dwg" | b"xcf" | b"tar"
-        | b"sqlite" => return Some(Promise::Document),
-        b"br" | b"lzma" | b"z" | b"zz" => return Some(Promise::Noise),
+        | b"sqlite" => return Some(ExpectedContent::Document),
+        b"br" | b"lzma" | b"z" | b"zz" => return Some(ExpectedContent::Noise),
         _ => return None,
     }
-    Some(Promise::Signature)
+    Some(ExpectedContent::Signature)
 }
 
 /// The extensions of a path's last name, from the right.
@@ -55,7 +55,7 @@ pub(super) fn endings(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     name[first_dot..].rsplit(|b| *b == b'.').filter(|ending| !ending.is_empty())
 }
 
-pub(crate) fn promised(path: &[u8]) -> Option<Promise> {
+pub(crate) fn promised(path: &[u8]) -> Option<ExpectedContent> {
     endings(path).next().and_then(promise)
 }
 
@@ -66,7 +66,7 @@ pub fn judged_name<'a>(source: &'a [u8], path: &'a [u8]) -> &'a [u8] {
 
 /// Whether a name says what its file holds, as `a.jpg` and `b.txt` do.
 pub fn has_known_ending(path: &[u8]) -> bool {
-    promised(path).is_some_and(|promise| promise != Promise::Noise)
+    promised(path).is_some_and(|promise| promise != ExpectedContent::Noise)
 }
 
 /// Whether an unknown extension follows a known one, as in `a.jpg.locked`.
@@ -76,7 +76,7 @@ pub(super) fn has_added_ending(path: &[u8]) -> bool {
 
 /// Whether any extension promises content that is not encrypted.
 pub(super) fn promises_plain_content(path: &[u8]) -> bool {
-    endings(path).filter_map(promise).any(|promise| promise != Promise::Vault)
+    endings(path).filter_map(promise).any(|promise| promise != ExpectedContent::Vault)
 }
 
 fn has_ending_among(path: &[u8], list: &str) -> bool {

@@ -3,7 +3,7 @@
 use file_format::FileFormat;
 
 use super::ContentKind;
-use super::names::{self, Promise};
+use super::names::{self, ExpectedContent};
 use super::profile::{NOISE_LEVEL, SAMPLE_LEN, has_control, level_of};
 use super::verify::{self, SQLITE};
 
@@ -47,8 +47,8 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
         return ContentKind::Container;
     }
     let promised = names::promised(name);
-    let needs_signature = matches!(promised, Some(Promise::Signature | Promise::Vault));
-    let should_be_text = matches!(promised, Some(Promise::Text | Promise::SignatureOrText));
+    let needs_signature = matches!(promised, Some(ExpectedContent::Signature | ExpectedContent::Vault));
+    let should_be_text = matches!(promised, Some(ExpectedContent::Text | ExpectedContent::SignatureOrText));
     let is_text = begins_as_text(head);
     let is_long_enough = head.len() >= TEXT_LEN || str::from_utf8(head).is_ok();
     if is_text && is_long_enough {
@@ -74,12 +74,13 @@ pub(super) fn kind_of(name: &[u8], head: &[u8]) -> ContentKind {
         return ContentKind::Known;
     }
     let is_media = |ending: &[u8]| ending.eq_ignore_ascii_case(format.extension().as_bytes());
-    let fits_name = needs_signature || promised == Some(Promise::Document) || names::endings(name).any(is_media);
+    let fits_name =
+        needs_signature || promised == Some(ExpectedContent::Document) || names::endings(name).any(is_media);
     let is_git_object = head[0] == 0x78 && names::is_git_object(name);
     if is_recognised && needs_signature && level_of(&head[..head.len().min(SAMPLE_LEN)]) < NOISE_LEVEL {
         return ContentKind::Known;
     }
-    if (is_recognised && fits_name) || is_git_object || promised == Some(Promise::Noise) {
+    if (is_recognised && fits_name) || is_git_object || promised == Some(ExpectedContent::Noise) {
         return ContentKind::Sound;
     }
     // Some ransomware begins with a header of its own.

@@ -5,7 +5,7 @@ use crate::ransomware::content_profile::ContentKind::{
     Base64, Broken, Container, Garbled, Sound, Text, Unclear, Unknown,
 };
 use crate::ransomware::content_profile::ContentProfile;
-use crate::ransomware::content_profile::names::{Promise, holds_samples, promised};
+use crate::ransomware::content_profile::names::{ExpectedContent, holds_samples, promised};
 use crate::ransomware::content_profile::profile::Profile;
 use crate::tree::entry::{Entry, Stamp};
 
@@ -20,7 +20,7 @@ pub struct FileVersion {
     /// A hash of the content. A file that no backup has read yet has none.
     content: Option<u64>,
     has_holes: bool,
-    pub(super) promise: Option<Promise>,
+    pub(super) promise: Option<ExpectedContent>,
     /// Its name is that of an uncompressed picture, sound or array.
     pub(super) holds_samples: bool,
 }
@@ -46,7 +46,7 @@ impl FileVersion {
 
     /// Whether it is known to be no noise. A version that was never described is judged by its name.
     pub fn is_sound(&self) -> bool {
-        !self.looks_odd() && (self.form.kind != Unknown || self.promise.is_some_and(|it| it != Promise::Noise))
+        !self.looks_odd() && (self.form.kind != Unknown || self.promise.is_some_and(|it| it != ExpectedContent::Noise))
     }
 
     /// Ransomware may keep the size and the time of a file, so those alone prove nothing.
@@ -79,8 +79,8 @@ impl FileVersion {
     pub fn contradicts_name(&self) -> bool {
         let has_noise = || self.profile().is_some_and(|profile| profile.text_len < u32::MAX);
         match self.promise {
-            None | Some(Promise::Noise) => false,
-            Some(Promise::Text) if self.form.kind == Sound => has_noise(),
+            None | Some(ExpectedContent::Noise) => false,
+            Some(ExpectedContent::Text) if self.form.kind == Sound => has_noise(),
             Some(_) => matches!(self.form.kind, Garbled | Broken),
         }
     }
@@ -101,7 +101,7 @@ impl FileVersion {
 
     /// Whether it is a picture, sound, video, document or archive, which programs write from start to end.
     pub(super) fn is_media(&self) -> bool {
-        matches!(self.promise, Some(Promise::Signature | Promise::Document)) && !self.is_container()
+        matches!(self.promise, Some(ExpectedContent::Signature | ExpectedContent::Document)) && !self.is_container()
     }
 
     pub(super) fn profile(&self) -> Option<Profile> {
@@ -111,7 +111,7 @@ impl FileVersion {
     pub(super) fn is_text(&self) -> bool {
         match self.form.is_complete() {
             true => matches!(self.form.kind, Text | Base64),
-            false => self.promise == Some(Promise::Text) && self.is_sound(),
+            false => self.promise == Some(ExpectedContent::Text) && self.is_sound(),
         }
     }
 }

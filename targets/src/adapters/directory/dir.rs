@@ -107,8 +107,8 @@ impl TargetDir {
         fsx::gate(FileCall::Mkdir)?;
         match fs::mkdirat(&self.0, name, DIR_MODE) {
             Ok(()) => {
-                if let Some(heir) = NewFileOwner::of(&self.0) {
-                    heir.take_folder(&self.0, name.as_ref());
+                if let Some(successor) = NewFileOwner::of(&self.0) {
+                    successor.take_folder(&self.0, name.as_ref());
                 }
                 self.open(name)
             }
@@ -160,12 +160,12 @@ impl TargetDir {
     /// Opens a file for writing, or makes one that belongs to the directory's owner.
     fn open_or_make(&self, name: &str) -> rustix::io::Result<File> {
         let flags = OFlags::RDWR | OFlags::CREATE | FILE_FLAGS;
-        if let Some(heir) = NewFileOwner::of(&self.0) {
+        if let Some(successor) = NewFileOwner::of(&self.0) {
             match fs::openat(&self.0, name, flags | OFlags::EXCL, FILE_MODE) {
                 Err(Errno::EXIST) => {}
                 made => {
                     let file = File::from(made?);
-                    heir.take(&file);
+                    successor.take(&file);
                     return Ok(file);
                 }
             }

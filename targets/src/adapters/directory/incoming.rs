@@ -208,7 +208,7 @@ impl DirectoryIncoming {
         // Written before the sector's sync, so that one commit of the file system's journal serves both.
         let mut parity = self.parity.lock().take();
         if let Some(new) = &mut parity
-            && !new.complete_or_tell(&self.file, len)
+            && !new.complete_or_report(&self.file, len)
         {
             parity = None;
         }
@@ -221,7 +221,7 @@ impl DirectoryIncoming {
             return Err(self.io(Op::Seal)(e));
         }
         if let Some(parity) = parity {
-            parity.place_or_tell();
+            parity.place_or_report();
         }
         // A short one, such as system data, is often read again at once.
         if len > SHORT_LEN {

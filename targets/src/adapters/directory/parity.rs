@@ -142,12 +142,12 @@ impl NewParity {
     }
 
     /// `false`: it is abandoned.
-    pub fn complete_or_tell(&mut self, sector: &File, len: u64) -> bool {
+    pub fn complete_or_report(&mut self, sector: &File, len: u64) -> bool {
         let copy = self.copy;
         self.complete(len, &|buf, at| fsx::read_exact_at(sector, buf, at)).inspect_err(|e| tell(copy, e)).is_ok()
     }
 
-    pub fn place_or_tell(self) {
+    pub fn place_or_report(self) {
         let copy = self.copy;
         self.place().unwrap_or_else(|e| tell(copy, &e));
     }

@@ -71,9 +71,9 @@ impl Met {
 }
 
 pub(super) fn mended(url: &str, alias: ZoneAlias) -> Vec<RepairedFile> {
-    let told =
+    let reported =
         |it: &Met| RepairedFile { copy: it.place.map(|(_, copy)| copy), met_ms: it.ms, is_rewritten: it.is_rewritten };
-    met().iter().filter(|it| it.is_of(url, alias)).map(told).collect()
+    met().iter().filter(|it| it.is_of(url, alias)).map(reported).collect()
 }
 
 /// Whether this process has repaired a file of the target with this URL, and has not tried to write it anew.

@@ -35,7 +35,7 @@ impl RcloneLog {
         let Some(text) = error_in(line) else { return };
         self.last_error = without_queries(text);
         let lowered = text.to_lowercase();
-        let is_full = error_text::tells_of_no_space(text) || NO_SPACE.iter().any(|code| lowered.contains(code));
+        let is_full = error_text::reports_no_space(text) || NO_SPACE.iter().any(|code| lowered.contains(code));
         if is_full && !lowered.contains(OF_THIS_DEVICE) {
             self.no_room.truncate(NO_SPACE_KEPT - 1);
             self.no_room.push_front(text.to_owned());

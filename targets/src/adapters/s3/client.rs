@@ -479,7 +479,7 @@ pub(super) fn of_wire(op: Op, what: &str, e: &WireError) -> TargetError {
     let WireError::Status { status, code, said, .. } = e else { return e.to_target(op, what) };
     let auth = |why: &'static str| TargetError::Auth { op, what: what.to_owned(), reason: t!("{why:t}; {reason}") };
     match code.as_str() {
-        _ if error_text::tells_of_no_space(said) => e.to_target(op, what),
+        _ if error_text::reports_no_space(said) => e.to_target(op, what),
         "NoSuchBucket" => TargetError::Unplugged { op, what: owned, reason: Text::from(NO_BUCKET) },
         // Which of them is wrong; the name is that of the credentials.
         "InvalidAccessKeyId" => auth("the server does not know this access_key_id"),

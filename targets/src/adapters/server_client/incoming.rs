@@ -110,8 +110,8 @@ impl<T: Send + 'static> SpawnedTask<T> {
         Ok(Self { result, handle: start(async move { drop(tell.send(work.await)) })?.abort_handle() })
     }
 
-    fn wait(&self, patience: Duration) -> Result<T, LinkError> {
-        self.result.recv_timeout(patience).map_err(|_| LinkError::Broken(t!("the append did not finish")))
+    fn wait(&self, timeout: Duration) -> Result<T, LinkError> {
+        self.result.recv_timeout(timeout).map_err(|_| LinkError::Broken(t!("the append did not finish")))
     }
 }
 
@@ -298,12 +298,12 @@ impl ServerIncoming {
 
     /// Waits until at most `keep` appends are in flight. After a failure none is.
     fn settle(&self, state: &mut UploadState, keep: usize) -> Result<(), TargetError> {
-        let patience = if state.leaving { REQUEST_TIME } else { Duration::MAX };
+        let timeout = if state.leaving { REQUEST_TIME } else { Duration::MAX };
         let named = |e: LinkError| e.named(Op::Write, &self.way.what);
         while state.in_flight.len() > keep
             && let Some(oldest) = state.in_flight.front()
         {
-            let sent = oldest.task.wait(patience).unwrap_or_else(|e| Err(Failed::Refused(named(e))));
+            let sent = oldest.task.wait(timeout).unwrap_or_else(|e| Err(Failed::Refused(named(e))));
             state.quick = sent.as_ref().is_ok_and(|took| *took < self.way.link().timing().request / QUICK_PART);
             if let Ok(took) = &sent {
                 state.cadence.finished(*took);
@@ -312,7 +312,7 @@ impl ServerIncoming {
                 let way = self.way.clone();
                 let appends = state.in_flight.drain(..).map(|a| (a.at, a.bytes)).collect();
                 let again = SpawnedTask::start(async move { way.recover(appends, failed).await });
-                let done = again.and_then(|task| task.wait(patience)).map_err(named).flatten();
+                let done = again.and_then(|task| task.wait(timeout)).map_err(named).flatten();
                 state.failed |= done.is_err();
                 return done;
             }

@@ -75,9 +75,9 @@ pub(super) fn read(
         let last = offset.saturating_add(wanted - 1);
         let ask = about(Method::GET, alias, id).field("range", format!("bytes={offset}-{last}")).carries(wanted);
         let got = s.link.ask(ask).map_err(|e| e.named(op, &what))?;
-        let told =
+        let reported =
             got.headers.get("content-range").and_then(|v| v.to_str().ok()?.strip_prefix("bytes */")?.parse().ok());
-        match (got.status, told) {
+        match (got.status, reported) {
             (StatusCode::PARTIAL_CONTENT, _) if got.len() == wanted => part.copy_from_slice(&got.body()),
             (StatusCode::PARTIAL_CONTENT, _) => {
                 return Err(LinkAnswer::misbehaves(

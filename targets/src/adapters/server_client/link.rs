@@ -13,7 +13,7 @@ use zoneward_base::ids::Digest;
 use zoneward_base::message::{Text, messages};
 
 use super::Timing;
-use super::pin::{self, Stranger};
+use super::pin::{self, UnknownCertificate};
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, LINK_TRIES, LINKS_MAX, TRY_PAUSE};
 use crate::transfer::net::{LastHeard, PacedBody, RequestTimeouts, Watchdog, causes, reasons, wait};
@@ -273,7 +273,7 @@ impl From<reqwest::Error> for LinkError {
                 return Self::Slow(*time);
             }
             if let Some(rustls::Error::InvalidCertificate(CertificateError::Other(other))) = cause.downcast_ref()
-                && let Some(Stranger(found)) = other.0.downcast_ref()
+                && let Some(UnknownCertificate(found)) = other.0.downcast_ref()
             {
                 return Self::Stranger(*found);
             }

@@ -14,7 +14,7 @@ use crate::transfer::tls::{fingerprint, provider};
 #[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("the server's fingerprint is {0}")]
-pub(super) struct Stranger(pub Digest);
+pub(super) struct UnknownCertificate(pub Digest);
 
 /// Believes one key, whatever names and dates its certificate shows.
 #[derive(Debug)]
@@ -51,7 +51,9 @@ impl ServerCertVerifier for Pinned {
         if found == self.pin {
             return Ok(ServerCertVerified::assertion());
         }
-        Err(rustls::Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::new(Stranger(found))))))
+        Err(rustls::Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::new(
+            UnknownCertificate(found),
+        )))))
     }
 
     fn verify_tls12_signature(

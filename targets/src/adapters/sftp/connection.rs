@@ -15,7 +15,7 @@ use super::session::SftpSession;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{SSH_SESSIONS_MAX, SSH_WINDOW};
-use crate::transfer::error_text::{after_colon, tells_of_no_space};
+use crate::transfer::error_text::{after_colon, reports_no_space};
 use crate::transfer::net::{Pauses, RequestTimeouts};
 use crate::transfer::rate_limit::{Flow, FlowStopped};
 use crate::url::SftpUrl;
@@ -82,7 +82,7 @@ impl SshConnection {
             });
             match done {
                 Err(TargetError::Unreachable { .. }) if std::mem::take(&mut at_once) => {}
-                Err(e @ TargetError::Unreachable { .. }) if trial.patience == RequestTimeouts::Long => {
+                Err(e @ TargetError::Unreachable { .. }) if trial.timeouts == RequestTimeouts::Long => {
                     self.pauses.block(trial.again(None).ok_or(e)?);
                 }
                 done => return done.inspect(|_| self.pauses.answered()),
@@ -183,7 +183,7 @@ fn to_target(e: SftpError, op: Op, what: &str) -> TargetError {
                 if n == DENIED { t!("the server refused the request") } else { t!("the server returned error {n}") };
             let source = std::io::Error::other(own + &after_colon(&said));
             match n {
-                _ if NO_SPACE.contains(&n) || tells_of_no_space(&said) => TargetError::Full { op, what, source },
+                _ if NO_SPACE.contains(&n) || reports_no_space(&said) => TargetError::Full { op, what, source },
                 DENIED => TargetError::Denied { op, what, source },
                 _ => TargetError::Io { op, what, source },
             }

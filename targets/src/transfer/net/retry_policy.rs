@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::errors::Op;
-use crate::limits::{PATIENCE, PAUSE_MS, PAUSE_MS_MAX, PAUSE_MS_MOST, TRIES};
+use crate::limits::{PAUSE_MS, PAUSE_MS_MAX, PAUSE_MS_MOST, TIMEOUT, TRIES};
 use crate::transfer::rate_limit::{Flow, POLL};
 
 tokio::task_local! {
@@ -59,9 +59,9 @@ pub(crate) struct Pauses {
 
 impl Pauses {
     /// For something new that is asked.
-    pub fn begin(&self, patience: RequestTimeouts) -> Trial<'_> {
+    pub fn begin(&self, timeouts: RequestTimeouts) -> Trial<'_> {
         let pause = Duration::from_millis(PAUSE_MS);
-        Trial { all: self, patience, tries: 1, since: None, silence: Duration::ZERO, pause }
+        Trial { all: self, timeouts, tries: 1, since: None, silence: Duration::ZERO, pause }
     }
 
     /// The server does again what it is asked.
@@ -97,7 +97,7 @@ impl Pauses {
 /// Something that is asked until it is answered.
 pub(crate) struct Trial<'p> {
     all: &'p Pauses,
-    pub patience: RequestTimeouts,
+    pub timeouts: RequestTimeouts,
     tries: u32,
     /// When it failed first.
     since: Option<Duration>,
@@ -121,9 +121,9 @@ impl Trial<'_> {
         let wait = asked.unwrap_or_default().max(self.pause);
         let now = self.all.clock.now();
         let waits = now.saturating_sub(*self.since.get_or_insert(now)) + self.silence + wait;
-        let patient = self.patience == RequestTimeouts::Long && !self.all.away.load(Ordering::Relaxed);
+        let patient = self.timeouts == RequestTimeouts::Long && !self.all.away.load(Ordering::Relaxed);
         let enough = match patient {
-            true => waits > PATIENCE,
+            true => waits > TIMEOUT,
             false => self.tries >= TRIES || wait > Duration::from_millis(PAUSE_MS_MAX),
         };
         if enough {

@@ -85,7 +85,7 @@ const CODES: [(RefusalKind, &[&str]); 5] = [
 
 /// Classifies an answer that is no success.
 pub(crate) fn meaning(status: StatusCode, code: &str, said: &str) -> RefusalKind {
-    if error_text::tells_of_no_space(said) {
+    if error_text::reports_no_space(said) {
         return RefusalKind::Full;
     }
     if let Some((meaning, _)) = CODES.iter().find(|(_, names)| names.contains(&code)) {

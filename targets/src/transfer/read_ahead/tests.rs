@@ -79,7 +79,7 @@ fn open(access: ReadAccess, unreadable: Option<u64>) -> (Store, ReadAhead) {
     (store.clone(), ReadAhead::new(Box::new(store)))
 }
 
-fn announce(reader: &ReadAhead, pieces: impl Iterator<Item = u64>) -> Option<Announced> {
+fn announce(reader: &ReadAhead, pieces: impl Iterator<Item = u64>) -> Option<ReadAheadGuard> {
     reader.announce(&mut pieces.map(|at| at..at + 1), WINDOW)
 }
 

@@ -16,7 +16,7 @@ use zoneward_zone::follow_status::LOOK_EVERY;
 use zoneward_zone::util::path_warnings::told;
 
 use super::to_read;
-use crate::journal::spool::FOLD_LEN;
+use crate::journal::spool::COMPACT_LEN;
 
 /// A file rests for this many times as long as its reading took.
 const REST_FACTOR: f64 = 10.0;
@@ -90,7 +90,7 @@ impl LateFiles {
     /// Why the content of a changed file is not read now, with so much `room` in the journal.
     fn why_not_now(&self, change: &EntryChange, space: u64) -> Option<Why> {
         let (path, len) = to_read(change)?;
-        if len > space.clamp(REST_LEN_MIN, FOLD_LEN) {
+        if len > space.clamp(REST_LEN_MIN, COMPACT_LEN) {
             Some(Why::TooLarge)
         } else if self.resting.contains_key(&path) {
             Some(Why::Resting)

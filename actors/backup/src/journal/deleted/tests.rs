@@ -6,7 +6,7 @@ use zoneward_model::records::{Checkpoint, Source, Task, TaskState};
 use zoneward_model::sources::continuous::MomentBase;
 use zoneward_model::sources::journals::{JournalRecord, RunRecord};
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::journal::Moment;
+use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::keys::owner::RsaSize;
 use zoneward_targets::Url;
 use zoneward_zone::errors::ZoneError;
@@ -54,7 +54,7 @@ fn only_target(zone: &Zone) -> TargetId {
 /// Records a moment in a new journal, and sends that to the target.
 fn send_journal(zone: &Zone) -> CopyId {
     let spool = Arc::new(JournalSpool::open(zone).unwrap());
-    let moment = Moment { base: BASE, ..Moment::default() };
+    let moment = RecoveryPoint { base: BASE, ..RecoveryPoint::default() };
     spool.writer(zone, SOURCE).unwrap().append(zone, SOURCE, None, Some(moment)).unwrap();
     let target = zone.target(only_target(zone)).unwrap();
     JournalSender::new(spool, only_target(zone)).send(zone, target.as_ref()).unwrap();

@@ -8,8 +8,8 @@ use zoneward_sectors::ransomware::detection::{FileVersion, Verdict, compare};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, path_cmp};
 
 use super::{
-    Candidate, CorruptedFile, Earlier, FILES_MIN, FileHarm, HistoryPoint, RansomwareInquiry, Ruin, could_be_missed,
-    hash, is_scratch,
+    Candidate, CorruptedFile, Earlier, FILES_MIN, FileHarm, HistoryPoint, RansomwareDamage, RansomwareInquiry,
+    could_be_missed, hash, is_scratch,
 };
 
 /// So many files of a fitting size are compared with one that is gone.
@@ -57,7 +57,7 @@ impl Earlier {
 
 impl RansomwareInquiry {
     /// `now` is the point after all lines that were seen.
-    pub fn finish(mut self, now: HistoryPoint) -> Ruin {
+    pub fn finish(mut self, now: HistoryPoint) -> RansomwareDamage {
         let mut nameless = Vec::new();
         for (path, candidate) in std::mem::take(&mut self.candidates) {
             let own = self.earlier.remove(&path);

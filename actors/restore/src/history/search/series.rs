@@ -64,7 +64,7 @@ impl HistorySearch<'_> {
             self.advance(&mut all, last.replace(checkpoint), checkpoint);
             let share = MATCHES_MAX / all.len().max(1);
             for searched in &mut all {
-                match self.tell_branch(searched, checkpoint, share, &shape, &mut tell) {
+                match self.report_branch(searched, checkpoint, share, &shape, &mut tell) {
                     Ok(()) => {}
                     Err(e @ (ZoneError::Interrupted | ZoneError::OwnerOnly(_))) => return Err(e),
                     Err(e) => failure = failure.or(Some(e)),
@@ -106,7 +106,7 @@ impl HistorySearch<'_> {
         }
     }
 
-    fn tell_branch<T>(
+    fn report_branch<T>(
         &self,
         searched: &mut Searched<T>,
         checkpoint: &Checkpoint,

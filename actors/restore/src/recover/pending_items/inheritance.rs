@@ -34,7 +34,7 @@ fn is_still_corrupted(state: &State, source: SourceId, back_ms: u64) -> bool {
 }
 
 /// The device of the zone that stands in for a lost one now. An heir may have been lost in turn.
-fn heir_of<'a>(state: &State, records: &'a DeviceRecords, mut loss: &'a DeviceLoss) -> Option<NodeId> {
+fn successor_of<'a>(state: &State, records: &'a DeviceRecords, mut loss: &'a DeviceLoss) -> Option<NodeId> {
     for _ in 0..records.0.len() {
         match loss.heir? {
             heir if state.nodes.contains_key(&heir) => return Some(heir),
@@ -82,7 +82,7 @@ impl<'a> LostNodes<'a> {
     pub fn of(state: &'a State, records: &'a DeviceRecords, signed: &'a SignedSettings) -> Self {
         let mut all = Vec::new();
         for (lost, loss) in records.losses() {
-            if let Some(heir) = heir_of(state, records, loss) {
+            if let Some(heir) = successor_of(state, records, loss) {
                 all.push(Inheritance { state, lost, loss, heir, settings: signed.of_lost(state, lost) });
             }
         }
@@ -122,9 +122,9 @@ impl<'a> Inheritance<'a> {
         let Self { state, loss, heir, .. } = *self;
         let mut items = Vec::new();
         for source in self.sources() {
-            let was_read_by_heir = source.grounds.contains_key(&heir);
+            let was_read_by_successor = source.grounds.contains_key(&heir);
             let is_shared_and_was_read = source.nodes.is_empty() && !source.grounds.is_empty();
-            if was_read_by_heir || is_shared_and_was_read {
+            if was_read_by_successor || is_shared_and_was_read {
                 items.push(LostItem::Content(source.id));
                 items.push(LostItem::Consent(source.id));
             }
@@ -204,8 +204,8 @@ impl<'a> Inheritance<'a> {
             let may_have_had_program = self.has_settings(id) || is_unrecorded;
             return if folder.was_live && may_have_had_program { Some(PendingItemKind::Program) } else { None };
         }
-        let heir_has_mirror = source.mirror_on(self.heir).is_some();
-        if heir_has_mirror || self.has_signed(&allowed::mirror_permit(id, &folder.path)) {
+        let successor_has_mirror = source.mirror_on(self.heir).is_some();
+        if successor_has_mirror || self.has_signed(&allowed::mirror_permit(id, &folder.path)) {
             Some(PendingItemKind::Mirror)
         } else {
             Some(PendingItemKind::UnsignedMirror)

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use zoneward_model::records::CheckpointKind;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
-use zoneward_sectors::extract::{MovedAside, Overwrite};
+use zoneward_sectors::extract::{DisplacedEntry, Overwrite};
 use zoneward_sectors::ids::{LayerId, RestoreId, SourceId};
 use zoneward_sectors::restore::{InOrder, RestoreProgress, RestoreReport};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, path_cmp};
@@ -258,7 +258,7 @@ impl BucketRestoreRun<'_> {
             let to = self.shown(&kept);
             self.objects.put(&Object { key: kept, ..download.object.clone() }, download)?;
             self.report.lock().add(&RestoreReport {
-                put_aside: vec![MovedAside { from: name, to }],
+                put_aside: vec![DisplacedEntry { from: name, to }],
                 put_aside_count: 1,
                 ..RestoreReport::default()
             });

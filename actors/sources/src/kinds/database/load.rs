@@ -115,7 +115,7 @@ pub(super) fn into_server(
     if let Some(taken) = names.values().find(|name| existing.contains(**name)) {
         return Err(WorkloadError::Exists((*taken).into()));
     }
-    let server = &server.with_patience(WaitLimits::long(&server.site.patience.stop));
+    let server = &server.with_timeouts(WaitLimits::long(&server.site.timeouts.stop));
     let mut begun = None;
     let mut is_second_try = false;
     if let Some(live) = live {

@@ -135,7 +135,7 @@ pub(super) struct LogSession {
 
 impl LogSession {
     pub fn new(name: &'static str, client: ToolCall, server: &DatabaseServer) -> Result<Self> {
-        Ok(Self { name, client: BufReader::new(client.start(&server.site.patience)?) })
+        Ok(Self { name, client: BufReader::new(client.start(&server.site.timeouts)?) })
     }
 
     /// The rows that some statements give.
@@ -200,10 +200,10 @@ fn check(source: &Source) -> Result<()> {
 }
 
 /// Describes a server, and fails if it cannot have a history.
-pub(super) fn describe(source: &Source, slot: &str, patience: &WaitLimits) -> Result<(DatabaseServer, DatabaseAbout)> {
+pub(super) fn describe(source: &Source, slot: &str, timeouts: &WaitLimits) -> Result<(DatabaseServer, DatabaseAbout)> {
     check(source)?;
     let log = log_of(source)?;
-    let (server, mut about) = super::describe(source, patience)?;
+    let (server, mut about) = super::describe(source, timeouts)?;
     log.status(&mut log.session(&server)?, slot)?;
     log.complete(&server, &mut about)?;
     Ok((server, about))

@@ -293,7 +293,7 @@ impl DatabaseEngine for Postgres {
             DumpMember::text(SETTINGS, settings),
         ];
         // A session that waits for a lock does not notice that its client has gone.
-        let wait = format!("--lock-wait-timeout={}s", server.site.patience.silence.as_secs());
+        let wait = format!("--lock-wait-timeout={}s", server.site.timeouts.silence.as_secs());
         let dump = program(&server.site, "pg_dump", &about.version)?.args(["--format=custom", "--compress=0", &wait]);
         for name in about.databases.keys() {
             let dump = connected(dump.clone(), server, name);

@@ -101,8 +101,8 @@ impl PrivateCopy {
             data: format!("{top}/data"),
             socket: format!("{top}/{}", defaults.socket_name),
         };
-        let patience = WaitLimits { silence: Duration::from_secs(START_S), stop: stop.clone() };
-        let site = ToolSite { container: None, account, passwd, patience: patience.clone() };
+        let timeouts = WaitLimits { silence: Duration::from_secs(START_S), stop: stop.clone() };
+        let site = ToolSite { container: None, account, passwd, timeouts: timeouts.clone() };
         let address = ServerAddress::Socket(folder.socket.clone());
         let replay = Replay::of(stored)?;
         let admin = stored.about.facts.get(ADMIN).filter(|name| Some(&***name) != defaults.user);
@@ -144,7 +144,7 @@ impl PrivateCopy {
                 None | Some(Err(WorkloadError::Failed(_))) => copy.check_running()?,
                 Some(Err(e)) => return Err(e),
             }
-            patience.check(&copy.folder.socket, since)?;
+            timeouts.check(&copy.folder.socket, since)?;
             back_off(since);
         }
         let lacking = engine.equip(&copy.server, stored)?;
@@ -182,7 +182,7 @@ impl PrivateCopy {
         let site = &mut self.server.site;
         let top = &self.folder.top;
         let mut docker = client::command()?;
-        let image = images.iter().find(|image| client::run(["image", "inspect", "--", image], &site.patience).is_ok());
+        let image = images.iter().find(|image| client::run(["image", "inspect", "--", image], &site.timeouts).is_ok());
         let wanted = zoneward_zone::util::paths::typed(images.last().map_or("", String::as_str));
         let image = image.ok_or_else(|| {
             WorkloadError::Missing(t!("this node does not have the server's image: docker pull {wanted}"))
@@ -278,8 +278,8 @@ fn user_for(
     stop: &Arc<AtomicBool>,
 ) -> Result<(SystemAccount, Option<PathBuf>)> {
     let account = SystemAccount { uid: id, gid: id };
-    let patience = WaitLimits { silence: Duration::from_secs(START_S), stop: stop.clone() };
-    let site = ToolSite { container: None, account: Some(account), passwd: Some(write_passwd(scratch, id)?), patience };
+    let timeouts = WaitLimits { silence: Duration::from_secs(START_S), stop: stop.clone() };
+    let site = ToolSite { container: None, account: Some(account), passwd: Some(write_passwd(scratch, id)?), timeouts };
     // A container has its own namespaces.
     match stored.about.image.is_empty().then(|| site.call("id").arg("-un").text()).transpose() {
         Err(WorkloadError::Failed(why) | WorkloadError::Missing(why)) => match SystemAccount::called(ACCOUNT) {

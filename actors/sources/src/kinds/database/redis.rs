@@ -308,7 +308,7 @@ impl DatabaseEngine for Redis {
             }
         }
         let scratch = Scratch::new(load.stored.node)?;
-        let copy = PrivateCopy::temporary(load.stored, &scratch, load.errors, &load.server.site.patience.stop)?;
+        let copy = PrivateCopy::temporary(load.stored, &scratch, load.errors, &load.server.site.timeouts.stop)?;
         let from = client(&copy.server)?.arg("-e");
         for unwanted in keyspaces(&copy.server)?.keys().filter(|name| !load.names.contains_key(name.as_str())) {
             from.clone().args(["-n", unwanted, "flushdb"]).text()?;

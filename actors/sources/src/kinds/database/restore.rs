@@ -23,26 +23,26 @@ use crate::{Admitted, ReadingDevice};
 
 /// Loads a whole server, one database or one table. `admit` admits the source of the destination.
 pub(crate) fn restore_into(
-    revival: &WorkloadRestore<'_>,
+    workload_restore: &WorkloadRestore<'_>,
     load: &LoadRequest<'_>,
     admit: impl FnOnce(ReadingDevice<'_>, &Source) -> Result<Admitted, ZoneError>,
 ) -> Result<LoadReport, WorkloadRestoreError> {
-    let (server, new_name) = load.destination(revival)?;
-    let part = wanted_part(revival.inside(), new_name, load.table)?;
-    let zone = revival.zone;
-    let (checkpoint, source) = revival.held()?;
+    let (server, new_name) = load.destination(workload_restore)?;
+    let part = wanted_part(workload_restore.inside(), new_name, load.table)?;
+    let zone = workload_restore.zone;
+    let (checkpoint, source) = workload_restore.held()?;
     let Some(destination) = zone.state().source_on(zone.node(), server.as_bytes()) else {
         return Err(WorkloadRestoreError::NoServer(server.into()));
     };
     let destination = admit(ReadingDevice::of(zone), destination)?;
-    let stored = StoredDump::open(zone, checkpoint, source, revival.read.clone())?;
+    let stored = StoredDump::open(zone, checkpoint, source, workload_restore.read.clone())?;
     let live = LiveServer {
         home: zone.home.dir(),
         source: &destination,
         is_own: destination.id == source.id,
         room: load.room,
     };
-    into_source(&stored, part, live, &revival.progress.stop).map_err(|e| match e {
+    into_source(&stored, part, live, &workload_restore.progress.stop).map_err(|e| match e {
         WorkloadError::Failed(_) => WorkloadRestoreError::Rejected(e.of(&destination.path)),
         e => e.of(&destination.path).into(),
     })
@@ -67,26 +67,30 @@ fn wanted_part<'a>(
     Ok(None)
 }
 
-pub(crate) fn start(revival: &WorkloadRestore<'_>, dir: &Path) -> Result<PrivateCopy, WorkloadRestoreError> {
-    start_with(revival, |stored| PrivateCopy::start(stored, dir, revival.is_own(), &revival.progress.stop))
+pub(crate) fn start(workload_restore: &WorkloadRestore<'_>, dir: &Path) -> Result<PrivateCopy, WorkloadRestoreError> {
+    start_with(workload_restore, |stored| {
+        PrivateCopy::start(stored, dir, workload_restore.is_own(), &workload_restore.progress.stop)
+    })
 }
 
 pub(crate) fn start_temporary(
-    revival: &WorkloadRestore<'_>,
+    workload_restore: &WorkloadRestore<'_>,
     scratch: &Scratch,
 ) -> Result<PrivateCopy, WorkloadRestoreError> {
-    start_with(revival, |stored| PrivateCopy::temporary(stored, scratch, LoadErrors::Skip, &revival.progress.stop))
+    start_with(workload_restore, |stored| {
+        PrivateCopy::temporary(stored, scratch, LoadErrors::Skip, &workload_restore.progress.stop)
+    })
 }
 
 fn start_with(
-    revival: &WorkloadRestore<'_>,
+    workload_restore: &WorkloadRestore<'_>,
     start: impl FnOnce(&StoredDump) -> Result<PrivateCopy, WorkloadError>,
 ) -> Result<PrivateCopy, WorkloadRestoreError> {
-    if !revival.inside().is_empty() {
+    if !workload_restore.inside().is_empty() {
         return Err(NOT_STARTABLE);
     }
-    let (checkpoint, source) = revival.held()?;
-    let stored = StoredDump::open(revival.zone, checkpoint, source, revival.read.clone())?;
+    let (checkpoint, source) = workload_restore.held()?;
+    let stored = StoredDump::open(workload_restore.zone, checkpoint, source, workload_restore.read.clone())?;
     let copy = start(&stored).map_err(|e| e.of(&source.path))?;
     Ok(copy)
 }
@@ -105,9 +109,9 @@ pub(crate) fn drill(drill: &DrillRequest<'_>) -> Result<usize, ZoneError> {
 fn test_with_space(drill: &DrillRequest<'_>, stored: &StoredDump, len_min: u64) -> Result<usize, WorkloadError> {
     let scratch = Scratch::new(drill.zone.node())?;
     scratch.check_space(len_min)?;
-    let (tested, danger) = scratch.watched(&drill.patience.stop, |stop| -> Result<usize, WorkloadError> {
-        let patience = WaitLimits { silence: drill.patience.silence, stop: stop.clone() };
-        let drill = DrillRequest { read: drill.read.clone(), patience, ..*drill };
+    let (tested, danger) = scratch.watched(&drill.timeouts.stop, |stop| -> Result<usize, WorkloadError> {
+        let timeouts = WaitLimits { silence: drill.timeouts.silence, stop: stop.clone() };
+        let drill = DrillRequest { read: drill.read.clone(), timeouts, ..*drill };
         let copy = PrivateCopy::temporary(stored, &scratch, LoadErrors::Fail, stop)?;
         let tables = copy.check_tables(stored)?;
         if let Some(own_test) = drill.own_test(copy.socket().as_ref(), None) {

@@ -42,13 +42,13 @@ pub(super) fn login_of(source: &Source, defaults: &ServerDefaults) -> Result<Ser
 }
 
 impl DatabaseServer {
-    pub fn of(source: &Source, defaults: &ServerDefaults, patience: &WaitLimits) -> Result<Self> {
+    pub fn of(source: &Source, defaults: &ServerDefaults, timeouts: &WaitLimits) -> Result<Self> {
         let ServerLogin { mut user, address } = login_of(source, defaults)?;
         let mut password = source.reading.password_file.as_deref().map(Path::new).map(read_password).transpose()?;
-        let mut site = ToolSite { container: None, account: None, passwd: None, patience: patience.clone() };
+        let mut site = ToolSite { container: None, account: None, passwd: None, timeouts: timeouts.clone() };
         let mut image = Vec::new();
         if let ServerAddress::Container(name) = &address {
-            let container = client::container(name, patience)?;
+            let container = client::container(name, timeouts)?;
             let variable = |names: &[&str]| names.iter().find_map(|name| container.variable(name));
             let first_user = variable(defaults.user_variables).or(defaults.user);
             if user.is_none() || user.as_deref() == first_user {
@@ -66,11 +66,11 @@ impl DatabaseServer {
 
     /// The way for removing what a failed or interrupted load has made.
     pub fn to_clean_up(&self) -> Self {
-        self.with_patience(WaitLimits::unstoppable(600))
+        self.with_timeouts(WaitLimits::unstoppable(600))
     }
 
-    pub fn with_patience(&self, patience: WaitLimits) -> Self {
-        Self { site: ToolSite { patience, ..self.site.clone() }, ..self.clone() }
+    pub fn with_timeouts(&self, timeouts: WaitLimits) -> Self {
+        Self { site: ToolSite { timeouts, ..self.site.clone() }, ..self.clone() }
     }
 }
 

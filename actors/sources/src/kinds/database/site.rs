@@ -56,7 +56,7 @@ pub(super) struct ToolSite {
     /// Set if the system does not know that account. The tools then see this file as `/etc/passwd`, and have no
     /// network.
     pub passwd: Option<PathBuf>,
-    pub patience: WaitLimits,
+    pub timeouts: WaitLimits,
 }
 
 impl ToolSite {
@@ -141,11 +141,11 @@ impl ToolCall {
     }
 
     /// Starts the program, with its input open.
-    pub fn start(self, patience: &WaitLimits) -> Result<Tool> {
-        self.start_on(Stdio::piped(), patience)
+    pub fn start(self, timeouts: &WaitLimits) -> Result<Tool> {
+        self.start_on(Stdio::piped(), timeouts)
     }
 
-    pub fn start_on(self, input: Stdio, patience: &WaitLimits) -> Result<Tool> {
+    pub fn start_on(self, input: Stdio, timeouts: &WaitLimits) -> Result<Tool> {
         let mut command = match &self.site.container {
             Some(container) => {
                 let mut docker = client::command()?;
@@ -162,15 +162,15 @@ impl ToolCall {
         };
         command.args(&self.words[1..]).envs(self.variables.iter().map(|(name, value)| (name, value.as_str())));
         let is_launched = self.site.passwd.is_some() && self.site.container.is_none();
-        Ok(Tool::start_on(&self.name, &mut command, input, patience)?.hiding(self.secret).launched(is_launched))
+        Ok(Tool::start_on(&self.name, &mut command, input, timeouts)?.hiding(self.secret).launched(is_launched))
     }
 
     /// The output of a program that has no input.
     pub fn output(self) -> Result<Tool> {
-        let patience = self.site.patience.clone();
+        let timeouts = self.site.timeouts.clone();
         match self.site.container {
-            Some(_) => self.through(TETHER, "TERM").start(&patience),
-            None => Ok(self.start(&patience)?.close_input()),
+            Some(_) => self.through(TETHER, "TERM").start(&timeouts),
+            None => Ok(self.start(&timeouts)?.close_input()),
         }
     }
 
@@ -179,8 +179,8 @@ impl ToolCall {
     }
 
     pub fn feed(self, input: impl Read + Send) -> Result<String> {
-        let patience = self.site.patience.clone();
-        self.start(&patience)?.feed(input)
+        let timeouts = self.site.timeouts.clone();
+        self.start(&timeouts)?.feed(input)
     }
 
     /// Keeps an answer of [`Self::version`], so that the program is not started for it again.

@@ -39,7 +39,7 @@ pub struct ExaminedDisk<'a> {
     pub sandbox: &'a Sandbox,
     /// A private one, for the sandboxes of partitions.
     pub folder: &'a Path,
-    pub patience: &'a WaitLimits,
+    pub timeouts: &'a WaitLimits,
 }
 
 impl ExaminedDisk<'_> {
@@ -71,10 +71,10 @@ impl FreeSpace {
             _ if partition.is_ext() => of_ext(disk, partition, &mut take)?,
             "vfat" => fat::find(&File::open(disk.path)?, partition, &mut take)?,
             "btrfs" => disk.alone(partition, |sandbox| {
-                btrfs::find(sandbox, &File::open(disk.path)?, partition.start, disk.patience, &mut take)
+                btrfs::find(sandbox, &File::open(disk.path)?, partition.start, disk.timeouts, &mut take)
             })?,
             "xfs" | "ntfs" => {
-                disk.alone(partition, |sandbox| by_partclone(sandbox, &partition.content, disk.patience, &mut take))?
+                disk.alone(partition, |sandbox| by_partclone(sandbox, &partition.content, disk.timeouts, &mut take))?
             }
             _ => {}
         }
@@ -157,7 +157,7 @@ fn of_ext(disk: ExaminedDisk<'_>, partition: &Partition, take: FreeRangeSink<'_>
     let mut block_len = 0u64;
     let mut is_clean = false;
     let number = |text: &str| text.parse::<u64>().map_err(|_| unexpected("dumpe2fs"));
-    let dump = Tool::start("dumpe2fs", disk.sandbox.call("dumpe2fs", "")?.arg(name), disk.patience)?;
+    let dump = Tool::start("dumpe2fs", disk.sandbox.call("dumpe2fs", "")?.arg(name), disk.timeouts)?;
     for line in lines(dump.close_input()) {
         match line?.split_once(':').map(|(key, value)| (key, value.trim())) {
             Some((r"Filesystem features", all)) => require_clean(!all.contains("needs_recovery"))?,
@@ -180,18 +180,18 @@ fn of_ext(disk: ExaminedDisk<'_>, partition: &Partition, take: FreeRangeSink<'_>
 }
 
 /// Not for FAT and btrfs: `partclone` takes used clusters of FAT12 for free, and the second copies of btrfs.
-fn by_partclone(sandbox: &Sandbox, content: &str, patience: &WaitLimits, take: FreeRangeSink<'_>) -> Result<()> {
+fn by_partclone(sandbox: &Sandbox, content: &str, timeouts: &WaitLimits, take: FreeRangeSink<'_>) -> Result<()> {
     let name = format!("partclone.{content}");
     let mut map = sandbox.call(&name, "")?;
     require_clean(match content {
-        "xfs" => head(sandbox.run("xfs_logprint", &["-t"], patience)?)?.windows(7).any(|word| word == b"<CLEAN>"),
-        _ => is_clean_ntfs(sandbox, patience)?,
+        "xfs" => head(sandbox.run("xfs_logprint", &["-t"], timeouts)?)?.windows(7).any(|word| word == b"<CLEAN>"),
+        _ => is_clean_ntfs(sandbox, timeouts)?,
     })?;
     map.args(["--domain", "--quiet", "--logfile=/dev/null", "--overwrite=/proc/self/fd/1", "--source"])
         .arg(sandbox.disk());
     let number =
         |text: &str| u64::from_str_radix(text.trim_start_matches("0x"), 16).map_err(|_| unexpected("partclone"));
-    for line in lines(Tool::start(&name, &mut map, patience)?.close_input()) {
+    for line in lines(Tool::start(&name, &mut map, timeouts)?.close_input()) {
         if let [start, len, "?"] = line?.split_whitespace().collect::<Vec<_>>()[..] {
             take(number(start)?..number(start)?.saturating_add(number(len)?));
         }
@@ -221,10 +221,10 @@ fn head(tool: Tool) -> Result<Vec<u8>> {
 }
 
 /// Whether the log is empty or closed, and Windows does not sleep.
-fn is_clean_ntfs(sandbox: &Sandbox, patience: &WaitLimits) -> Result<bool> {
+fn is_clean_ntfs(sandbox: &Sandbox, timeouts: &WaitLimits) -> Result<bool> {
     let read = |name: &str| {
         let mut call = sandbox.call("ntfscat", "")?;
-        head(Tool::start("ntfscat", call.arg(sandbox.disk()).arg(name), patience)?.close_input())
+        head(Tool::start("ntfscat", call.arg(sandbox.disk()).arg(name), timeouts)?.close_input())
     };
     let log = read("$LogFile")?;
     // Most volumes have no such file.

@@ -91,7 +91,7 @@ fn onto_existing(
     progress: &RestoreProgress,
 ) -> Result<Vec<Text>> {
     let shown = to.display();
-    let patience = &WaitLimits::long(&progress.stop);
+    let timeouts = &WaitLimits::long(&progress.stop);
     let Some(device) = BlockDevice::open(to, OFlags::RDWR)? else {
         return Err(refused(t!("{shown} is mounted or in use")));
     };
@@ -127,27 +127,27 @@ fn onto_existing(
     let must_move_gpt = gpt_at == Some(device.sector_len().unwrap_or(512)) && device.len > image.len;
     let sfdisk = if must_move_gpt { Some(program("sfdisk")?) } else { None };
 
-    if !may_overwrite && holds_data(&device, patience)? {
+    if !may_overwrite && holds_data(&device, timeouts)? {
         return Err(refused(t!("{shown} contains data: to replace it, use --overwrite always")));
     }
     let free = if stored.has(FREE) { stored.bytes(FREE)? } else { Vec::new() };
     let free = FreeSpace::parse(&String::from_utf8_lossy(&free)).ok_or_else(|| unexpected(FREE))?;
 
     // The first write. Signatures of RAID and ZFS are at a disk's end, which the image may not reach.
-    Tool::run(program("wipefs")?.args(["--all", "--force"]).arg(to), patience)?.text()?;
+    Tool::run(program("wipefs")?.args(["--all", "--force"]).arg(to), timeouts)?.text()?;
     Writer { file: &device.file, path: to, free: Some(free), smaller, progress }.all(stored, name)?;
     let is_disk = !device.is_file();
     drop(device);
 
     let mut warnings = Vec::new();
     if let Some(sfdisk) = sfdisk
-        && let Err(e) = move_second_gpt(sfdisk, to, patience)
+        && let Err(e) = move_second_gpt(sfdisk, to, timeouts)
     {
         warnings.push(t!("the secondary partition table is not at the end of the disk: {e}"));
     }
     if is_disk {
         // Partitions and logical volumes have no table for the kernel to read.
-        let _ = program("blockdev").and_then(|mut call| Tool::run(call.arg("--rereadpt").arg(to), patience)?.text());
+        let _ = program("blockdev").and_then(|mut call| Tool::run(call.arg("--rereadpt").arg(to), timeouts)?.text());
     }
     if is_cut {
         warnings.push(t!("the disk is smaller than the original, so the space after the last partition was skipped"));
@@ -166,19 +166,19 @@ fn needed_len(table: Option<&PartitionTable>, about: &DiskAbout, image_len: u64)
     table.needed_len().max(partitions_end).min(image_len)
 }
 
-fn move_second_gpt(mut sfdisk: Command, disk: &Path, patience: &WaitLimits) -> Result<()> {
-    Tool::run(sfdisk.args(["--relocate", "gpt-bak-std"]).arg(disk), patience)?.text()?;
+fn move_second_gpt(mut sfdisk: Command, disk: &Path, timeouts: &WaitLimits) -> Result<()> {
+    Tool::run(sfdisk.args(["--relocate", "gpt-bak-std"]).arg(disk), timeouts)?.text()?;
     Ok(())
 }
 
 /// Whether a disk has a known signature. An encrypted disk may have none, so any byte at the beginning counts too.
-fn holds_data(device: &BlockDevice, patience: &WaitLimits) -> Result<bool> {
+fn holds_data(device: &BlockDevice, timeouts: &WaitLimits) -> Result<bool> {
     let mut head = vec![0; HEAD_LEN as usize];
     fsx::read_full_at(&device.file, &mut head, 0).map_err(WorkloadError::at(&device.path))?;
     if !is_zero(&head) {
         return Ok(true);
     }
-    let signatures = Tool::run(program("wipefs")?.arg("--no-act").arg(&device.path), patience)?.text()?;
+    let signatures = Tool::run(program("wipefs")?.arg("--no-act").arg(&device.path), timeouts)?.text()?;
     Ok(!signatures.is_empty())
 }
 

@@ -20,29 +20,30 @@ use crate::restore_request::{LoadRequest, NO_IMAGE, NOT_STARTABLE, WorkloadResto
 const MEMORY_LEN: u64 = 2 << 30;
 
 /// Whether a disk's image is to become a new machine. That is so if the destination is no path.
-pub(crate) fn becomes_machine(revival: &WorkloadRestore<'_>, load: &LoadRequest<'_>) -> bool {
-    image_in(revival) == Some(IMAGE) && !load.into.starts_with('/')
+pub(crate) fn becomes_machine(workload_restore: &WorkloadRestore<'_>, load: &LoadRequest<'_>) -> bool {
+    image_in(workload_restore) == Some(IMAGE) && !load.into.starts_with('/')
 }
 
 /// Writes one image onto a device, or into a file. Returns the warnings.
 pub(crate) fn write_image(
-    revival: &WorkloadRestore<'_>,
+    workload_restore: &WorkloadRestore<'_>,
     load: &LoadRequest<'_>,
 ) -> Result<Vec<Text>, WorkloadRestoreError> {
-    let image = image_in(revival).ok_or(NO_IMAGE)?;
+    let image = image_in(workload_restore).ok_or(NO_IMAGE)?;
     if !load.into.starts_with('/') || load.table.is_some() {
         return Err(NO_IMAGE);
     }
-    let (stored, source) = revival.images()?;
-    let warnings = onto::restore(&stored, image, Path::new(load.into), load.overwrite, revival.progress);
+    let (stored, source) = workload_restore.images()?;
+    let warnings = onto::restore(&stored, image, Path::new(load.into), load.overwrite, workload_restore.progress);
     Ok(warnings.map_err(|e| e.of(&source.path))?)
 }
 
 /// Serves one image over NBD. All writes stay in the folder `dir`.
-pub(crate) fn start(revival: &WorkloadRestore<'_>, dir: &Path) -> Result<StartedImages, WorkloadRestoreError> {
-    let image = image_in(revival).ok_or(NOT_STARTABLE)?;
-    let (stored, source) = revival.images()?;
-    let copy = StartedImages::disk(stored, image, dir, &revival.progress.stop).map_err(|e| e.of(&source.path))?;
+pub(crate) fn start(workload_restore: &WorkloadRestore<'_>, dir: &Path) -> Result<StartedImages, WorkloadRestoreError> {
+    let image = image_in(workload_restore).ok_or(NOT_STARTABLE)?;
+    let (stored, source) = workload_restore.images()?;
+    let copy =
+        StartedImages::disk(stored, image, dir, &workload_restore.progress.stop).map_err(|e| e.of(&source.path))?;
     Ok(copy)
 }
 
@@ -65,10 +66,10 @@ pub(crate) fn machine_around(stored: &StoredImages) -> Result<Machine, WorkloadE
 }
 
 /// The one image that a name means: that of a disk, or one of a machine's.
-fn image_in<'a>(revival: &WorkloadRestore<'a>) -> Option<&'a str> {
-    if matches!(split(revival.stored), Some((Workload::Disk, _, ""))) {
+fn image_in<'a>(workload_restore: &WorkloadRestore<'a>) -> Option<&'a str> {
+    if matches!(split(workload_restore.stored), Some((Workload::Disk, _, ""))) {
         return Some(IMAGE);
     }
-    let path = InnerPath::parse(revival.stored.as_bytes())?;
+    let path = InnerPath::parse(workload_restore.stored.as_bytes())?;
     if path.rest.is_empty() { Some(path.image) } else { None }
 }

@@ -88,12 +88,12 @@ impl<'a> StoredApplication<'a> {
     }
 
     /// Pulling an image may take long, and Compose says little meanwhile.
-    fn patience(&self) -> WaitLimits {
+    fn timeouts(&self) -> WaitLimits {
         WaitLimits::long(&self.progress.stop)
     }
 
     fn containers(&self) -> Result<Vec<Container>, ZoneError> {
-        let mut all = client::containers(&self.patience()).map_err(|e| self.failed(e))?;
+        let mut all = client::containers(&self.timeouts()).map_err(|e| self.failed(e))?;
         all.retain(|it| it.label(PROJECT) == Some(&self.name));
         Ok(all)
     }
@@ -117,7 +117,7 @@ impl<'a> StoredApplication<'a> {
                 None => drop(named.insert(stored, name.clone())),
             }
         }
-        let existing = client::volumes(&self.patience()).map_err(|e| self.failed(e))?;
+        let existing = client::volumes(&self.timeouts()).map_err(|e| self.failed(e))?;
         if let Some(taken) = existing.into_iter().find(|volume| named.values().any(|name| *name == volume.name)) {
             return Err(self.failed(WorkloadError::Exists(taken.name)));
         }
@@ -132,7 +132,7 @@ impl<'a> StoredApplication<'a> {
             let shown = |path: &[u8]| String::from_utf8_lossy(path).into_owned();
             let aside = report.put_aside.iter().map(|moved| (shown(&moved.from), shown(&moved.to)));
             warnings.extend(aside.map(|(from, to)| t!("{from} may not be in any checkpoint: it is kept as {to}")));
-            report.is_told();
+            report.is_reported();
         }
         // A folder of this device, or another project, may have brought such a file back, and a newer one.
         for (at, path) in self.about.elsewhere.iter().filter(|(_, path)| path.symlink_metadata().is_err()) {
@@ -210,7 +210,7 @@ impl<'a> StoredApplication<'a> {
         let all = self.containers()?;
         let lacking = || WorkloadError::Failed(t!("the project has no container that corresponds to {stored}"));
         let container = self.successor(stored, &all).ok_or_else(|| self.failed(lacking()))?;
-        client::run(["start", "--", container.name()], &self.patience()).map_err(|e| self.failed(e))?;
+        client::run(["start", "--", container.name()], &self.timeouts()).map_err(|e| self.failed(e))?;
         Ok(container.name().to_owned())
     }
 
@@ -243,9 +243,9 @@ impl<'a> StoredApplication<'a> {
 
     fn compose(&self, args: &[&str]) -> Result<(), ZoneError> {
         let run = || {
-            let patience = self.patience();
+            let timeouts = self.timeouts();
             let folder = self.about.folder.clone().unwrap_or_default();
-            let mut call = compose_program(&patience)?;
+            let mut call = compose_program(&timeouts)?;
             call.args(["--project-name", &self.name, "--project-directory"]).arg(&folder).env("PWD", &folder);
             for file in &self.about.files {
                 call.arg("--file").arg(file);
@@ -253,15 +253,15 @@ impl<'a> StoredApplication<'a> {
             for file in &self.about.variables {
                 call.arg("--env-file").arg(file);
             }
-            Tool::start("compose", call.args(args), &patience)?.close_input().text().map(drop)
+            Tool::start("compose", call.args(args), &timeouts)?.close_input().text().map(drop)
         };
         run().map_err(|e| self.failed(e))
     }
 }
 
 /// `docker compose`, or else the older `docker-compose`.
-fn compose_program(patience: &WaitLimits) -> Result<Command, WorkloadError> {
-    if client::run(["compose", "version"], patience).is_err() {
+fn compose_program(timeouts: &WaitLimits) -> Result<Command, WorkloadError> {
+    if client::run(["compose", "version"], timeouts).is_err() {
         return program("docker-compose").map_err(|_| not_installed("docker compose"));
     }
     let mut docker = client::command()?;

@@ -160,38 +160,38 @@ pub fn command() -> Result<Command, WorkloadError> {
     which("docker").map(Command::new).ok_or_else(|| not_installed("docker"))
 }
 
-pub fn run<'a>(args: impl IntoIterator<Item = &'a str>, patience: &WaitLimits) -> Result<String, WorkloadError> {
-    Tool::start("docker", command()?.args(args), patience)?.close_input().text()
+pub fn run<'a>(args: impl IntoIterator<Item = &'a str>, timeouts: &WaitLimits) -> Result<String, WorkloadError> {
+    Tool::start("docker", command()?.args(args), timeouts)?.close_input().text()
 }
 
 /// `kind` is `container`, `volume` or `image`.
 pub fn inspect<T: DeserializeOwned>(
     kind: &str,
     names: &[&str],
-    patience: &WaitLimits,
+    timeouts: &WaitLimits,
 ) -> Result<Vec<T>, WorkloadError> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    serde_json::from_str(&run([&[kind, "inspect", "--"], names].concat(), patience)?).map_err(|_| unexpected("docker"))
+    serde_json::from_str(&run([&[kind, "inspect", "--"], names].concat(), timeouts)?).map_err(|_| unexpected("docker"))
 }
 
-pub fn container(name: &str, patience: &WaitLimits) -> Result<Container, WorkloadError> {
-    inspect("container", &[name], patience)?.pop().ok_or_else(|| unexpected("docker"))
+pub fn container(name: &str, timeouts: &WaitLimits) -> Result<Container, WorkloadError> {
+    inspect("container", &[name], timeouts)?.pop().ok_or_else(|| unexpected("docker"))
 }
 
-pub fn containers(patience: &WaitLimits) -> Result<Vec<Container>, WorkloadError> {
-    all("container", "-aq", patience)
+pub fn containers(timeouts: &WaitLimits) -> Result<Vec<Container>, WorkloadError> {
+    all("container", "-aq", timeouts)
 }
 
-pub fn volumes(patience: &WaitLimits) -> Result<Vec<DockerVolume>, WorkloadError> {
-    all("volume", "-q", patience)
+pub fn volumes(timeouts: &WaitLimits) -> Result<Vec<DockerVolume>, WorkloadError> {
+    all("volume", "-q", timeouts)
 }
 
-fn all<T: DeserializeOwned>(kind: &str, options: &str, patience: &WaitLimits) -> Result<Vec<T>, WorkloadError> {
+fn all<T: DeserializeOwned>(kind: &str, options: &str, timeouts: &WaitLimits) -> Result<Vec<T>, WorkloadError> {
     let mut found = Ok(Vec::new());
     for _ in 0..TRIES {
-        found = inspect(kind, &Vec::from_iter(run([kind, "ls", options], patience)?.lines()), patience);
+        found = inspect(kind, &Vec::from_iter(run([kind, "ls", options], timeouts)?.lines()), timeouts);
         if found.is_ok() {
             break;
         }

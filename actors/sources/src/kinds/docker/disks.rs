@@ -14,11 +14,7 @@ use crate::kinds::folder::mounts::lasting_points;
 use crate::{Pass, source_path};
 
 /// The mount points above the roots and inside them. Refuses the source if one of its last backup is none now.
-pub(super) fn checked_ground(
-    pass: Pass<'_>,
-    source: &Source,
-    roots: &[ProjectRoot],
-) -> Result<SourceMounts, ZoneError> {
+pub(super) fn checked_mount(pass: Pass<'_>, source: &Source, roots: &[ProjectRoot]) -> Result<SourceMounts, ZoneError> {
     let left_out = left_out(source)?;
     let is_used_by = |point: &Path, root: &ProjectRoot| match point.strip_prefix(&root.live) {
         _ if root.live.starts_with(point) => true,

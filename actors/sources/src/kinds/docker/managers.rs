@@ -49,12 +49,12 @@ impl Client {
         let Some(project) = container.label(PROJECT) else { return false };
         let Some(folder) = &self.folder else { return true };
         let own = container.label(&format!("{PROJECT}.working_dir"));
-        let lies_inside = |path: &Path| {
+        let is_inside = |path: &Path| {
             own.is_some_and(|own| zoneward_zone::home::real(path).starts_with(zoneward_zone::home::real(own.as_ref())))
         };
         let mut values = self.words.iter().flat_map(|word| word.split(['=', ':']));
-        lies_inside(folder)
-            || values.any(|value| value == project || (!value.is_empty() && lies_inside(&folder.join(value))))
+        is_inside(folder)
+            || values.any(|value| value == project || (!value.is_empty() && is_inside(&folder.join(value))))
     }
 
     /// Whether it ends when the container does.

@@ -22,7 +22,7 @@ use zoneward_zone::errors::{WorkloadError, ZoneError};
 use zoneward_zone::util::log::chain;
 
 use super::client::{self, Container};
-use super::disks::checked_ground;
+use super::disks::checked_mount;
 use super::managers::Managers;
 use super::pause::ContainerPause;
 use super::project::{FOLDER, Project, goes_on};
@@ -55,7 +55,7 @@ enum Stage {
 pub(super) struct Passes {
     source: Source,
     home: PathBuf,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
     project: Project,
     ground: SourceMounts,
     /// Those of the last survey.
@@ -75,7 +75,7 @@ pub(super) struct Passes {
 
 impl Passes {
     pub fn new(pass: Pass<'_>, source: &Source, prepared: PreparedFolder, project: Project) -> Result<Self, ZoneError> {
-        let ground = checked_ground(pass, source, &project.roots)?;
+        let ground = checked_mount(pass, source, &project.roots)?;
         if !pass.allow_empty {
             refuse_emptied(pass, source, &project)?;
         }
@@ -94,7 +94,7 @@ impl Passes {
         Ok(Self {
             source: source.clone(),
             home,
-            patience: WaitLimits::of(source, pass.stop),
+            timeouts: WaitLimits::of(source, pass.stop),
             project,
             ground,
             facts: None,
@@ -110,15 +110,15 @@ impl Passes {
 
     fn stop_containers(&mut self) -> Result<(), WorkloadError> {
         // The first pass may have taken hours.
-        let all = client::containers(&self.patience)?;
+        let all = client::containers(&self.timeouts)?;
         self.project.plan(&all);
         if !self.project.waves.is_empty() {
             let waves = self.project.waves.clone();
             self.pause =
-                Some(ContainerPause::begin(&self.home, &self.source.path, &all, waves, self.patience.silence)?);
+                Some(ContainerPause::begin(&self.home, &self.source.path, &all, waves, self.timeouts.silence)?);
         }
         // One that keeps crashing may have started once more before its stop.
-        self.project.writers = self.project.writers_among(client::containers(&self.patience)?);
+        self.project.writers = self.project.writers_among(client::containers(&self.timeouts)?);
         self.stage = Stage::Stopped;
         // Without root, Docker may be unable to pause.
         let unpaused = self.project.writers.iter().filter(|c| c.is_active() && self.project.pauses(c));
@@ -159,7 +159,7 @@ impl Passes {
 
     /// Fails if a container has run since the stop. They are started in any case.
     fn start_containers(&mut self) -> Result<(), WorkloadError> {
-        let now = client::containers(&self.patience);
+        let now = client::containers(&self.timeouts);
         if let Some(Err(e)) = self.pause.take().map(|mut pause| pause.end()) {
             self.prepared.failed += 1;
             self.note(&Text::of(&e));

@@ -144,9 +144,9 @@ impl Drop for ContainerPause {
 
 /// Starts the containers that nobody has started since the record was made.
 fn resume(record: &Record) -> Result<(), WorkloadError> {
-    let patience = WaitLimits::unstoppable(DOCKER_S);
+    let timeouts = WaitLimits::unstoppable(DOCKER_S);
     let start = || {
-        let now = client::containers(&patience)?;
+        let now = client::containers(&timeouts)?;
         let has_waited = |id: &String| {
             let is_as_before = |c: &Container| record.containers.contains(&(c.state.started_at.clone(), id.clone()));
             now.iter().any(|c| c.id == *id && is_as_before(c))
@@ -166,7 +166,7 @@ fn resume(record: &Record) -> Result<(), WorkloadError> {
         match start_script("docker", &mut watchdog)?.wait()?.success() {
             true => Ok(()),
             false => {
-                let now = client::containers(&patience)?;
+                let now = client::containers(&timeouts)?;
                 let is_down = |c: &&Container| !c.is_active() && record.containers.iter().any(|(_, id)| *id == c.id);
                 let names = Vec::from_iter(now.iter().filter(is_down).map(Container::name)).join(", ");
                 Err(WorkloadError::Failed(t!("Docker did not start these containers: {names}")))

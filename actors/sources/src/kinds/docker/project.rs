@@ -59,10 +59,10 @@ pub fn name_of(source: &Source) -> String {
 }
 
 impl Project {
-    pub fn of(source: &Source, patience: &WaitLimits) -> Result<Self, WorkloadError> {
+    pub fn of(source: &Source, timeouts: &WaitLimits) -> Result<Self, WorkloadError> {
         let name = name_of(source);
-        let containers = client::containers(patience)?;
-        let all = client::volumes(patience)?;
+        let containers = client::containers(timeouts)?;
+        let all = client::volumes(timeouts)?;
         let own: Vec<&Container> = containers.iter().filter(|c| c.label(PROJECT) == Some(&name)).collect();
         let mounts = || own.iter().flat_map(|c| &c.mounts);
         let belongs = |v: &&DockerVolume| {
@@ -148,7 +148,7 @@ impl Project {
         }
         wanted.retain(|root| !is_left_out(&root.at));
         let roots = outermost(wanted, &mut omitted)?;
-        let mut about = about(dir, &own, &volumes, patience);
+        let mut about = about(dir, &own, &volumes, timeouts);
         (about["files"], about["variables"], about["elsewhere"]) = (json!(configs), json!(variables), json!(elsewhere));
         let mut project = Self { name, roots, writers: Vec::new(), waves: Vec::new(), omitted, unsaved_mounts, about };
         if source.reading.snapshot != SnapshotKind::Off {
@@ -257,10 +257,10 @@ fn add_around_data(
     all: &mut Vec<ProjectRoot>,
     omitted: &mut BTreeSet<PathBuf>,
 ) -> Result<(), WorkloadError> {
-    let lies_in = |root: &ProjectRoot, at: &str| Path::new(&root.at).starts_with(at);
+    let is_under = |root: &ProjectRoot, at: &str| Path::new(&root.at).starts_with(at);
     let real_folder = folder.live.canonicalize().map_err(WorkloadError::at(&folder.live))?;
     let leads_out = |root: &ProjectRoot| root.live.canonicalize().is_ok_and(|real| !real.starts_with(&real_folder));
-    if !all.iter().any(|root| root.at != folder.at && lies_in(root, &folder.at) && (root.is_data || leads_out(root))) {
+    if !all.iter().any(|root| root.at != folder.at && is_under(root, &folder.at) && (root.is_data || leads_out(root))) {
         all.push(folder);
         return Ok(());
     }
@@ -277,7 +277,7 @@ fn add_around_data(
         } else if live.canonicalize().is_ok_and(|real| real.starts_with(&real_folder) && real.is_file()) {
             // A root follows links, so this one is stored as a file.
             all.push(ProjectRoot { at, live, is_data: false });
-        } else if kind.is_symlink() && !all.iter().any(|root| lies_in(root, &at)) {
+        } else if kind.is_symlink() && !all.iter().any(|root| is_under(root, &at)) {
             omitted.insert(live);
         }
     }
@@ -304,10 +304,10 @@ fn outermost(mut all: Vec<ProjectRoot>, omitted: &mut BTreeSet<PathBuf>) -> Resu
     Ok(kept)
 }
 
-fn about(dir: Option<&Path>, containers: &[&Container], volumes: &[&DockerVolume], patience: &WaitLimits) -> Value {
+fn about(dir: Option<&Path>, containers: &[&Container], volumes: &[&DockerVolume], timeouts: &WaitLimits) -> Value {
     let container = |c: &&Container| {
         // An image may have been removed by force. Its id and name are still known.
-        let image = client::inspect::<Value>("image", &[&c.image], patience).ok().and_then(|mut all| all.pop());
+        let image = client::inspect::<Value>("image", &[&c.image], timeouts).ok().and_then(|mut all| all.pop());
         let mounts: BTreeMap<_, _> =
             c.mounts.iter().map(|m| (&m.destination, m.name.as_ref().map_or(&*m.source, Path::new))).collect();
         let digests = image.as_ref().map(|image| &image["RepoDigests"]);

@@ -41,10 +41,10 @@ pub(crate) type NewVolumes = Vec<(String, RestoreReport)>;
 
 /// Restores one volume, or all volumes of a project, under the name that `load` gives.
 pub(crate) fn restore_into(
-    revival: &WorkloadRestore<'_>,
+    workload_restore: &WorkloadRestore<'_>,
     load: &LoadRequest<'_>,
 ) -> Result<WithWarnings<NewVolumes>, WorkloadRestoreError> {
-    let (destination, rest) = load.destination(revival)?;
+    let (destination, rest) = load.destination(workload_restore)?;
     if load.table.is_some() {
         return Err(unloadable(NEEDS_DATABASE));
     }
@@ -52,11 +52,11 @@ pub(crate) fn restore_into(
         return Err(unloadable(NO_DATABASE));
     }
     let new_name = destination.rsplit('/').next().unwrap_or_default();
-    let (_, source) = revival.held()?;
+    let (_, source) = workload_restore.held()?;
     let wanted = WantedVolumes { source, new_name, files: load.files, as_stored: load.as_stored };
     let mut warnings = Vec::new();
-    let names = new_names(&wanted, revival.inside(), &mut warnings)?;
-    let volumes = restore(&wanted, names, revival.progress)?;
+    let names = new_names(&wanted, workload_restore.inside(), &mut warnings)?;
+    let volumes = restore(&wanted, names, workload_restore.progress)?;
     Ok((volumes, warnings))
 }
 
@@ -67,15 +67,15 @@ pub(super) fn restore(
     names: BTreeMap<Vec<u8>, String>,
     progress: &RestoreProgress,
 ) -> Result<Vec<(String, RestoreReport)>, ZoneError> {
-    let patience = WaitLimits::unstoppable(600);
+    let timeouts = WaitLimits::unstoppable(600);
     let of_source = |e: WorkloadError| e.of(&wanted.source.path);
-    let existing = client::volumes(&patience).map_err(of_source)?;
+    let existing = client::volumes(&timeouts).map_err(of_source)?;
     if let Some(taken) = existing.into_iter().find(|volume| names.values().any(|new| *new == volume.name)) {
         return Err(of_source(WorkloadError::Exists(taken.name)));
     }
     let mut made = Vec::new();
     let make = |(stored, new): (Vec<u8>, String)| {
-        let volume = create(&new, wanted, &patience).map_err(of_source)?;
+        let volume = create(&new, wanted, &timeouts).map_err(of_source)?;
         made.push(new.clone());
         // A folder that exists would keep its owner and mode.
         std::fs::remove_dir(&volume.mountpoint).map_err(WorkloadError::at(&volume.mountpoint)).map_err(of_source)?;
@@ -84,7 +84,7 @@ pub(super) fn restore(
     let done: Result<Vec<_>, ZoneError> = names.into_iter().map(make).collect();
     if done.is_err() {
         for name in &made {
-            dropped("remove a partly restored volume", client::run(["volume", "rm", "--", name], &patience));
+            dropped("remove a partly restored volume", client::run(["volume", "rm", "--", name], &timeouts));
         }
     }
     done
@@ -157,7 +157,7 @@ fn new_names(
 }
 
 /// Makes a new volume. Fails if one of this name exists.
-fn create(name: &str, wanted: &WantedVolumes<'_>, patience: &WaitLimits) -> Result<DockerVolume, WorkloadError> {
+fn create(name: &str, wanted: &WantedVolumes<'_>, timeouts: &WaitLimits) -> Result<DockerVolume, WorkloadError> {
     let mark = SourceId::random().to_string();
     let mut labels = vec![format!("--label={MARK}={mark}")];
     // Compose takes a volume with these labels for its own.
@@ -169,9 +169,9 @@ fn create(name: &str, wanted: &WantedVolumes<'_>, patience: &WaitLimits) -> Resu
     }
     client::run(
         ["volume", "create"].into_iter().chain(labels.iter().map(String::as_str)).chain(["--", name]),
-        patience,
+        timeouts,
     )?;
-    if let Some(volume) = client::inspect::<DockerVolume>("volume", &[name], patience)?.pop()
+    if let Some(volume) = client::inspect::<DockerVolume>("volume", &[name], timeouts)?.pop()
         && let Some(labels) = &volume.labels
         && labels.get(MARK) == Some(&mark)
     {

@@ -48,7 +48,7 @@ fn is_remote(m: &Mount) -> bool {
 }
 
 /// The current file systems of the source at `path`.
-pub fn ground_of(path: &Path, one_file_system: bool) -> Result<SourceMounts, ZoneError> {
+pub fn mounts_of_path(path: &Path, one_file_system: bool) -> Result<SourceMounts, ZoneError> {
     // Without such a list (another system, a jail), file systems have no identity, and only their edges are compared.
     let mounts = mounts().unwrap_or_default();
     let mut found = mount_of(path, &mounts)?;
@@ -364,9 +364,9 @@ broken line
             ("a plain directory", "a plain directory (tmpfs at /dev/shm)", false),
         ];
         for (was, now, is_moved) in cases {
-            let told = moved(at, &ground(was, &[]), &ground(now, &[]));
-            assert_eq!(told.is_some(), is_moved, "{was} → {now}");
-            assert!(told.is_none_or(|(_, was, now)| was != now), "{was} → {now}: the words say what differs");
+            let reported = moved(at, &ground(was, &[]), &ground(now, &[]));
+            assert_eq!(reported.is_some(), is_moved, "{was} → {now}");
+            assert!(reported.is_none_or(|(_, was, now)| was != now), "{was} → {now}: the words say what differs");
         }
     }
 
@@ -389,8 +389,8 @@ broken line
             (&service, ground(plain, &[]), None),
         ] {
             assert_eq!((is_same_disk(a, &b), is_same_disk(&b, a)), (same, same), "{a:?}, {b:?}");
-            let told = moved(Path::new("/nowhere"), &a.keeping(|_| false), &b);
-            assert_eq!(told.is_some_and(|(_, was, now)| was != now), same == Some(false), "{a:?}, {b:?}");
+            let reported = moved(Path::new("/nowhere"), &a.keeping(|_| false), &b);
+            assert_eq!(reported.is_some_and(|(_, was, now)| was != now), same == Some(false), "{a:?}, {b:?}");
         }
     }
 

@@ -16,7 +16,7 @@ use zoneward_zone::mounts::probe::is_read;
 use super::exclude_rules::all_left_out;
 use super::unknown_paths::stored_in;
 use crate::excludes::left_out;
-use crate::kinds::folder::mounts::{away, emptied, ground_of, holds};
+use crate::kinds::folder::mounts::{away, emptied, holds, mounts_of_path};
 use crate::link::as_led;
 use crate::survey::Survey;
 use crate::{files_of, source_path};
@@ -38,7 +38,7 @@ pub(super) fn check(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), Z
 /// Fails if a folder lacks the files of its last backup as a disk that is not mounted does. A program must not start
 /// there.
 pub fn require_present(zone: &Zone, source: &Source, live: &Path) -> Result<(), ZoneError> {
-    let now = ground_of(live, source.one_file_system)?;
+    let now = mounts_of_path(live, source.one_file_system)?;
     let last = LastBackup::of(zone, &as_led(zone.state(), zone.node(), source), live, &now, &left_out(source)?);
     // There is no scan, so one file stands for all.
     let lacks_all_files = last.files > 0 && !holds(live, 1);

@@ -14,7 +14,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::{Mount, mounts};
 
 use super::exclude_rules::{FolderRules, WatchedWalk};
-use super::mounts::ground_of;
+use super::mounts::mounts_of_path;
 use crate::ready::SourceChanges;
 use crate::survey::{CompareMode, ScanFindings, Survey, SurveyBase};
 
@@ -78,7 +78,7 @@ pub(super) fn survey(
     threads: usize,
     stop: &Arc<AtomicBool>,
 ) -> Result<(Survey, Option<Vec<u8>>), ZoneError> {
-    let mut ground = ground_of(if rules.is_import { root } else { live }, rules.one_file_system())?;
+    let mut ground = mounts_of_path(if rules.is_import { root } else { live }, rules.one_file_system())?;
     // A lost mount stays listed until a person confirms that it is gone for good.
     ground.below.extend(rules.lost().iter().filter_map(|l| l.mount.clone()));
     let ground = ground.limited();

@@ -13,7 +13,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::{Shares, is_read};
 use zoneward_zone::util::paths::typed;
 
-use crate::kinds::folder::mounts::{away, ground_of, holds};
+use crate::kinds::folder::mounts::{away, holds, mounts_of_path};
 use crate::link::{as_led, follow_on};
 use crate::lookup::place_of;
 use crate::{files_of, source_path};
@@ -53,7 +53,7 @@ pub fn lost_in(
 fn mounts_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Result<Vec<LostPlace>, ZoneError> {
     let known = as_led(zone.state(), zone.node(), source);
     let Some(was) = known.grounds.get(&zone.node()).filter(|was| !was.below.is_empty()) else { return Ok(Vec::new()) };
-    let now = ground_of(live, source.one_file_system)?;
+    let now = mounts_of_path(live, source.one_file_system)?;
     let is_lost = |mount: &&InnerMount| {
         let at = live.join(&mount.path);
         let is_there = || std::fs::read_dir(&at).is_ok_and(|mut d| !mount.is_persistent || d.next().is_some());
@@ -133,7 +133,7 @@ fn is_odd(zone: &Zone, source: &Source, place: &Path) -> bool {
     }
     let moved = || {
         let known = as_led(state, me, source);
-        let now = ground_of(place, source.one_file_system).ok()?;
+        let now = mounts_of_path(place, source.one_file_system).ok()?;
         away(place, known.grounds.get(&me)?, &now, files)
     };
     !holds(place, 1) || moved().is_some()

@@ -69,7 +69,7 @@ fn scheduled_ms(state: &State, source: &Source) -> Option<u64> {
 }
 
 /// Lets a checkpoint that this device is about to open rely on events.
-pub fn expect_fold(node: NodeId, sources: &[SourceId], checkpoint: CheckpointId) {
+pub fn expect_compaction(node: NodeId, sources: &[SourceId], checkpoint: CheckpointId) {
     for watch in sources.iter().filter_map(|source| FolderWatch::held(node, *source)) {
         *watch.fold.lock() = Some(checkpoint);
     }
@@ -85,7 +85,7 @@ pub(crate) enum EventReader {
 #[derive(Default)]
 pub(crate) struct FolderWatch {
     source: SourceId,
-    ear: Mutex<Ear>,
+    ear: Mutex<EventListener>,
     /// Apart from `ear`, which is held while folders are listed.
     blind: Mutex<Option<Text>>,
     pub outlines: Outlines,
@@ -95,7 +95,7 @@ pub(crate) struct FolderWatch {
 }
 
 #[derive(Default)]
-struct Ear {
+struct EventListener {
     aim: Option<WatchScope>,
     /// `None` if events may have been lost.
     events: Option<FileEvents>,
@@ -105,7 +105,7 @@ struct Ear {
     heard: [ChangedPaths; 2],
 }
 
-impl Ear {
+impl EventListener {
     /// Hands the queued events to the readers.
     fn drain(&mut self, stop: &AtomicBool) {
         let Some(heard) = self.events.as_mut().and_then(|events| events.read(stop)) else { return self.events = None };
@@ -136,7 +136,7 @@ impl FolderWatch {
         let aim = Some(WatchScope::of(zone, source)?);
         let mut ear = self.ear.lock();
         if ear.aim != aim {
-            *ear = Ear { aim, ..Ear::default() };
+            *ear = EventListener { aim, ..EventListener::default() };
         }
         Ok(())
     }
@@ -156,7 +156,7 @@ impl FolderWatch {
     }
 
     /// Passes on the changes that the follower's scan has found. They may have raised no event.
-    pub fn tell_backups(&self, survey: &Survey) {
+    pub fn report_backups(&self, survey: &Survey) {
         let paths = &mut self.ear.lock().heard[EventReader::Backups as usize].paths;
         match &survey.changes {
             Some(changes) => {
@@ -186,7 +186,7 @@ impl FolderWatch {
         get(&mut ear.heard[reader as usize])
     }
 
-    fn begin(self: &Arc<Self>, ear: &mut Ear, stop: &AtomicBool) {
+    fn begin(self: &Arc<Self>, ear: &mut EventListener, stop: &AtomicBool) {
         let is_starved = ear.starved.is_some_and(|(at, limit)| at.elapsed() < AGAIN && limit == events::limit());
         if is_starved {
             return;
@@ -208,13 +208,13 @@ impl FolderWatch {
         };
         ear.starved = matches!(blind, Some(NoEventsReason::Watches(_))).then(|| (Instant::now(), events::limit()));
         let blind = blind.map(Text::of);
-        let mut told = self.blind.lock();
+        let mut reported = self.blind.lock();
         if let Some(why) = &blind
-            && blind != *told
+            && blind != *reported
         {
             tracing::warn!(source = %self.source, %why, "a source is scanned instead of watched");
         }
-        *told = blind;
+        *reported = blind;
     }
 }
 

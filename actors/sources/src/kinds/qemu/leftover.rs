@@ -25,10 +25,10 @@ pub(crate) enum Leftover {
 
 impl Leftover {
     pub fn undo(&self) -> Result<()> {
-        let patience = &WaitLimits::unstoppable(TIDY_S);
+        let timeouts = &WaitLimits::unstoppable(TIDY_S);
         match self {
-            Self::Frozen(domain) => thaw(domain, patience),
-            Self::Jobs(access, id) => match Monitor::open(access, patience)? {
+            Self::Frozen(domain) => thaw(domain, timeouts),
+            Self::Jobs(access, id) => match Monitor::open(access, timeouts)? {
                 Some(mut monitor) => tidy(&mut monitor, *id),
                 None => Ok(()),
             },
@@ -36,16 +36,16 @@ impl Leftover {
     }
 }
 
-fn thaw(domain: &LibvirtDomain, patience: &WaitLimits) -> Result<()> {
-    let ask = |command: &str| domain.ask("qemu-agent-command", &[&json!({"execute": command}).to_string()], patience);
+fn thaw(domain: &LibvirtDomain, timeouts: &WaitLimits) -> Result<()> {
+    let ask = |command: &str| domain.ask("qemu-agent-command", &[&json!({"execute": command}).to_string()], timeouts);
     // An agent that is gone has been restarted with its guest.
-    if !domain.runs(patience)?
+    if !domain.runs(timeouts)?
         || ask("guest-fsfreeze-status").is_ok_and(|status| status.contains("thawed"))
-        || !domain.machine(patience)?.has_agent
+        || !domain.machine(timeouts)?.has_agent
     {
         return Ok(());
     }
-    let thawed = domain.ask("domfsthaw", &[], patience).map(drop);
+    let thawed = domain.ask("domfsthaw", &[], timeouts).map(drop);
     thawed.map_err(|e| WorkloadError::Failed(t!("the guest {} may still be frozen: {e}", domain.name)))
 }
 

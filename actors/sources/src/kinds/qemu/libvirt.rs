@@ -38,41 +38,41 @@ impl LibvirtDomain {
     }
 
     /// Runs a command that is about the host.
-    pub fn ask_host(&self, args: &[&str], patience: &WaitLimits) -> Result<String> {
-        Ok(Tool::run(&mut self.command(args)?, patience)?.text()?.trim().to_owned())
+    pub fn ask_host(&self, args: &[&str], timeouts: &WaitLimits) -> Result<String> {
+        Ok(Tool::run(&mut self.command(args)?, timeouts)?.text()?.trim().to_owned())
     }
 
-    pub fn ask(&self, verb: &str, args: &[&str], patience: &WaitLimits) -> Result<String> {
-        self.ask_host(&[&[verb, "--domain", &self.word(patience)?], args].concat(), patience)
+    pub fn ask(&self, verb: &str, args: &[&str], timeouts: &WaitLimits) -> Result<String> {
+        self.ask_host(&[&[verb, "--domain", &self.word(timeouts)?], args].concat(), timeouts)
     }
 
     /// The machine as `virsh` is told. That takes a number for the id of whichever machine has it at the moment.
-    pub(crate) fn word(&self, patience: &WaitLimits) -> Result<String> {
+    pub(crate) fn word(&self, timeouts: &WaitLimits) -> Result<String> {
         if self.name.parse::<i32>().is_err() {
             return Ok(self.name.clone());
         }
         let none = || WorkloadError::Failed(t!("libvirt has no virtual machine named {}", self.name));
-        self.listed_uuid(&["--all"], patience)?.ok_or_else(none)
+        self.listed_uuid(&["--all"], timeouts)?.ok_or_else(none)
     }
 
-    fn listed_uuid(&self, options: &[&str], patience: &WaitLimits) -> Result<Option<String>> {
-        let all = self.ask_host(&[&["list", "--uuid", "--name"], options].concat(), patience)?;
+    fn listed_uuid(&self, options: &[&str], timeouts: &WaitLimits) -> Result<Option<String>> {
+        let all = self.ask_host(&[&["list", "--uuid", "--name"], options].concat(), timeouts)?;
         let mut all = all.lines().filter_map(|line| line.split_once(' '));
         Ok(all.find(|(uuid, name)| [uuid, name.trim()].contains(&&*self.name)).map(|(uuid, _)| uuid.into()))
     }
 
-    pub fn exists(&self, patience: &WaitLimits) -> Result<bool> {
-        Ok(self.listed_uuid(&["--all"], patience)?.is_some())
+    pub fn exists(&self, timeouts: &WaitLimits) -> Result<bool> {
+        Ok(self.listed_uuid(&["--all"], timeouts)?.is_some())
     }
 
     /// Whether its QEMU runs. The guest may be paused.
-    pub fn runs(&self, patience: &WaitLimits) -> Result<bool> {
-        Ok(self.running_uuid(patience)?.is_some())
+    pub fn runs(&self, timeouts: &WaitLimits) -> Result<bool> {
+        Ok(self.running_uuid(timeouts)?.is_some())
     }
 
     /// `None` if it is off.
-    pub fn running_uuid(&self, patience: &WaitLimits) -> Result<Option<String>> {
-        self.listed_uuid(&[], patience)
+    pub fn running_uuid(&self, timeouts: &WaitLimits) -> Result<Option<String>> {
+        self.listed_uuid(&[], timeouts)
     }
 
     /// The file in which libvirt keeps the TPM of the machine with this UUID.
@@ -87,8 +87,8 @@ impl LibvirtDomain {
         top.join("swtpm").join(uuid).join("tpm2").join(SWTPM_FILE)
     }
 
-    pub(crate) fn machine(&self, patience: &WaitLimits) -> Result<Machine> {
-        let now = Element::parse(&self.ask("dumpxml", &[], patience)?)?;
+    pub(crate) fn machine(&self, timeouts: &WaitLimits) -> Result<Machine> {
+        let now = Element::parse(&self.ask("dumpxml", &[], timeouts)?)?;
         let number = |path| now.get(path).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
         let is_agent = |port: &&Element| port.is("@name", "org.qemu.guest_agent.0") && port.is("@state", "connected");
         let disks = now.all("devices/disk").into_iter().filter(|disk| disk.is("@device", "disk"));
@@ -97,8 +97,8 @@ impl LibvirtDomain {
             board: now.get("os/type@machine").unwrap_or_default(),
             memory: number("memory") << 10,
             cpus: number("vcpu"),
-            disks: disks.map(|disk| self.drive(disk, patience)).collect::<Result<_>>()?,
-            definition: Some(self.ask("dumpxml", &["--inactive", "--security-info"], patience)? + "\n"),
+            disks: disks.map(|disk| self.drive(disk, timeouts)).collect::<Result<_>>()?,
+            definition: Some(self.ask("dumpxml", &["--inactive", "--security-info"], timeouts)? + "\n"),
             has_agent: now.all("devices/channel/target").iter().any(is_agent),
             ..Machine::default()
         };
@@ -145,10 +145,10 @@ impl LibvirtDomain {
         Ok(machine)
     }
 
-    fn drive(&self, disk: &Element, patience: &WaitLimits) -> Result<MachineDrive> {
+    fn drive(&self, disk: &Element, timeouts: &WaitLimits) -> Result<MachineDrive> {
         let volume = disk.get("source@pool").zip(disk.get("source@volume"));
         let in_pool =
-            volume.map(|(pool, name)| self.ask_host(&["vol-path", "--pool", &pool, "--vol", &name], patience));
+            volume.map(|(pool, name)| self.ask_host(&["vol-path", "--pool", &pool, "--vol", &name], timeouts));
         let path = in_pool.transpose()?.or(disk.get("source@file")).or(disk.get("source@dev"));
         let is_plain =
             ["encryption", "source/encryption", "source/slices"].iter().all(|part| disk.all(part).is_empty());

@@ -58,15 +58,15 @@ pub fn text(value: &Value) -> &str {
 
 impl Monitor {
     /// `None` if the machine is off.
-    pub fn open(access: &MachineAccess, patience: &WaitLimits) -> Result<Option<Self>> {
+    pub fn open(access: &MachineAccess, timeouts: &WaitLimits) -> Result<Option<Self>> {
         let path = match access {
             MachineAccess::Libvirt(domain) => {
-                return Ok(QmpPassthrough::open(domain, patience)?.map(Box::new).map(Self::Libvirt));
+                return Ok(QmpPassthrough::open(domain, timeouts)?.map(Box::new).map(Self::Libvirt));
             }
             MachineAccess::Socket(path) => path,
         };
         let mut line =
-            match TimedSocket::to(path, &WaitLimits { silence: patience.silence.min(GREETING), ..patience.clone() }) {
+            match TimedSocket::to(path, &WaitLimits { silence: timeouts.silence.min(GREETING), ..timeouts.clone() }) {
                 Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => return Ok(None),
                 line => BufReader::new(line.map_err(WorkloadError::at(path))?),
             };
@@ -77,7 +77,7 @@ impl Monitor {
                 path.display()
             )),
         })?;
-        line.get_mut().patience = patience.clone();
+        line.get_mut().timeouts = timeouts.clone();
         let mut monitor = Self::Socket(line);
         monitor.call("qmp_capabilities", json!({})).map(|_| Some(monitor))
     }

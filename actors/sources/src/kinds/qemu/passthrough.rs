@@ -24,17 +24,17 @@ const RECONNECTED: &str = r"Reconnected to the hypervisor";
 pub(crate) struct QmpPassthrough {
     /// Its name is the UUID, so no command reaches another machine that takes its name.
     pub domain: LibvirtDomain,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
     /// `None` before the first command, and after a failure.
     shell: Option<BufReader<Tool>>,
 }
 
 impl QmpPassthrough {
     /// `None` if the machine is off.
-    pub fn open(domain: &LibvirtDomain, patience: &WaitLimits) -> Result<Option<Self>> {
-        let Some(uuid) = domain.running_uuid(patience)? else { return Ok(None) };
+    pub fn open(domain: &LibvirtDomain, timeouts: &WaitLimits) -> Result<Option<Self>> {
+        let Some(uuid) = domain.running_uuid(timeouts)? else { return Ok(None) };
         let domain = LibvirtDomain { is_session: domain.is_session, name: uuid };
-        Ok(Some(Self { domain, patience: patience.clone(), shell: None }))
+        Ok(Some(Self { domain, timeouts: timeouts.clone(), shell: None }))
     }
 
     /// Returns QEMU's answer, which may be a refusal. A command is never sent twice.
@@ -46,9 +46,9 @@ impl QmpPassthrough {
         let line = format!(r"echo {marker} '<'; {VERB} --domain {uuid} '{request}'; echo {marker} '>'") + "\n";
         // A user's own libvirt has its files in the folder of the history, so that folder cannot be taken away.
         if self.domain.is_session || line.len() > LINE_LEN_MAX {
-            return self.domain.ask(VERB, &[&request], &self.patience);
+            return self.domain.ask(VERB, &[&request], &self.timeouts);
         }
-        self.patience.check("virsh", Instant::now())?;
+        self.timeouts.check("virsh", Instant::now())?;
         let answer = exchange(self.running_shell()?, &line, &marker);
         if answer.is_err() {
             // The command may still be under way, and the next one must not wait behind it.
@@ -67,7 +67,7 @@ impl QmpPassthrough {
         let mut virsh = self.domain.command(&[])?;
         // No key bindings, and no folder for the history.
         virsh.env("INPUTRC", "/dev/null").env("XDG_CACHE_HOME", "/dev/null");
-        Ok(self.shell.insert(BufReader::new(Tool::start("virsh", &mut virsh, &self.patience)?)))
+        Ok(self.shell.insert(BufReader::new(Tool::start("virsh", &mut virsh, &self.timeouts)?)))
     }
 
     fn end_shell(&mut self) {

@@ -27,8 +27,8 @@ pub(super) fn log_in(line: &RemoteConnections, protocol: Protocol) -> Result<Vec
     let caveats = match line.wait(&line.begin(0, |remote, _| remote.caveats())) {
         Ok(caveats) => caveats,
         Err(RemoteFault::Silent(silence)) => {
-            let told = silence.clone();
-            return Err(match line.wait(&line.begin(0, |remote, _| Ok(remote.diagnose(told)))) {
+            let reported = silence.clone();
+            return Err(match line.wait(&line.begin(0, |remote, _| Ok(remote.diagnose(reported)))) {
                 Ok(Some(why)) => WorkloadError::Unreached(protocol, why),
                 _ => refusal(line, RemoteFault::Silent(silence)),
             });

@@ -52,19 +52,19 @@ pub(super) fn is_of_user(owner: u32) -> bool {
 }
 
 /// Whether we may read a path that a file or a program of this owner has named.
-pub(crate) fn may_read(owner: u32, path: &Path, patience: &WaitLimits) -> Result<bool, WorkloadError> {
+pub(crate) fn may_read(owner: u32, path: &Path, timeouts: &WaitLimits) -> Result<bool, WorkloadError> {
     // libvirt gives its files to QEMU's user, also in folders that this user cannot enter.
     if !is_of_user(owner) || path.metadata().is_ok_and(|m| m.uid() == owner) {
         return Ok(true);
     }
     let mut call = Command::new("/bin/sh");
     call.args(["-c", TRY_AS, &owner.to_string()]).arg(program("setpriv")?.get_program()).arg(path);
-    Ok(!Tool::start("setpriv", &mut call, patience)?.close_input().text()?.is_empty())
+    Ok(!Tool::start("setpriv", &mut call, timeouts)?.close_input().text()?.is_empty())
 }
 
 /// Fails unless the owner of `naming` can read the path that it names.
-pub(crate) fn require(naming: &Path, owner: u32, path: &Path, patience: &WaitLimits) -> Result<(), WorkloadError> {
-    if may_read(owner, path, patience)? {
+pub(crate) fn require(naming: &Path, owner: u32, path: &Path, timeouts: &WaitLimits) -> Result<(), WorkloadError> {
+    if may_read(owner, path, timeouts)? {
         return Ok(());
     }
     Err(WorkloadError::Failed(t!(

@@ -98,8 +98,8 @@ impl Sandbox {
     }
 
     /// Runs a program without input. The disk is its last argument.
-    pub fn run(&self, name: &str, options: &[&str], patience: &WaitLimits) -> Result<Tool> {
-        Ok(Tool::start(name, self.call(name, "")?.args(options).arg(self.disk()), patience)?.close_input())
+    pub fn run(&self, name: &str, options: &[&str], timeouts: &WaitLimits) -> Result<Tool> {
+        Ok(Tool::start(name, self.call(name, "")?.args(options).arg(self.disk()), timeouts)?.close_input())
     }
 
     /// A call of a program. `harmless` are the exit codes that count as success too, as in `2|8`.

@@ -35,7 +35,7 @@ use zoneward_zone::home::files;
 use zoneward_zone::util::path_warnings::told;
 
 /// How long a program may keep a database locked.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two tries to get at a locked database.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Bytes copied between two looks at whether to go on.
@@ -360,7 +360,7 @@ fn patiently<T>(stop: &AtomicBool, mut step: impl FnMut() -> rusqlite::Result<T>
         if !passes {
             return Err(e.into());
         }
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > TIMEOUT {
             return Err(SqliteCopyError::Locked);
         }
         std::thread::sleep(PAUSE);

@@ -98,7 +98,7 @@ pub struct Tool {
     errors: Option<File>,
     said: Vec<u8>,
     secret: Option<Zeroizing<String>>,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
     /// Whether the pipe is large enough to fill during a pause, and whether the last read emptied it.
     is_roomy: bool,
     is_drained: bool,
@@ -108,8 +108,8 @@ pub struct Tool {
 
 impl Tool {
     /// Starts a program that errors call `name`. Its standard input stays open until [`Self::close_input`].
-    pub fn start(name: &str, command: &mut Command, patience: &WaitLimits) -> Result<Self, WorkloadError> {
-        Self::start_on(name, command, Stdio::piped(), patience)
+    pub fn start(name: &str, command: &mut Command, timeouts: &WaitLimits) -> Result<Self, WorkloadError> {
+        Self::start_on(name, command, Stdio::piped(), timeouts)
     }
 
     /// Starts a program with this standard input.
@@ -117,21 +117,21 @@ impl Tool {
         name: &str,
         command: &mut Command,
         input: Stdio,
-        patience: &WaitLimits,
+        timeouts: &WaitLimits,
     ) -> Result<Self, WorkloadError> {
-        Self::start_as(ChildRole::Tool, name, command.stdin(input), patience)
+        Self::start_as(ChildRole::Tool, name, command.stdin(input), timeouts)
     }
 
     /// Starts a person's own command, without input. It inherits their variables, but ends like any tool.
-    pub fn start_personal(name: &str, command: &mut Command, patience: &WaitLimits) -> Result<Self, WorkloadError> {
-        Ok(Self::start_as(ChildRole::Personal, name, command.stdin(Stdio::piped()), patience)?.close_input())
+    pub fn start_personal(name: &str, command: &mut Command, timeouts: &WaitLimits) -> Result<Self, WorkloadError> {
+        Ok(Self::start_as(ChildRole::Personal, name, command.stdin(Stdio::piped()), timeouts)?.close_input())
     }
 
     fn start_as(
         role: ChildRole,
         name: &str,
         command: &mut Command,
-        patience: &WaitLimits,
+        timeouts: &WaitLimits,
     ) -> Result<Self, WorkloadError> {
         let failed = |e: io::Error| WorkloadError::Missing(t!("cannot start {name}: {e}"));
         command.current_dir("/").stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -140,7 +140,7 @@ impl Tool {
         let [output, errors] = pipes.map(|pipe| pipe.map(File::from));
         let is_roomy = output.as_ref().is_some_and(|pipe| rustix::pipe::fcntl_setpipe_size(pipe, PIPE_LEN).is_ok());
         let name = name.to_owned();
-        let patience = patience.clone();
+        let timeouts = timeouts.clone();
         let said = Vec::new();
         Ok(Self {
             name,
@@ -149,7 +149,7 @@ impl Tool {
             errors,
             said,
             secret: None,
-            patience,
+            timeouts,
             is_roomy,
             is_drained: false,
             is_launched: false,
@@ -157,9 +157,9 @@ impl Tool {
     }
 
     /// Starts a program without input. Errors call it by its file's name.
-    pub fn run(command: &mut Command, patience: &WaitLimits) -> Result<Self, WorkloadError> {
+    pub fn run(command: &mut Command, timeouts: &WaitLimits) -> Result<Self, WorkloadError> {
         let name = Path::new(command.get_program()).file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(Self::start(&name, command, patience)?.close_input())
+        Ok(Self::start(&name, command, timeouts)?.close_input())
     }
 
     /// Whether a server still runs. Fails if it has failed.
@@ -180,7 +180,7 @@ impl Tool {
             if !self.runs()? {
                 return Err(unexpected(&self.name));
             }
-            self.patience.check(&self.name, since)?;
+            self.timeouts.check(&self.name, since)?;
             std::thread::sleep(LOOK / 4);
         }
         Ok(self)
@@ -277,7 +277,7 @@ impl Read for Tool {
         }
         let since = Instant::now();
         while !buf.is_empty() {
-            self.patience.check(&self.name, since)?;
+            self.timeouts.check(&self.name, since)?;
             let is_ending = self.output.is_none() && since.elapsed() < LOOK;
             let [has_output, _] = self.hear(if is_ending { GATHER } else { LOOK })?;
             if has_output && let Some(output) = &mut self.output {

@@ -87,26 +87,26 @@ fn serve(listener: UnixListener, mut input: impl Read, stop: &AtomicBool) -> io:
 }
 
 /// The input that a command offers for a source.
-pub(super) fn take(home: &Path, source: SourceId, patience: WaitLimits) -> Result<impl Read + use<>, WorkloadError> {
+pub(super) fn take(home: &Path, source: SourceId, timeouts: WaitLimits) -> Result<impl Read + use<>, WorkloadError> {
     let socket = File::open(folder_of(home, source)).and_then(|folder| UnixStream::connect(socket_in(&folder)));
     let none =
         |_| WorkloadError::Failed(t!("it has no --command, and no zoneward backup --stdin is supplying its content"));
     let socket = socket.map_err(none)?;
     socket.set_read_timeout(Some(LOOK))?;
-    Ok(Blocks { line: InputSocket { socket, patience }, left: Some(0) })
+    Ok(Blocks { line: InputSocket { socket, timeouts }, left: Some(0) })
 }
 
 /// The socket, which never ends without an error.
 struct InputSocket {
     socket: UnixStream,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
 }
 
 impl Read for InputSocket {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let since = Instant::now();
         loop {
-            self.patience.check("--stdin", since)?;
+            self.timeouts.check("--stdin", since)?;
             match self.socket.read(buf) {
                 Ok(0) => return Err(io::Error::other(t!("standard input was not read to the end"))),
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}

@@ -37,11 +37,11 @@ pub enum Reboot {
 pub(crate) fn start(stored: StoredImages, dir: &Path, reboot: Reboot, stop: &Arc<AtomicBool>) -> Result<StartedImages> {
     let machine = stored.machine()?;
     let names: Vec<String> = machine.disks.iter().map(|disk| disk.image()).collect();
-    StartedImages::start(stored, &names, dir, stop, |copy, patience| run(copy, &machine, reboot, patience))
+    StartedImages::start(stored, &names, dir, stop, |copy, timeouts| run(copy, &machine, reboot, timeouts))
 }
 
 /// Returns QEMU and its helpers, once QEMU answers.
-fn run(copy: &mut StartedImages, machine: &Machine, reboot: Reboot, patience: &WaitLimits) -> Result<Vec<Tool>> {
+fn run(copy: &mut StartedImages, machine: &Machine, reboot: Reboot, timeouts: &WaitLimits) -> Result<Vec<Tool>> {
     let mut qemu = program(&format!("qemu-system-{}", machine.arch))?;
     let board = machine.plain_board();
     let top = copy.folder.display();
@@ -49,7 +49,7 @@ fn run(copy: &mut StartedImages, machine: &Machine, reboot: Reboot, patience: &W
     let listening = |name: &str| format!("path={top}/{name},server=on,wait=off");
     qemu.args(["-nodefaults", "-no-user-config", "-nic", "none", "-display", "none", "-machine", board, "-cpu", "max"]);
     qemu.args(["-accel", if has_kvm { "kvm" } else { "tcg" }]);
-    confine(&mut qemu, patience)?;
+    confine(&mut qemu, timeouts)?;
     qemu.args(["-m", &(machine.memory >> 20).to_string(), "-smp", &machine.cpus.max(1).to_string()]);
     qemu.args(["-chardev", &format!("socket,id=qmp,{}", listening("qmp.sock")), "-mon", "qmp,mode=control"]);
     let serial = format!("socket,id=serial,logfile={top}/console.log,{}", listening("console.sock"));
@@ -63,15 +63,15 @@ fn run(copy: &mut StartedImages, machine: &Machine, reboot: Reboot, patience: &W
     }
     add_disks(&mut qemu, copy, machine);
     add_firmware(&mut qemu, copy, machine)?;
-    let tpm = machine.file(TPM).map(|_| add_tpm(&mut qemu, copy, board, patience)).transpose()?;
+    let tpm = machine.file(TPM).map(|_| add_tpm(&mut qemu, copy, board, timeouts)).transpose()?;
     (copy.screen, copy.console) = (Some(copy.folder.join("vnc.sock")), Some(copy.folder.join("console.log")));
     copy.socket = copy.folder.join("qmp.sock");
     let access = MachineAccess::Socket(copy.socket.clone());
     // The guest waits, so that a failure up to here is this device's, and not the backup's.
     let started =
-        Tool::run(qemu.arg("-S"), patience)?.until(|| matches!(Monitor::open(&access, patience), Ok(Some(_))));
+        Tool::run(qemu.arg("-S"), timeouts)?.until(|| matches!(Monitor::open(&access, timeouts), Ok(Some(_))));
     let qemu = started.map_err(|e| if let WorkloadError::Failed(why) = e { WorkloadError::Missing(why) } else { e })?;
-    if let Some(mut monitor) = Monitor::open(&access, patience)? {
+    if let Some(mut monitor) = Monitor::open(&access, timeouts)? {
         monitor.call("cont", json!({}))?;
     }
     Ok([qemu].into_iter().chain(tpm).collect())
@@ -79,12 +79,12 @@ fn run(copy: &mut StartedImages, machine: &Machine, reboot: Reboot, patience: &W
 
 /// Root's QEMU opens its files, and then becomes a user that nobody else is. It needs the calls that change users for
 /// that.
-fn confine(qemu: &mut Command, patience: &WaitLimits) -> Result<()> {
+fn confine(qemu: &mut Command, timeouts: &WaitLimits) -> Result<()> {
     let Some(id) = unused_id() else {
         qemu.args(["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny"]);
         return Ok(());
     };
-    let help = Tool::run(Command::new(qemu.get_program()).arg("-help"), patience)?.text()?;
+    let help = Tool::run(Command::new(qemu.get_program()).arg("-help"), timeouts)?.text()?;
     // QEMU 9.1 has renamed the option.
     match help.lines().any(|line| line.starts_with("-run-with") && line.contains("user=")) {
         true => qemu.args(["-run-with", &format!("user={id}:{id}")]),
@@ -160,7 +160,7 @@ fn add_firmware(qemu: &mut Command, copy: &StartedImages, machine: &Machine) -> 
     Ok(())
 }
 
-fn add_tpm(qemu: &mut Command, copy: &StartedImages, board: &str, patience: &WaitLimits) -> Result<Tool> {
+fn add_tpm(qemu: &mut Command, copy: &StartedImages, board: &str, timeouts: &WaitLimits) -> Result<Tool> {
     let mut swtpm = program("swtpm")?;
     let socket = copy.folder.join("tpm.sock");
     put(&copy.stored, TPM, copy.folder.join(SWTPM_FILE))?;
@@ -174,16 +174,16 @@ fn add_tpm(qemu: &mut Command, copy: &StartedImages, board: &str, patience: &Wai
         "emulator,id=tpm,chardev=swtpm",
     ]);
     qemu.args(["-device", if board == "virt" { "tpm-tis-device,tpmdev=tpm" } else { "tpm-tis,tpmdev=tpm" }]);
-    Tool::run(&mut swtpm, patience)?.until(|| socket.exists())
+    Tool::run(&mut swtpm, timeouts)?.until(|| socket.exists())
 }
 
 /// Fails until an operating system runs: it asks for a login on the serial line, or writes more than a boot loader
 /// does.
-pub(crate) fn check_booted(copy: &StartedImages, patience: &WaitLimits) -> Result<()> {
+pub(crate) fn check_booted(copy: &StartedImages, timeouts: &WaitLimits) -> Result<()> {
     const WRITTEN_MIN: u64 = 256 << 10;
     let console =
         copy.console.iter().flat_map(|path| fsx::read_limited(path, ANSWER_LEN_MAX)).next().unwrap_or_default();
-    let monitor = Monitor::open(&MachineAccess::Socket(copy.socket.clone()), patience)?;
+    let monitor = Monitor::open(&MachineAccess::Socket(copy.socket.clone()), timeouts)?;
     let disks = monitor.map(|mut monitor| monitor.list("query-blockstats")).transpose()?.unwrap_or_default();
     let written: u64 = disks.iter().filter_map(|disk| disk["stats"]["wr_bytes"].as_u64()).sum();
     let has_booted = written >= WRITTEN_MIN || String::from_utf8_lossy(&console).contains("login:");

@@ -42,7 +42,7 @@ pub struct RestoredMachine {
     domain: LibvirtDomain,
     overlays: Vec<ImageOverlay>,
     stored: StoredImages,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
     _served: Option<File>,
 }
 
@@ -59,11 +59,11 @@ impl RestoredMachine {
         for disk in &machine.disks {
             stored.check_reach(&disk.image())?;
         }
-        let patience = WaitLimits::of(source, stop);
+        let timeouts = WaitLimits::of(source, stop);
         let _served = stored.mark_served();
         let mut new =
-            Self { warnings: Vec::new(), runs: false, domain, overlays: Vec::new(), stored, patience, _served };
-        if new.domain.exists(&new.patience)? {
+            Self { warnings: Vec::new(), runs: false, domain, overlays: Vec::new(), stored, timeouts, _served };
+        if new.domain.exists(&new.timeouts)? {
             new.take_up(&machine)?;
         } else {
             let mut made = Vec::new();
@@ -92,7 +92,7 @@ impl RestoredMachine {
     /// Serves a stored disk to the user that libvirt runs QEMU as.
     fn serve(&self, image: &str, path: PathBuf) -> Result<ImageOverlay> {
         let overlay = ImageOverlay::serve(self.stored.image(image)?, path, GUEST_WAIT)?;
-        let host = Element::parse(&self.domain.ask_host(&["capabilities"], &self.patience)?)?;
+        let host = Element::parse(&self.domain.ask_host(&["capabilities"], &self.timeouts)?)?;
         let label = host
             .all("host/secmodel")
             .into_iter()
@@ -105,13 +105,13 @@ impl RestoredMachine {
 
     /// Goes on with a machine that exists, if its disks are overlays that still need this backup. Fails for any other.
     fn take_up(&mut self, machine: &Machine) -> Result<()> {
-        let known = self.domain.machine(&self.patience)?;
+        let known = self.domain.machine(&self.timeouts)?;
         let exists = WorkloadError::Exists(format!("vm://{}", self.domain.name));
         for disk in &machine.disks {
             let name = self.file_name(&format!("{}.qcow2", disk.name));
             let path = known.disks.iter().filter_map(|disk| disk.path.clone()).find(|path| path.ends_with(&name));
             let overlay = self.serve(&disk.image(), path.ok_or_else(|| exists.clone())?)?;
-            if overlay.needs_backup(&self.patience)? {
+            if overlay.needs_backup(&self.timeouts)? {
                 self.overlays.push(overlay);
             }
         }
@@ -121,7 +121,7 @@ impl RestoredMachine {
     /// The folder of a disk's former file if this device has it, or else that of the default pool.
     fn folder(&self, former: Option<&Path>) -> Result<PathBuf> {
         let pool = || {
-            Element::parse(&self.domain.ask_host(&["pool-dumpxml", "default"], &self.patience).ok()?)
+            Element::parse(&self.domain.ask_host(&["pool-dumpxml", "default"], &self.timeouts).ok()?)
                 .ok()?
                 .get("target/path")
         };
@@ -141,9 +141,9 @@ impl RestoredMachine {
         for disk in &machine.disks {
             let path = self.folder(disk.path.as_deref())?.join(self.file_name(&format!("{}.qcow2", disk.name)));
             let overlay = self.serve(&disk.image(), path.clone())?;
-            overlay.create(&self.patience)?;
+            overlay.create(&self.timeouts)?;
             made.push(path);
-            overlay.mark_holes(&self.patience)?;
+            overlay.mark_holes(&self.timeouts)?;
             self.overlays.push(overlay);
         }
         definition::set_disks(&mut domain, machine, &Vec::from_iter(self.overlays.iter().map(|overlay| &overlay.path)));
@@ -212,11 +212,11 @@ impl RestoredMachine {
     }
 
     fn ask(&self, verb: &str, args: &[&str]) -> Result<String> {
-        self.domain.ask(verb, args, &self.patience)
+        self.domain.ask(verb, args, &self.timeouts)
     }
 
     fn boot(&self) -> Result<()> {
-        if !self.domain.runs(&self.patience)? {
+        if !self.domain.runs(&self.timeouts)? {
             let mut domain = Element::parse(&self.ask("dumpxml", &["--inactive", "--security-info"])?)?;
             definition::pause_on_errors(&mut domain);
             self.send("create", &domain)?;
@@ -249,11 +249,11 @@ impl RestoredMachine {
         let before = done.load(Ordering::Relaxed);
         let mut tried = Ok(());
         for _ in 0..TRIES {
-            tried = match self.domain.runs(&self.patience)? {
+            tried = match self.domain.runs(&self.timeouts)? {
                 true => self.pull(&overlay.path.to_string_lossy(), |len| done.store(before + len, Ordering::Relaxed)),
-                false => overlay.fill(&self.patience),
+                false => overlay.fill(&self.timeouts),
             };
-            if !overlay.needs_backup(&self.patience)? {
+            if !overlay.needs_backup(&self.timeouts)? {
                 return Ok(());
             }
         }

@@ -21,9 +21,10 @@ use crate::restore_request::{DrillRequest, LoadRequest, NO_IMAGE, WorkloadRestor
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Runs a whole machine. All writes stay in the folder `dir`.
-pub(crate) fn start(revival: &WorkloadRestore<'_>, dir: &Path) -> Result<StartedImages, WorkloadRestoreError> {
-    let (stored, source) = revival.images()?;
-    let copy = boot::start(stored, dir, Reboot::Allowed, &revival.progress.stop).map_err(|e| e.of(&source.path))?;
+pub(crate) fn start(workload_restore: &WorkloadRestore<'_>, dir: &Path) -> Result<StartedImages, WorkloadRestoreError> {
+    let (stored, source) = workload_restore.images()?;
+    let copy =
+        boot::start(stored, dir, Reboot::Allowed, &workload_restore.progress.stop).map_err(|e| e.of(&source.path))?;
     Ok(copy)
 }
 
@@ -35,7 +36,7 @@ pub(crate) fn drill(drill: &DrillRequest<'_>) -> Result<usize, ZoneError> {
 
 /// Defines the machine that `load` names. `describe` tells what it is made of.
 pub(crate) fn new_machine(
-    revival: &WorkloadRestore<'_>,
+    workload_restore: &WorkloadRestore<'_>,
     load: &LoadRequest<'_>,
     describe: fn(&StoredImages) -> Result<Machine, WorkloadError>,
 ) -> Result<RestoredMachine, WorkloadRestoreError> {
@@ -44,32 +45,33 @@ pub(crate) fn new_machine(
         return Err(NO_IMAGE);
     }
     let name = destination.rsplit('/').next().ok_or(NO_IMAGE)?;
-    let (stored, source) = revival.images()?;
+    let (stored, source) = workload_restore.images()?;
     let machine = describe(&stored).map_err(|e| e.of(&source.path))?;
-    let revived = RestoredMachine::start((stored, machine), source, name, load.as_stored, &revival.progress.stop);
+    let revived =
+        RestoredMachine::start((stored, machine), source, name, load.as_stored, &workload_restore.progress.stop);
     Ok(revived.map_err(|e| e.of(&source.path))?)
 }
 
 /// Nothing says when a guest has booted, so the test is repeated until the source's time limit.
 fn boot_and_test(drill: &DrillRequest<'_>, stored: StoredImages) -> Result<usize, WorkloadError> {
-    let patience = &drill.patience;
+    let timeouts = &drill.timeouts;
     let scratch = Scratch::new(drill.zone.node())?;
-    let mut copy = boot::start(stored, &scratch.folder(), Reboot::Ends, &patience.stop)?;
+    let mut copy = boot::start(stored, &scratch.folder(), Reboot::Ends, &timeouts.stop)?;
     let since = Instant::now();
     loop {
         let tested =
-            drill.own_test(&copy.socket, copy.console.as_deref()).unwrap_or_else(|| check_booted(&copy, patience));
+            drill.own_test(&copy.socket, copy.console.as_deref()).unwrap_or_else(|| check_booted(&copy, timeouts));
         if let Some(failed_read) = copy.stored.take_failure() {
             return Err(failed_read.into());
         }
         match tested {
-            _ if patience.stop.load(Ordering::Relaxed) => return Err(WorkloadError::Stopped),
+            _ if timeouts.stop.load(Ordering::Relaxed) => return Err(WorkloadError::Stopped),
             Err(_) if !copy.runs()? => {
                 return Err(WorkloadError::Failed(t!(
                     "the virtual machine found nothing to boot, rebooted, or powered off"
                 )));
             }
-            Err(WorkloadError::Failed(_)) if since.elapsed() < patience.silence => std::thread::sleep(RETRY),
+            Err(WorkloadError::Failed(_)) if since.elapsed() < timeouts.silence => std::thread::sleep(RETRY),
             tested => return tested.map(|()| copy.overlays.len()),
         }
     }

@@ -154,7 +154,7 @@ pub(super) fn take(
         let changes = former.as_ref().map(|_| CHANGES);
         let export = json!({"type": "nbd", "id": id, "node-name": id, "bitmaps": changes.as_slice()});
         moment.monitor.lock().call("block-export-add", export)?;
-        let client = NbdClient::connect(&moment.socket, &id, changes, &backup.patience)?;
+        let client = NbdClient::connect(&moment.socket, &id, changes, &backup.timeouts)?;
         let age = former.as_ref().map_or(0, |(_, age)| age.saturating_add(1) % AUDIT_EVERY);
         let xattrs = vec![(MARK.into(), format!("{id} {age}").into())];
         let is_audited = former.is_some() && age == 0;
@@ -304,14 +304,14 @@ impl MachineSnapshot {
             moment.monitor.lock().call("nbd-server-start", json!({"addr": address}))?;
         }
         for part in parts {
-            let file = moment.add_scratch(part, &backup.patience)?;
+            let file = moment.add_scratch(part, &backup.timeouts)?;
             moment.jobs.insert(part.id.clone(), part.is_copied.then_some(file));
         }
         Ok(moment)
     }
 
     /// Gives QEMU a scratch file. The file loses its name at once, so its space is free when QEMU closes it.
-    fn add_scratch(&self, part: &Part, patience: &WaitLimits) -> Result<File> {
+    fn add_scratch(&self, part: &Part, timeouts: &WaitLimits) -> Result<File> {
         let path = self.folder.join(&part.id);
         let file =
             File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(WorkloadError::at(&path))?;
@@ -320,7 +320,7 @@ impl MachineSnapshot {
             let held = path_of(&file)?;
             Tool::run(
                 program("qemu-img")?.args(["create", "-q", "-f", "qcow2", &held, &part.len.to_string()]),
-                patience,
+                timeouts,
             )?
             .text()?;
             std::os::unix::fs::fchown(&file, Some(self.folder.metadata()?.uid()), None)?;
@@ -346,7 +346,7 @@ impl MachineSnapshot {
             if std::mem::replace(&mut progress, job["current-progress"].clone()) != progress {
                 since = Instant::now();
             }
-            backup.patience.check("QEMU", since)?;
+            backup.timeouts.check("QEMU", since)?;
             std::thread::sleep(10 * LOOK);
         }
         // QEMU writes the file's tables when it closes it.
@@ -355,9 +355,9 @@ impl MachineSnapshot {
         let scratch = Scratch::new(backup.node)?;
         let socket = scratch.private_folder()?.join("nbd.sock");
         let server =
-            nbd::export(path_of(&file)?.as_ref(), &["--read-only", "--format", "qcow2"], &socket, &backup.patience)?;
+            nbd::export(path_of(&file)?.as_ref(), &["--read-only", "--format", "qcow2"], &socket, &backup.timeouts)?;
         self.copies.push((server, file, scratch));
-        NbdClient::connect(&socket, "", None, &backup.patience)
+        NbdClient::connect(&socket, "", None, &backup.timeouts)
     }
 
     /// Ends the moment before the scratch files fill their disk. QEMU would fail the guest's writes then.

@@ -131,7 +131,7 @@ impl EngineFolder {
         &self,
         program: &GarageProgram,
         settings: &EngineSettings,
-        patience: &WaitLimits,
+        timeouts: &WaitLimits,
     ) -> Result<(Tool, Zeroizing<String>), GarageError> {
         let lock = self.lock()?;
         let token = Zeroizing::new(hex(&Secret32::random().0));
@@ -143,7 +143,7 @@ impl EngineFolder {
         command.arg("-c").arg(self.path.join(SETTINGS)).arg("server");
         // The locked folder is its standard input. So the lock lasts as long as the engine, also after a kill of the
         // daemon.
-        Ok((Tool::start_on("garage", &mut command, lock.into(), patience)?, token))
+        Ok((Tool::start_on("garage", &mut command, lock.into(), timeouts)?, token))
     }
 
     fn text_of(

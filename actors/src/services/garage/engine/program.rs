@@ -15,7 +15,7 @@ const ANSWER_S: u64 = 60;
 
 /// Why this device has no Garage that can be used.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unfit {
+pub struct GarageUnavailable {
     /// The release that is installed, or `?` if it names none. `None` if there is no such program.
     pub found: Option<String>,
 }
@@ -24,14 +24,14 @@ pub struct Unfit {
 pub struct GarageProgram(PathBuf);
 
 impl GarageProgram {
-    pub fn find() -> Result<Self, Unfit> {
-        let program = Self(which("garage").ok_or(Unfit { found: None })?);
+    pub fn find() -> Result<Self, GarageUnavailable> {
+        let program = Self(which("garage").ok_or(GarageUnavailable { found: None })?);
         // `--version` of a packaged build may name only a commit.
         let schema = Tool::run(program.command().arg("admin-api-schema"), &WaitLimits::unstoppable(ANSWER_S));
         let release = schema.and_then(Tool::bytes).ok().and_then(|schema| release_in(&schema));
         match release {
             Some(release) if is_tested(&release) => Ok(program),
-            other => Err(Unfit { found: Some(other.unwrap_or_else(|| "?".into())) }),
+            other => Err(GarageUnavailable { found: Some(other.unwrap_or_else(|| "?".into())) }),
         }
     }
 

@@ -11,7 +11,7 @@ use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use super::{KEY_LEN_MAX, OwnKeyFile, hash_of, is_of_owner, shown};
 use crate::Zone;
 use crate::home::files::TARGET_KEYS;
-use crate::home::{Home, HomeError, HomeFile, LoadError, io_at};
+use crate::home::{HomeError, HomeFile, LoadError, StateDir, io_at};
 
 const FILES_MAX: usize = 8;
 // Escaping may double a key file.
@@ -19,12 +19,12 @@ const _: () = assert!(2 * KEY_LEN_MAX * FILES_MAX as u64 <= TARGET_KEYS.len_max)
 const DAMAGED: &str = "it is damaged; it held the key file for the newest 24 recovery words. Run zoneward key \
      show-recovery to get new words. Or delete it, but then a new target may open only with older words";
 
-fn file(home: &Home) -> HomeFile<Vec<String>> {
+fn file(home: &StateDir) -> HomeFile<Vec<String>> {
     HomeFile::of(&TARGET_KEYS, home.dir())
 }
 
 /// The remembered files. Most homes have none. One damaged file makes all of them an error.
-pub(super) fn remembered(home: &Home) -> Result<Vec<Vec<u8>>, HomeError> {
+pub(super) fn remembered(home: &StateDir) -> Result<Vec<Vec<u8>>, HomeError> {
     let is_whole = |text: &String| OwnerKeyFile::from_bytes(text.as_bytes()).is_ok();
     match file(home).load().map(Option::unwrap_or_default) {
         Ok(files) if files.iter().all(is_whole) => Ok(files.into_iter().map(String::into_bytes).collect()),
@@ -36,7 +36,7 @@ pub(super) fn remembered(home: &Home) -> Result<Vec<Vec<u8>>, HomeError> {
 }
 
 /// Like [`remembered`], for callers that can do without: an error counts as no files.
-pub(super) fn remembered_if_whole(home: &Home) -> Vec<Vec<u8>> {
+pub(super) fn remembered_if_whole(home: &StateDir) -> Vec<Vec<u8>> {
     remembered(home).unwrap_or_else(|e| {
         crate::util::log::dropped("read the saved key files", Err::<(), _>(e));
         Vec::new()
@@ -58,6 +58,6 @@ pub fn remember(zone: &Zone) -> Result<(), HomeError> {
     file(&zone.home).store(&files)
 }
 
-pub(super) fn forget(home: &Home) -> Result<(), HomeError> {
+pub(super) fn forget(home: &StateDir) -> Result<(), HomeError> {
     file(home).remove()
 }

@@ -11,7 +11,7 @@ use zoneward_targets::Target;
 use super::{NO_KEY_FILE, OwnKeyFile, contents, has_passphrase, hash_of, like_others, read, record, repair, retired};
 use crate::Zone;
 use crate::errors::ZoneError;
-use crate::home::{Home, files};
+use crate::home::{StateDir, files};
 
 /// Whether a key file's newest key is the one that new sectors are sealed for. `None` if it is no key file.
 fn has_zones_key(state: &State, bytes: &[u8]) -> Option<bool> {
@@ -21,7 +21,7 @@ fn has_zones_key(state: &State, bytes: &[u8]) -> Option<bool> {
 
 /// The targets that have an older key file than this state directory. Empty unless the zone knows the state directory's
 /// file.
-pub fn behind<'s>(home: &Home, state: &'s State) -> Vec<&'s records::TargetRecord> {
+pub fn behind<'s>(home: &StateDir, state: &'s State) -> Vec<&'s records::TargetRecord> {
     let Some(own) = OwnKeyFile::read(home, state) else { return Vec::new() };
     if has_zones_key(state, own.form(false)) != Some(true) {
         return Vec::new();

@@ -8,17 +8,17 @@ use zoneward_sectors::ids::Digest;
 use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 
 use crate::home::files::FORMER_KEYS;
-use crate::home::{Home, HomeError, HomeFile};
+use crate::home::{HomeError, HomeFile, StateDir};
 
 const FORMER_MAX: usize = 256;
 
 /// The hashes of the key files that the owner replaced. An unreadable list is empty, which only keeps more files.
-pub(super) fn former(home: &Home) -> Vec<Digest> {
+pub(super) fn former(home: &StateDir) -> Vec<Digest> {
     HomeFile::of(&FORMER_KEYS, home.dir()).load_if_readable().unwrap_or_default()
 }
 
 /// Notes that the owner replaced these key files, with and without their passphrase.
-pub fn retire(home: &Home, files: &[Vec<u8>]) -> Result<(), HomeError> {
+pub fn retire(home: &StateDir, files: &[Vec<u8>]) -> Result<(), HomeError> {
     let by_words = files.iter().filter_map(|bytes| OwnerKeyFile::from_bytes(bytes).ok());
     let by_words: Vec<Vec<u8>> = by_words.map(|file| file.without_passphrase().to_bytes()).collect();
     let mut all = former(home);

@@ -118,7 +118,7 @@ fn is_bad_block(e: &io::Error) -> bool {
 /// An input whose reads pass the circuit breaker of its target.
 pub(super) struct BreakerInput<S> {
     pub input: S,
-    pub patience: Arc<CircuitBreaker>,
+    pub timeouts: Arc<CircuitBreaker>,
     pub policy: AskPolicy,
 }
 
@@ -128,7 +128,7 @@ impl<S: SectorIn> SectorIn for BreakerInput<S> {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        self.patience.ask(self.policy, || self.input.read_at(buf, offset))
+        self.timeouts.ask(self.policy, || self.input.read_at(buf, offset))
     }
 
     fn is_distant(&self) -> bool {
@@ -136,7 +136,7 @@ impl<S: SectorIn> SectorIn for BreakerInput<S> {
     }
 
     fn announce(&self, reads: &mut dyn Iterator<Item = Range<u64>>, window: usize) -> PrefetchGuard {
-        if self.patience.is_silent() { None } else { self.input.announce(reads, window) }
+        if self.timeouts.is_silent() { None } else { self.input.announce(reads, window) }
     }
 }
 

@@ -33,7 +33,7 @@ use super::{CopyInput, OPEN_MAX, OpenerContext, Targets, chain, staged, to_io};
 use crate::storage::distance::TargetDistance;
 
 /// The limit on messages about failed copies.
-const TOLD_MAX: usize = 100;
+const REPORTED_MAX: usize = 100;
 /// How long a fallback copy that could not be opened is left alone.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
@@ -88,7 +88,7 @@ struct CopyFailures {
 }
 
 #[derive(Default)]
-struct Troubles {
+struct CopyProblems {
     of: HashMap<CopyId, CopyFailures>,
     /// The message of each copy's first failure, until a caller takes it.
     told: Vec<Text>,
@@ -103,11 +103,11 @@ enum Spare {
 
 pub(super) struct SectorCopies {
     targets: Targets,
-    patience: HashMap<TargetId, Arc<CircuitBreaker>>,
+    timeouts: HashMap<TargetId, Arc<CircuitBreaker>>,
     pub context: OpenerContext,
     state: State,
     spare: Mutex<HashMap<CopyId, Spare>>,
-    troubles: Mutex<Troubles>,
+    troubles: Mutex<CopyProblems>,
     pub read_bytes: Arc<AtomicU64>,
 }
 
@@ -160,10 +160,10 @@ fn shows_wrong_bytes(failure: &SectorReadError) -> bool {
 
 impl SectorCopies {
     pub fn new(state: &State, targets: Targets, context: OpenerContext) -> Self {
-        let patience = targets.keys().map(|id| (*id, Arc::default())).collect();
+        let timeouts = targets.keys().map(|id| (*id, Arc::default())).collect();
         Self {
             targets,
-            patience,
+            timeouts,
             context,
             state: state.clone(),
             spare: Mutex::default(),
@@ -224,7 +224,7 @@ impl SectorCopies {
     }
 
     fn is_silent(&self, copy: &KnownCopy) -> bool {
-        self.patience.get(&copy.target).is_some_and(|p| p.is_silent())
+        self.timeouts.get(&copy.target).is_some_and(|p| p.is_silent())
     }
 
     /// A copy's stored bytes: from a private file, from its target, or from the spool. `policy` applies to the reads.
@@ -243,10 +243,10 @@ impl SectorCopies {
                 .map(|reader| CopyInput::counting(reader, self.read_bytes.clone()))
                 .map_err(to_io)
         };
-        match self.patience.get(&copy.target) {
-            Some(patience) if policy != AskPolicy::Always => {
-                let input = patience.ask(AskPolicy::AfterPause, open)?;
-                Ok(Arc::new(BreakerInput { input, patience: patience.clone(), policy }))
+        match self.timeouts.get(&copy.target) {
+            Some(timeouts) if policy != AskPolicy::Always => {
+                let input = timeouts.ask(AskPolicy::AfterPause, open)?;
+                Ok(Arc::new(BreakerInput { input, timeouts: timeouts.clone(), policy }))
             }
             _ => Ok(Arc::new(open()?)),
         }
@@ -381,7 +381,7 @@ impl SectorCopies {
         SectorReader::join(self.records(copy, AskPolicy::UnlessSilent)?, self.others(sector, copy), trailer)
     }
 
-    fn troubles(&self) -> MutexGuard<'_, Troubles> {
+    fn troubles(&self) -> MutexGuard<'_, CopyProblems> {
         self.troubles.lock()
     }
 
@@ -396,14 +396,14 @@ impl SectorCopies {
         let mut troubles = self.troubles();
         if let Some(earlier) = troubles.of.get(&copy.id) {
             wrong |= earlier.wrong;
-        } else if troubles.told.len() < TOLD_MAX {
+        } else if troubles.told.len() < REPORTED_MAX {
             troubles.told.push(why.clone());
         }
         troubles.of.insert(copy.id, CopyFailures { why, damage: e.is_damage(), owner_only: e.is_owner_only(), wrong });
     }
 
     /// Messages about the copies that have failed since the last call.
-    pub fn take_told(&self) -> Vec<Text> {
+    pub fn take_reported(&self) -> Vec<Text> {
         std::mem::take(&mut self.troubles().told)
     }
 

@@ -16,9 +16,9 @@ const SUSPECTS_MAX: usize = 10_000;
 
 /// Each copy with one of its wrong segments, if the fault is in a segment.
 #[derive(Debug, Default)]
-pub struct Suspects(Mutex<BTreeMap<CopyId, Option<u64>>>);
+pub struct SuspectCopies(Mutex<BTreeMap<CopyId, Option<u64>>>);
 
-impl Suspects {
+impl SuspectCopies {
     pub(super) fn note(&self, copy: CopyId, failure: &SectorReadError) {
         let mut all = self.0.lock();
         let is_fault_of_copy = failure.is_damage() || is_archived(failure);

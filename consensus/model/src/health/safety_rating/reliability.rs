@@ -11,7 +11,7 @@ use zoneward_base::ids::{NodeId, TargetId};
 
 use super::content::{SourceBackups, SourceVersion, ZoneContent};
 use super::places::{KnownLocation, PlaceDistance};
-use super::sites::{self, House};
+use super::sites::{self, Site};
 use super::{
     DAY_MS, Level, MISSING_MS, Observations, RatingCause, RatingFinding, SpareTarget, TargetAnswer, WEEK_MS, about,
     first_node_name, is_gone, node_name, store_outlasts_a_machine, target_name, worst,
@@ -124,7 +124,7 @@ impl<'a> World<'a> {
     }
 
     /// The targets that may burn with a house.
-    fn targets_in(&self, house: House<'a>) -> BTreeSet<TargetId> {
+    fn targets_in(&self, house: Site<'a>) -> BTreeSet<TargetId> {
         let all = self.state.targets.values().zip(self.places.values());
         all.filter(|(t, place)| sites::of_target(self.state, &self.seen.places, t, place).contains(&house))
             .map(|(t, _)| t.id)
@@ -194,7 +194,7 @@ impl<'a> World<'a> {
     }
 
     /// After a disaster, one target must open with what is on paper. Its system data has the logins of the others.
-    fn unprinted(&self, house: House<'a>) -> Option<RatingCause> {
+    fn unprinted(&self, house: Site<'a>) -> Option<RatingCause> {
         let elsewhere = &self.targets(|_| true) - &(&self.targets_in(house) | &self.uncounted);
         let useful = elsewhere.iter().filter(|t| self.content.told_by(|other| other == **t) > 0);
         let useful: Vec<&TargetRecord> = useful.filter_map(|t| self.state.targets.get(t)).collect();

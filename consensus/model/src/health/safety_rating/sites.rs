@@ -10,20 +10,20 @@ use crate::planning::failure_domains::is_site_domain;
 use crate::records::{Source, State, TargetRecord};
 
 /// The domain of some devices; `None` is the zone's site.
-pub(super) type House<'a> = Option<&'a str>;
+pub(super) type Site<'a> = Option<&'a str>;
 
 /// The site, and each house that has a device.
-pub(super) fn all(state: &State) -> BTreeSet<House<'_>> {
+pub(super) fn all(state: &State) -> BTreeSet<Site<'_>> {
     state.nodes.values().map(|n| n.domain.as_deref()).chain([None]).collect()
 }
 
 /// The houses of some nodes; all houses if there is no such node.
-fn of_nodes<'a>(state: &'a State, nodes: &BTreeSet<NodeId>) -> BTreeSet<House<'a>> {
+fn of_nodes<'a>(state: &'a State, nodes: &BTreeSet<NodeId>) -> BTreeSet<Site<'a>> {
     let found: BTreeSet<_> = nodes.iter().filter_map(|id| state.nodes.get(id)).map(|n| n.domain.as_deref()).collect();
     if found.is_empty() { all(state) } else { found }
 }
 
-pub(super) fn of_source<'a>(state: &'a State, found: &AllFindings, source: &Source) -> BTreeSet<House<'a>> {
+pub(super) fn of_source<'a>(state: &'a State, found: &AllFindings, source: &Source) -> BTreeSet<Site<'a>> {
     let mut devices = KnownLocation::of_source(state, found, source).nodes;
     if devices.is_empty() {
         devices.extend(&source.nodes);
@@ -36,9 +36,9 @@ pub(super) fn of_target<'a>(
     found: &AllFindings,
     target: &'a TargetRecord,
     place: &KnownLocation,
-) -> BTreeSet<House<'a>> {
+) -> BTreeSet<Site<'a>> {
     let is_declared_on_site = target.domain.as_deref().is_some_and(is_site_domain);
-    let mut houses: BTreeSet<House<'a>> = match place.distance {
+    let mut houses: BTreeSet<Site<'a>> = match place.distance {
         PlaceDistance::Elsewhere => match target.domain.as_deref() {
             Some(domain) => BTreeSet::from([Some(domain)]),
             None => BTreeSet::new(),

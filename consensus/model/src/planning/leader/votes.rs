@@ -150,14 +150,14 @@ impl Voting<'_> {
         }
         // A leader never takes its own vote. If it fell asleep halfway, it would have the newest log and no right to
         // stand, and nobody could be elected.
-        let heir = *to.first()?;
-        if self.votes(heir) && from.len() <= 3 {
-            return Some(VoteMove::Lead(heir));
+        let successor = *to.first()?;
+        if self.votes(successor) && from.len() <= 3 {
+            return Some(VoteMove::Lead(successor));
         }
         // Followers give no vote while they hear a leader. Among three, the heir needs only the leader's.
-        let others = from.iter().copied().filter(|id| *id != heir && *id != self.facts.me);
+        let others = from.iter().copied().filter(|id| *id != successor && *id != self.facts.me);
         let third = others.max_by_key(|id| (self.habit(*id) == Some(UptimeClass::Sleeps), answering.contains(id)));
-        Some(VoteMove::Votes { to: [self.facts.me, heir].into_iter().chain(third).collect(), from })
+        Some(VoteMove::Votes { to: [self.facts.me, successor].into_iter().chain(third).collect(), from })
     }
 
     /// True if the new voters are more, or if they include a steady member while half of the old ones sleep.

@@ -48,7 +48,7 @@ pub struct ImportedBackup {
 /// Why a record is not adopted.
 #[messages]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Foreign {
+pub enum ImportRefusal {
     #[error("its node does not belong to the zone")]
     Device,
     #[error("it contains a source that does not belong to its node alone")]
@@ -59,21 +59,21 @@ pub enum Foreign {
 
 /// Checks a record that the node `sealer` sealed, and returns the part that counts. That lacks the sources which the
 /// node does not read alone: one that has moved to another device must not take the backups of the others with it.
-pub fn admit(zone: &State, sealer: NodeId, record: &State) -> Result<State, Foreign> {
+pub fn admit(zone: &State, sealer: NodeId, record: &State) -> Result<State, ImportRefusal> {
     let zone_id = |state: &State| state.zone.as_ref().map(|zone| zone.id);
-    let departure = record.departure().ok_or(Foreign::Form)?;
+    let departure = record.departure().ok_or(ImportRefusal::Form)?;
     if departure.device != sealer || zone_id(zone) != zone_id(record) {
-        return Err(Foreign::Form);
+        return Err(ImportRefusal::Form);
     }
-    let checkpoint = record.checkpoints.values().next().ok_or(Foreign::Form)?;
+    let checkpoint = record.checkpoints.values().next().ok_or(ImportRefusal::Form)?;
     if record.checkpoints.len() != 1 || !checkpoint.is_complete() {
-        return Err(Foreign::Form);
+        return Err(ImportRefusal::Form);
     }
     if planted(Bug::AnyRecordAdopted) {
         return Ok(record.clone());
     }
     if !zone.takes_records_of(sealer) {
-        return Err(Foreign::Device);
+        return Err(ImportRefusal::Device);
     }
     let mut own = checkpoint.clone();
     own.tasks.retain(|task| {
@@ -81,7 +81,7 @@ pub fn admit(zone: &State, sealer: NodeId, record: &State) -> Result<State, Fore
         source.is_some_and(|source| source.is_only_on(sealer))
     });
     if own.tasks.is_empty() && !checkpoint.tasks.is_empty() {
-        return Err(Foreign::Source);
+        return Err(ImportRefusal::Source);
     }
     Ok(super::record(record, &own))
 }

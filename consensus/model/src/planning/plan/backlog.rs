@@ -11,7 +11,7 @@ use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 
 use super::publishing::{is_shown, is_shown_on};
 use super::{TargetCapacities, Work, newest_system, stored_len};
-use crate::health::restorable::{RestorableBackups, with_folds};
+use crate::health::restorable::{RestorableBackups, with_compactions};
 use crate::planning::rotation::WholeBackupFinder;
 use crate::records::{Checkpoint, State, TargetRecord, Task};
 use crate::retention::deletion::keeps_replaced_sectors;
@@ -75,7 +75,7 @@ fn goals(
     task: &Task,
 ) -> Vec<BTreeSet<SectorId>> {
     let mut goals = Vec::new();
-    let for_newest = within.lacks(&with_folds(state, newest, task));
+    let for_newest = within.lacks(&with_compactions(state, newest, task));
     if for_newest.is_empty() {
         return goals;
     }

@@ -96,7 +96,7 @@ fn a_journal_stays_on_a_target_that_lacks_a_fold_of_its_moments() {
     let run = s::layer(77);
     let base = s::checkpoint(1);
     let folded = FoldedRun { run, base, rank: 0, first: 0, next: 1, last: run, changed_ms: 1, spans: Vec::new() };
-    let fold = SourceFold { source: s::source(1), layers: vec![s::layer(2)], runs: vec![folded] };
+    let fold = SourceCompaction { source: s::source(1), layers: vec![s::layer(2)], runs: vec![folded] };
     state.checkpoints.get_mut(&s::checkpoint(2)).unwrap().folds.push(fold);
     let may_delete = |state: &State, run: LayerId| {
         may_delete_journal(state, &state.targets[&s::target(SECOND)], &[(s::source(1), run)].into())

@@ -4,7 +4,7 @@ use zoneward_model::membership::roster::{Anchor, Forgery, by_owner};
 use zoneward_model::records::MemberState;
 
 use super::*;
-use crate::raft::{BootstrapPeer, BootstrapResponse, Knock, ResyncError};
+use crate::raft::{BootstrapPeer, BootstrapRequest, BootstrapResponse, ResyncError};
 use crate::sim::refetches::knock;
 use crate::store::faulty_disk::Trial;
 
@@ -27,7 +27,7 @@ async fn signed(cluster: &mut Cluster) -> Consensus {
 }
 
 async fn offer(leader: &Consensus) -> crate::raft::SnapshotMeta {
-    let answer = knock(leader, n(3), Knock::Refetch { starts: 7 }).await;
+    let answer = knock(leader, n(3), BootstrapRequest::Refetch { starts: 7 }).await;
     let BootstrapResponse::Offer(meta) = answer else { panic!("{answer:?}") };
     meta
 }
@@ -51,7 +51,7 @@ async fn a_follower_that_lost_acknowledged_entries_is_told_and_counts_again_afte
     assert!(matches!(alone, Err(ProposeError::Unknown)), "the old store made a majority: {alone:?}");
     let old = old.view();
     cluster.crash(3).await;
-    let answer = knock(&leader, n(3), Knock::Refetch { starts: 7 }).await;
+    let answer = knock(&leader, n(3), BootstrapRequest::Refetch { starts: 7 }).await;
     assert!(matches!(answer, BootstrapResponse::NoLead { has_majority: false, .. }), "{answer:?}");
 
     cluster.start(2).await;
@@ -86,7 +86,7 @@ async fn a_refetched_state_is_checked_against_all_that_the_node_still_knows() {
         let e = cluster.resync(n(3), (&leader, &meta), (&anchor, old)).await.unwrap_err();
         assert!(matches!(&e, ResyncError::Forged(found) if *found == why), "{e}");
     }
-    let read = Knock::Read { snapshot: meta.snapshot_id, offset: 0 };
+    let read = BootstrapRequest::Read { snapshot: meta.snapshot_id, offset: 0 };
     assert!(matches!(knock(&leader, n(9), read).await, BootstrapResponse::Stranger));
 }
 
@@ -104,8 +104,8 @@ async fn only_the_owners_roster_opens_the_door_and_only_for_a_newcomer() {
     };
     let meets = async |at: &Consensus, key, roster: &zoneward_model::membership::roster::Roster| {
         let visitor = BootstrapPeer { peer: Peer { public_key: s::public_key(key), ..Peer::default() }, member: None };
-        let knock = Knock::Meet { roster: roster.clone(), generation: u32::MAX };
-        matches!(at.answer_door(visitor, knock, 2000).await, BootstrapResponse::Welcome)
+        let knock = BootstrapRequest::Meet { roster: roster.clone(), generation: u32::MAX };
+        matches!(at.answer_bootstrap(visitor, knock, 2000).await, BootstrapResponse::Welcome)
     };
     let mut forged = roster.clone();
     forged.seats[3].public_key = s::public_key(5);
@@ -114,6 +114,6 @@ async fn only_the_owners_roster_opens_the_door_and_only_for_a_newcomer() {
     assert!(!meets(&leader, 4, &roster).await, "a leader knows all members");
     assert!(!away.known().contains_key(&n(4)));
     assert!(meets(&away, 4, &roster).await && away.known().contains_key(&n(4)));
-    let answer = knock(&away, n(4), Knock::Refetch { starts: 0 }).await;
+    let answer = knock(&away, n(4), BootstrapRequest::Refetch { starts: 0 }).await;
     assert!(matches!(answer, BootstrapResponse::Stranger), "its own log does not have the newcomer: {answer:?}");
 }

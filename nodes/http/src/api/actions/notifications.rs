@@ -5,7 +5,7 @@ use actix_web::web::Data;
 use zoneward_base::message::Text;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::i18n::Lang;
-use zoneward_ops::notifications::alerts::NoticeSender;
+use zoneward_ops::notifications::alerts::AlertSender;
 use zoneward_ops::notifications::alerts::channel_editor::{ChannelEditor, named};
 use zoneward_ops::notifications::channels::delivery_state::DeliveryFile;
 use zoneward_ops::notifications::channels::{ChannelKind, exchange};
@@ -57,7 +57,7 @@ async fn edit<T: Send + 'static>(
         let state = api.now();
         let others = exchange::heard(node.id(), &node.reports());
         exchange::with(node, &others)?;
-        let sender = NoticeSender::Node { state: &state, me: node.id() };
+        let sender = AlertSender::Node { state: &state, me: node.id() };
         let done = work(&ChannelEditor { shelf: &shelf, sender, stop: &node.stop, say: &|_| () })?;
         exchange::with(node, &others)?;
         Ok(done)

@@ -35,7 +35,7 @@ pub enum KeepingChange {
     Undelete,
 }
 
-pub async fn decide(api: &Data<Api>, backup: &str, fate: KeepingChange) -> Result<(), Problem> {
+pub async fn decide(api: &Data<Api>, backup: &str, planned_action: KeepingChange) -> Result<(), Problem> {
     let known = Some(id(backup)?).filter(|id| api.now().checkpoints.contains_key(id));
     let ids = [known.ok_or_else(|| Problem::not_found(&t!("this checkpoint is no longer kept")))?];
     operate(api, Caller::Browser, move |cx| {
@@ -43,7 +43,7 @@ pub async fn decide(api: &Data<Api>, backup: &str, fate: KeepingChange) -> Resul
             let tags = TagChange::Edit { add: add.into_iter().collect(), remove: remove.into_iter().collect() };
             retention::tag(cx, &ids, &tags, None).map(drop)
         };
-        match fate {
+        match planned_action {
             KeepingChange::Pin => edit(Some(UNDELETED.into()), None),
             KeepingChange::Unpin => edit(None, Some(UNDELETED.into())),
             KeepingChange::Tag(tag) => edit(Some(tag), None),

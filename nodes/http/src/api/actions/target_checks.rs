@@ -137,7 +137,7 @@ pub fn of_new(api: &Data<Api>, new: TargetCandidate, add: bool) -> Result<Target
         run.0.lock().caveat = caveat.map(Text::from);
         if add {
             run.note(TargetTestEvent::Begun(ProbeStep::Add));
-            let targets::Added { id, has_old_copies } = targets::add(cx, new)?.value;
+            let targets::AddedTarget { id, has_old_copies } = targets::add(cx, new)?.value;
             if has_old_copies {
                 run.0.lock().warnings.push(targets::OLD_COPIES_WAIT.into());
             }

@@ -20,23 +20,23 @@ use zoneward_zone::util::log::dropped;
 use crate::api::Problem;
 
 /// The time in which a client must send a body, or read from a full connection. Its next request has twice as long.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Connection {
-    patience: Duration,
+    timeouts: Duration,
     /// The number of [`ServingGuard`] guards.
     serving: watch::Sender<usize>,
 }
 
 /// Puts the limits on a new connection. One that cannot be limited is closed.
-pub fn limit(stream: &dyn Any, data: &mut Extensions, patience: Duration) {
+pub fn limit(stream: &dyn Any, data: &mut Extensions, timeouts: Duration) {
     let Some(socket) = stream.downcast_ref::<tokio::net::TcpStream>().map(SockRef::from) else { return };
     // Only the kernel sees that a reader's window stays shut: our writes succeed until megabytes are queued.
-    match socket.set_tcp_user_timeout(Some(patience)).and_then(|()| socket.try_clone()) {
+    match socket.set_tcp_user_timeout(Some(timeouts)).and_then(|()| socket.try_clone()) {
         Ok(socket) => {
             let (serving, count) = watch::channel(0);
-            data.insert(Connection { patience, serving });
-            actix_web::rt::spawn(close_when_unused(socket, count, patience * 2));
+            data.insert(Connection { timeouts, serving });
+            actix_web::rt::spawn(close_when_unused(socket, count, timeouts * 2));
         }
         Err(e) => {
             debug!(error = %e, "a connection cannot be given its time limits");
@@ -93,8 +93,8 @@ impl MessageBody for ServedBody {
 
 /// Reads a request's whole body within the time limit.
 pub async fn body(req: &mut ServiceRequest) -> Result<Bytes, Problem> {
-    let patience = req.conn_data::<Connection>().map_or(PATIENCE, |c| c.patience);
-    let read = timeout(patience, req.extract::<Bytes>()).await.map_err(|_| Problem::late(patience.as_secs()))?;
+    let timeouts = req.conn_data::<Connection>().map_or(TIMEOUT, |c| c.timeouts);
+    let read = timeout(timeouts, req.extract::<Bytes>()).await.map_err(|_| Problem::late(timeouts.as_secs()))?;
     read.map_err(|e| Problem::of(&e))
 }
 

@@ -76,7 +76,7 @@ endpoints!(
     sources::applications,
     sources::add_application,
     alarms::alarms,
-    alarms::source_ruin,
+    alarms::source_damage,
     alarms::good_versions,
     alarms::that_was_me,
     jobs::begin_job,

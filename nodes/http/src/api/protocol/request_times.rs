@@ -21,7 +21,7 @@ struct Histogram {
 
 /// The times of all requests.
 #[derive(Debug, Default)]
-pub struct Times(Mutex<BTreeMap<Key, Histogram>>);
+pub struct RequestTimes(Mutex<BTreeMap<Key, Histogram>>);
 
 /// A method as a label: what is none of ours is not repeated.
 fn label(method: &Method) -> &'static str {
@@ -37,7 +37,7 @@ fn label(method: &Method) -> &'static str {
     }
 }
 
-impl Times {
+impl RequestTimes {
     pub fn count(&self, route: Option<&'static str>, method: &Method, code: u16, took: Duration) {
         let mut all = self.0.lock();
         let h = all.entry((route.unwrap_or("other"), label(method), code)).or_default();
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn histogram_buckets_are_cumulative() {
-        let times = Times::default();
+        let times = RequestTimes::default();
         for ms in [1, 10, 3_000, 60_000] {
             times.count(Some("/livez"), &Method::GET, 200, Duration::from_millis(ms));
         }

@@ -208,7 +208,7 @@ pub(crate) fn app(
 fn plain(socket: TcpListener, api: web::Data<Api>, pages: Pages) -> io::Result<RunningServer> {
     let app = move || app(api.clone(), pages);
     server::serve("api", ListeningSocket::Tcp(socket), LIMITS, app, |stream, data| {
-        connection::limit(stream, data, connection::PATIENCE)
+        connection::limit(stream, data, connection::TIMEOUT)
     })
 }
 
@@ -229,7 +229,7 @@ where
 {
     server::start(name, move || {
         let small =
-            HttpServer::new(app).on_connect(|stream, data| connection::limit(stream, data, connection::PATIENCE));
+            HttpServer::new(app).on_connect(|stream, data| connection::limit(stream, data, connection::TIMEOUT));
         Ok(small.workers(1).max_connections(64).disable_signals().shutdown_timeout(1).listen(listener.socket)?.run())
     })
 }

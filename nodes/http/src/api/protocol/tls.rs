@@ -40,7 +40,7 @@ pub fn serve(
         data.insert(OverTls);
         data.insert(opener);
         if let Some(stream) = stream.downcast_ref::<TlsStream<TcpStream>>() {
-            connection::limit(stream.get_ref().0, data, connection::PATIENCE);
+            connection::limit(stream.get_ref().0, data, connection::TIMEOUT);
         }
     })
 }

@@ -143,9 +143,9 @@ pub fn around(
         let name = show_path(&state.name_on(me, source));
         let taken = taken.iter().find(|taken| taken.source == name);
         let alarm = content(&state, source, (checkpoint, when), taken).and_then(|it| state.alarms_in(&it).pop());
-        let tells_of_corruption = alarm.as_ref().is_some_and(Alarm::is_of_corruption);
+        let reports_corruption = alarm.as_ref().is_some_and(Alarm::is_of_corruption);
         match (alarm, taken) {
-            (_, Some(taken)) if taken.ruined > 0 && !tells_of_corruption => {
+            (_, Some(taken)) if taken.ruined > 0 && !reports_corruption => {
                 all.push(AlarmView::of_moment(source, taken))
             }
             (Some(alarm), _) => all.push(AlarmView::of(&state, me, source, &alarm)),

@@ -46,7 +46,7 @@ pub async fn covered(
     (api, share): (&Data<Api>, &SourceShare),
     id: &str,
     stretch: Option<TimeSpan>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<CoveredView, Problem> {
     let state = api.now();
     let source = shared_source(&state, share, id)?;
@@ -72,7 +72,7 @@ pub async fn covered(
                 ..CoveredView::default()
             })
         };
-    let found = run_job_once(api, (FileJobLane::History, patience), (share.clone(), source.id, stretch), read).await?;
+    let found = run_job_once(api, (FileJobLane::History, timeout), (share.clone(), source.id, stretch), read).await?;
     let found = found.unwrap_or_else(|reading| CoveredView { reading: Some(reading), ..CoveredView::default() });
     let name = show_path(&state.name_on(api.node.id(), source));
     let kind = state.kind_name(source).into();

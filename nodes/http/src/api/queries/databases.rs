@@ -69,7 +69,7 @@ pub async fn databases(
     api: &Data<Api>,
     source: &str,
     on: Option<&str>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<DatabasesView, Problem> {
     let state = api.now();
     let source = known_source(&state, source)?;
@@ -88,7 +88,7 @@ pub async fn databases(
     let alarms = alarms::around((api, &SourceShare::All), (checkpoint, when), &[], &names);
     let found = run_job_at(
         (api, &SourceShare::All),
-        (FileJobLane::Folder, patience),
+        (FileJobLane::Folder, timeout),
         (checkpoint, when, names),
         source.id,
         read,

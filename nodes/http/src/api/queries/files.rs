@@ -47,7 +47,7 @@ const JOINED_MAX: usize = 16;
 
 /// A checkpoint.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
-#[schema(as = Moment)]
+#[schema(as = RecoveryPoint)]
 pub struct CheckpointLabel {
     pub id: String,
     pub seq: u64,
@@ -191,7 +191,7 @@ pub struct BrowseOptions {
     /// Without `on` and `before_ms`: the moments of continuous folders count too.
     pub moments: bool,
     /// How long to wait for the entries, and then for their numbers of versions.
-    pub patience: (Duration, Duration),
+    pub timeouts: (Duration, Duration),
 }
 
 impl BrowseOptions {
@@ -341,7 +341,7 @@ async fn fill(
     let counts = if names.is_empty() {
         None
     } else {
-        run_job((api, &manner.share), (FileJobLane::History, manner.patience.1), followed, names, count).await.ok()
+        run_job((api, &manner.share), (FileJobLane::History, manner.timeouts.1), followed, names, count).await.ok()
     };
     let counting = matches!(counts, Some(Err(_)));
     for (file, count) in files.iter_mut().zip(counts.and_then(Result::ok).unwrap_or_default()) {
@@ -427,7 +427,7 @@ pub async fn folder(
     let warned = |view: FilesView| view.with_alarms(api, &manner.share, (on, when), &names);
     if has_moments {
         let found =
-            run_job((api, &manner.share), (FileJobLane::Folder, manner.patience.0), sources, question, list).await?;
+            run_job((api, &manner.share), (FileJobLane::Folder, manner.timeouts.0), sources, question, list).await?;
         return fill(api, view, found, manner).await.map(warned);
     }
     let work = |view: &ZoneAtTime, history: &History, q: FolderQuery| {
@@ -439,7 +439,7 @@ pub async fn folder(
     };
     match run_job_at(
         (api, &manner.share),
-        (FileJobLane::Folder, manner.patience.0),
+        (FileJobLane::Folder, manner.timeouts.0),
         (on.checkpoint, when, names.clone()),
         question,
         work,

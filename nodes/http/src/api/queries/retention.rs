@@ -105,7 +105,7 @@ pub async fn rules(api: &Data<Api>, tried: Option<RulesChoice>) -> Result<Retent
 pub async fn with_freed(
     api: &Data<Api>,
     view: RetentionOverview,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<RetentionOverview, Problem> {
     let ids = Vec::from_iter(view.going.iter().map(|going| going.id));
     if ids.is_empty() || api.node.parts.is_none() {
@@ -114,7 +114,7 @@ pub async fn with_freed(
             ..view
         });
     }
-    let found = run_job((api, &SourceShare::All), (FileJobLane::Size, patience), Vec::new(), ids, |zone, _, ids| {
+    let found = run_job((api, &SourceShare::All), (FileJobLane::Size, timeout), Vec::new(), ids, |zone, _, ids| {
         let (space, unknown) = freed_by(zone, &ids);
         Ok(FreedSpace { bytes: space.freed, may_be_more: unknown.is_some() })
     });

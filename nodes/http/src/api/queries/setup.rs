@@ -49,7 +49,7 @@ pub struct Setup {
     /// Other devices may have files put back on this one.
     pub others_put_back: bool,
     /// No channel of notifications can be used.
-    pub is_nobody_told: bool,
+    pub has_no_recipient: bool,
     /// Each with the id of the source, target or node that it is about.
     pub troubles: Vec<(String, HealthIssue)>,
 }
@@ -87,9 +87,9 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
     let may = aside(move || zoneward_sources::consent::allowed::others_may_put_back(&home)).await?;
     let home = api.home.clone();
     let known = state.clone();
-    let is_nobody_told = aside(move || nobody_told(&home, &known).is_some()).await?;
+    let has_no_recipient = aside(move || nobody_told(&home, &known).is_some()).await?;
     Ok(Setup {
-        is_nobody_told,
+        has_no_recipient,
         store: crate::api::routes::store::view(api, &state, &reports),
         jobs: jobs::all(api),
         balances: balances.await?,

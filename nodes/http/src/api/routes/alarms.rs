@@ -10,7 +10,7 @@ use crate::api::protocol::pagination::{List, PageParams};
 use crate::api::protocol::reply;
 use crate::api::queries::alarms::ransomware::{RuinView, ruin};
 use crate::api::queries::alarms::{AlarmView, standing};
-use crate::api::routes::files::{PATIENCE, whole_or_later};
+use crate::api::routes::files::{TIMEOUT, whole_or_later};
 use crate::api::share::SourceShare;
 use crate::api::{Api, HttpResult, actions, download};
 
@@ -28,9 +28,9 @@ pub async fn alarms(api: web::Data<Api>, req: HttpRequest, q: web::Query<PagePar
 #[utoipa::path(tag = "alarms", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), PageParams),
     responses((status = 200, body = RuinView), (status = 202, body = RuinView, description = "It is being searched: ask again")))]
 #[get("/api/v1/sources/{id}/ruin")]
-pub async fn source_ruin(api: web::Data<Api>, id: web::Path<String>, q: web::Query<PageParams>) -> HttpResult {
+pub async fn source_damage(api: web::Data<Api>, id: web::Path<String>, q: web::Query<PageParams>) -> HttpResult {
     api.view(q.min_revision).await?;
-    let view = ruin((&api, &SourceShare::All), &id, (q.cursor.as_deref(), q.limit()?), PATIENCE).await?;
+    let view = ruin((&api, &SourceShare::All), &id, (q.cursor.as_deref(), q.limit()?), TIMEOUT).await?;
     whole_or_later(view.reading, &view)
 }
 

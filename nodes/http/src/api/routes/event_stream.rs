@@ -17,7 +17,7 @@ use zoneward_zone::util::clock::now_ms;
 
 use crate::api::difference::StateSnapshot;
 use crate::api::events::{NextEvent, StreamSlot, TOPICS};
-use crate::api::protocol::connection::PATIENCE;
+use crate::api::protocol::connection::TIMEOUT;
 use crate::api::protocol::middleware::TokenLogin;
 use crate::api::{Api, HttpResult, Problem};
 
@@ -103,7 +103,7 @@ struct Feed {
 impl Feed {
     /// `None` once nobody takes it.
     async fn send(&self, text: String) -> Option<()> {
-        tokio::time::timeout(PATIENCE, self.to.send(Bytes::from(text))).await.ok()?.ok()
+        tokio::time::timeout(TIMEOUT, self.to.send(Bytes::from(text))).await.ok()?.ok()
     }
 
     async fn resync(&self, revision: u64) -> Option<()> {

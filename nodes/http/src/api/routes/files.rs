@@ -18,7 +18,7 @@ use crate::api::share::SourceShare;
 use crate::api::{Api, HttpResult, Problem, download};
 
 /// How long a request waits before it is told that the answer is not there yet.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A folder at one moment.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -156,7 +156,7 @@ fn manner(
         deleted,
         only_deleted: false,
         moments,
-        patience: (PATIENCE, PATIENCE),
+        timeouts: (TIMEOUT, TIMEOUT),
     })
 }
 
@@ -188,7 +188,7 @@ pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
 pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResult {
     let page = (q.cursor.as_deref(), PageParams { limit: q.limit, ..PageParams::default() }.limit()?);
     let moments = q.moments.unwrap_or(false);
-    let view = queries::versions::versions((&api, &SourceShare::All), (q.of.as_str(), moments), page, PATIENCE).await?;
+    let view = queries::versions::versions((&api, &SourceShare::All), (q.of.as_str(), moments), page, TIMEOUT).await?;
     whole_or_later(view.reading, &view)
 }
 
@@ -218,7 +218,7 @@ pub async fn archive(api: web::Data<Api>, q: web::Query<Archive>) -> HttpResult 
     responses((status = 200, body = PartsView), (status = 202, body = PartsView, description = "It is being read: ask again")))]
 #[get("/api/v1/files/parts")]
 pub async fn archive_parts(api: web::Data<Api>, q: web::Query<ArchiveParts>) -> HttpResult {
-    let view = download::parts((&api, &SourceShare::All), &q.of, q.on.as_deref(), q.part_size, PATIENCE).await?;
+    let view = download::parts((&api, &SourceShare::All), &q.of, q.on.as_deref(), q.part_size, TIMEOUT).await?;
     whole_or_later(view.reading, &view)
 }
 

@@ -97,10 +97,10 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
     let once = IdempotentId::of(&req, &*body)?;
     few_enough(&body)?;
     let state = api.view(None).await?;
-    let asker = of_token(&api, &req);
+    let caller = of_token(&api, &req);
     if body.dry_run {
         let node = api.node.clone();
-        let ask = aside(move || checked(&node, &state, &body, asker)).await??;
+        let ask = aside(move || checked(&node, &state, &body, caller)).await??;
         return reply::of_now(&dry_run(&api, ask).await?);
     }
     let made = RestoreId(once.id(|| RestoreId::random().0));
@@ -108,7 +108,7 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
         return Err(Problem::key_reused());
     }
     let revision = state.revision;
-    begun(&req, revision, &actions::restores::start(&api, made, move |node| ask_of(node, &state, &body, asker)).await?)
+    begun(&req, revision, &actions::restores::start(&api, made, move |node| ask_of(node, &state, &body, caller)).await?)
 }
 
 /// Checks a restore and counts its files, without starting it.
@@ -116,11 +116,11 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
     responses((status = 200, body = PreviewView), (status = 202, body = PreviewView, description = "Its files are being counted: ask again")))]
 #[post("/api/v1/restore-previews")]
 pub async fn preview_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRestore>) -> HttpResult {
-    let asker = of_token(&api, &req);
+    let caller = of_token(&api, &req);
     few_enough(&body)?;
     let state = api.now();
     let view =
-        preview((&api, &SourceShare::All), move |node| checked(node, &state, &body, asker), files::PATIENCE).await?;
+        preview((&api, &SourceShare::All), move |node| checked(node, &state, &body, caller), files::TIMEOUT).await?;
     files::whole_or_later(view.reading, &view)
 }
 
@@ -129,13 +129,13 @@ fn few_enough(new: &NewRestore) -> Result<(), Problem> {
 }
 
 /// Reads a request that starts nothing, and refuses it as a real one would be. This may wait for disks and targets.
-fn checked(node: &Arc<RunningNode>, state: &State, new: &NewRestore, asker: Caller) -> Result<RestoreOrder, Problem> {
-    let ask = ask_of(node, state, new, asker)?;
+fn checked(node: &Arc<RunningNode>, state: &State, new: &NewRestore, caller: Caller) -> Result<RestoreOrder, Problem> {
+    let ask = ask_of(node, state, new, caller)?;
     check_new(node, &ask).map(|_| ask).map_err(actions::restores::refused)
 }
 
 /// Reads a request. This may wait for disks and targets.
-fn ask_of(node: &Arc<RunningNode>, state: &State, new: &NewRestore, asker: Caller) -> Result<RestoreOrder, Problem> {
+fn ask_of(node: &Arc<RunningNode>, state: &State, new: &NewRestore, caller: Caller) -> Result<RestoreOrder, Problem> {
     let found = state.find_checkpoint(&new.checkpoint).map_err(|e| Problem::value("/checkpoint", Text::of(&e)))?;
     let at_ms = new.at.as_deref().map(time_input::parse).transpose().map_err(|why| Problem::value("/at", why))?;
     let when = moments::when(state, &new.checkpoint, at_ms).map_err(|e| Problem::value("/at", e.what))?;
@@ -174,7 +174,7 @@ fn ask_of(node: &Arc<RunningNode>, state: &State, new: &NewRestore, asker: Calle
         verify: new.verify,
         new_folder_for: None,
         in_place: false,
-        is_foreign: actions::restores::is_foreign(node, asker)?,
+        is_foreign: actions::restores::is_foreign(node, caller)?,
     };
     let stored = if ask.paths.is_empty() { Ok(BTreeSet::new()) } else { held_paths(node, &ask) };
     // The restore itself is refused then, with the nearest times.

@@ -82,7 +82,7 @@ pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Pat
     responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "It is being read: ask again")))]
 #[get("/api/v1/sources/{id}/covered")]
 pub async fn source_covered(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
-    let view = queries::covered::covered((&api, &SourceShare::All), &path, None, files::PATIENCE).await?;
+    let view = queries::covered::covered((&api, &SourceShare::All), &path, None, files::TIMEOUT).await?;
     files::whole_or_later(view.reading, &view)
 }
 
@@ -90,7 +90,7 @@ pub async fn source_covered(api: web::Data<Api>, path: web::Path<String>) -> Htt
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct Stretch {
+pub struct TimeRange {
     #[param(format = DateTime)]
     from: Option<String>,
     #[param(format = DateTime)]
@@ -98,17 +98,17 @@ pub struct Stretch {
 }
 
 /// Like `covered`, with the times at which the source changed.
-#[utoipa::path(tag = "sources", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), Stretch),
+#[utoipa::path(tag = "sources", security(("token" = ["admin"])), params(("id" = String, Path, description = "The source's id"), TimeRange),
     responses((status = 200, body = CoveredView), (status = 202, body = CoveredView, description = "It is being read: ask again")))]
 #[get("/api/v1/sources/{id}/changes")]
-pub async fn source_changes(api: web::Data<Api>, path: web::Path<String>, q: web::Query<Stretch>) -> HttpResult {
+pub async fn source_changes(api: web::Data<Api>, path: web::Path<String>, q: web::Query<TimeRange>) -> HttpResult {
     let from_ms = files::time_ms("from", q.from.as_deref())?.unwrap_or(0);
     let until_ms = files::time_ms("until", q.until.as_deref())?.unwrap_or(u64::MAX);
     let view = queries::covered::covered(
         (&api, &SourceShare::All),
         &path,
         Some(TimeSpan { from_ms, until_ms }),
-        files::PATIENCE,
+        files::TIMEOUT,
     )
     .await?;
     files::whole_or_later(view.reading, &view)
@@ -127,7 +127,7 @@ pub struct On {
     responses((status = 200, body = DatabasesView), (status = 202, body = DatabasesView, description = "It is being read: ask again")))]
 #[get("/api/v1/sources/{id}/databases")]
 pub async fn source_databases(api: web::Data<Api>, path: web::Path<String>, q: web::Query<On>) -> HttpResult {
-    let view = queries::databases::databases(&api, &path, q.on.as_deref(), files::PATIENCE).await?;
+    let view = queries::databases::databases(&api, &path, q.on.as_deref(), files::TIMEOUT).await?;
     files::whole_or_later(view.reading, &view)
 }
 

@@ -132,7 +132,7 @@ impl SourceView {
             from: s.reading.from.clone(),
             drill: DrillView::of(state, s),
             auto_drill: s.has_auto_drill(),
-            mirrors: MirrorView::all(state, s, &|id| id == api.node.id() || api.node.is_heard(id))
+            mirrors: MirrorView::all(state, s, &|id| id == api.node.id() || api.node.is_reachable(id))
                 .into_iter()
                 .map(|folder| MirrorView { why: folder.why.map(|why| api.outside(&why)), ..folder })
                 .collect(),

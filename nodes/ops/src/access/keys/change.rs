@@ -32,7 +32,7 @@ pub fn demand_targets(zone: &Zone) -> Result<(), Failure> {
     let record = |id: TargetId| zone.state().targets.get(&id);
     let has_one = zone.targets().values().any(|target| target.connection().through().is_none());
     let may_wait = |id| has_one && record(id).is_some_and(|target| target.is_swapped());
-    let Some(away) = zone.not_at_hand().find(|away| !may_wait(away.target)) else { return Ok(()) };
+    let Some(away) = zone.unavailable_targets().find(|away| !may_wait(away.target)) else { return Ok(()) };
     let mut help =
         t!("keys must be changed on all targets at once: reconnect the target and try again on the node it is \
              attached to");

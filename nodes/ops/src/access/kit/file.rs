@@ -10,7 +10,7 @@ use zoneward_base::message::Text;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, ZoneId};
-use zoneward_zone::home::{Home, HomeFile, files, kits, real};
+use zoneward_zone::home::{HomeFile, StateDir, files, kits, real};
 
 use crate::errors::{Failure, table};
 
@@ -61,7 +61,7 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn record(home: &Home) -> HomeFile<Pending> {
+fn record(home: &StateDir) -> HomeFile<Pending> {
     HomeFile::of(&files::PENDING_KIT, home.dir())
 }
 
@@ -71,7 +71,7 @@ fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
 }
 
 /// Writes a kit beside the place that it is to have. [`settle`] puts it there, once the key file is the new one.
-pub fn stage(home: &Home, html: &[u8], kit: &Path, key_file: &[u8]) -> Result<(), Failure> {
+pub fn stage(home: &StateDir, html: &[u8], kit: &Path, key_file: &[u8]) -> Result<(), Failure> {
     let kit = real(kit);
     kits::note(home.dir(), &kit)?;
     fsx::write_to_replace(&beside(&kit, ".new"), &kit, html, 0o600).map_err(failed(&kit))?;
@@ -81,7 +81,7 @@ pub fn stage(home: &Home, html: &[u8], kit: &Path, key_file: &[u8]) -> Result<()
 
 /// Puts a kit that waits into its place if the zone's key file is the one that it is for, else removes it. With
 /// `keep_old`, what was there is kept beside it.
-pub fn settle(home: &Home, keep_old: bool) -> Result<Option<PendingKitOutcome>, Failure> {
+pub fn settle(home: &StateDir, keep_old: bool) -> Result<Option<PendingKitOutcome>, Failure> {
     let record = record(home);
     // The record is written whole or not at all, so an unreadable one is somebody else's file, and stays.
     let Some(pending) = record.load_if_readable() else { return Ok(None) };
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn new_kit_replaces_the_old_only_once_its_keys_are_in_use() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::guest(dir.path());
+        let home = StateDir::guest(dir.path());
         let kit = dir.path().join("kit.html");
         let text = || std::fs::read_to_string(&kit).unwrap();
         std::fs::write(&kit, "one").unwrap();
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn a_kit_on_a_disk_that_is_away_waits_for_it() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::guest(dir.path());
+        let home = StateDir::guest(dir.path());
         let disk = dir.path().join("disk");
         std::fs::create_dir(&disk).unwrap();
         stage(&home, b"new", &disk.join("kit"), b"key").unwrap();

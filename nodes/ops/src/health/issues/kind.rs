@@ -41,13 +41,13 @@ pub(super) struct Row {
 }
 
 /// When a problem is notified.
-pub(super) struct Pace {
+pub(super) struct AlertTiming {
     wait_ms: u64,
     repeat: CaseRepeat,
     even_if_info: bool,
 }
 
-impl Pace {
+impl AlertTiming {
     pub const ONCE: Self = Self { repeat: CaseRepeat::Event, ..Self::after(0) };
 
     pub const fn after(wait_ms: u64) -> Self {
@@ -188,7 +188,7 @@ macro_rules! methods {
                 }
             }
 
-            pub(super) fn pace(&self, $me: &str, $sleeps: &dyn Fn(&str) -> bool) -> Option<Pace> {
+            pub(super) fn pace(&self, $me: &str, $sleeps: &dyn Fn(&str) -> bool) -> Option<AlertTiming> {
                 match self {
                     $($kind => None $(.or(Some($pace)))?,)*
                 }
@@ -243,7 +243,7 @@ impl HealthIssue {
     /// The wait before a notification, and its reminders; `None` if none is sent. `sleeps` knows the devices that are
     /// often off.
     pub(crate) fn pace(&self, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, CaseRepeat)> {
-        let pace = self.kind.pace(me, &sleeps).unwrap_or(Pace::after(0));
+        let pace = self.kind.pace(me, &sleeps).unwrap_or(AlertTiming::after(0));
         if self.severity > Severity::Info || pace.even_if_info { Some((pace.wait_ms, pace.repeat)) } else { None }
     }
 }

@@ -21,7 +21,7 @@ use zoneward_sources::discovery;
 use zoneward_sources::kinds::database::unfinished;
 use zoneward_sources::kinds::remote;
 use zoneward_zone::Zone;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::home::kit_proof::KitProof;
 use zoneward_zone::storage::copy_reader::Targets;
 use zoneward_zone::util::log::chain;
@@ -51,9 +51,9 @@ pub struct LocalObservations {
     /// The number of its offline backups that it has not handed over.
     pub(super) offline_backups: u64,
     /// The open alarms of corruption, as its offline backups have them.
-    pub(super) side_alarms: Vec<zoneward_model::retention::alarms::Alarm>,
+    pub(super) offline_alarms: Vec<zoneward_model::retention::alarms::Alarm>,
     /// The database servers that run on it.
-    pub(super) servers: Arc<[discovery::Running]>,
+    pub(super) servers: Arc<[discovery::RunningDatabase]>,
     /// Its measurement of dead data. Daemons put theirs into their reports.
     pub(super) dead_data: Option<DeadData>,
     /// Its rollback, or why the journal cannot be read.
@@ -117,7 +117,7 @@ impl LocalObservations {
     pub fn of_node(node: &RunningNode, outlooks: BTreeMap<TargetId, TargetOutlook>) -> Self {
         let own = node.report();
         let is_lent = |id: &TargetId| own.through.get(id).is_some_and(Option::is_some);
-        let rows = |home: &Home| {
+        let rows = |home: &StateDir| {
             let here =
                 zoneward_sources::ReadingDevice { home: home.dir(), state: &node.cluster.view(), node: node.id() };
             pending_items::rows(here, |id| node.reaches(id) || is_lent(&id))
@@ -139,7 +139,7 @@ impl LocalObservations {
         }
     }
 
-    fn of_home(home: &Home) -> Self {
+    fn of_home(home: &StateDir) -> Self {
         let rollback = |j: RollbackLog| OwnRollback { checkpoint: j.seq, phase: j.phase, started_ms: j.started_ms };
         let book = DeliveryFile::of_home(home.dir()).read();
         let failing = |book: &DeliveryState| {
@@ -158,7 +158,7 @@ impl LocalObservations {
             proof: KitProof::read(home.dir()),
             notes: HealthIssueNotes::read(home.dir()),
             offline_backups: side.offline_backups().iter().filter(|c| c.is_complete()).count() as u64,
-            side_alarms: side.alarm_records().filter(|it| it.is_open() && it.is_of_corruption()).cloned().collect(),
+            offline_alarms: side.alarm_records().filter(|it| it.is_open() && it.is_of_corruption()).cloned().collect(),
             servers: discovery::servers(),
             cut_loads: unfinished::cut(home.dir()),
             stuck_files: remote::stuck_files(home.dir()),
@@ -184,9 +184,9 @@ fn older_servers(open: &Targets) -> BTreeSet<TargetId> {
 pub fn nobody_told(dir: &Path, state: &State) -> Option<HealthIssue> {
     let book = DeliveryFile::of_home(dir).read().ok()?;
     let keepers = keepers(state);
-    let is_told = book.live().any(|(_, channel)| keepers.iter().any(|id| channel.can_be_used_by(*id)));
+    let is_reported = book.live().any(|(_, channel)| keepers.iter().any(|id| channel.can_be_used_by(*id)));
     // Whoever collects metrics may have alerts of their own.
     let is_watched = state.tokens.values().any(|token| token.scopes.contains(&TokenScope::MetricsRead));
-    (!is_told)
+    (!is_reported)
         .then(|| HealthIssue::new(HealthIssueKind::NobodyTold {}, Subject::Zone).rated_if(is_watched, Severity::Info))
 }

@@ -307,7 +307,8 @@ impl HealthInputs<'_> {
             );
         }
         let is_read = self.state.running_all().iter().any(|c| c.reads().any(|id| id == s.id));
-        let due = schedules.filter_map(|(_, x)| due_at(x, backed_up)).filter(|(_, told)| *told <= self.now_ms).min();
+        let due =
+            schedules.filter_map(|(_, x)| due_at(x, backed_up)).filter(|(_, reported)| *reported <= self.now_ms).min();
         let may_still_be_off = s.is_remote() && age_ms < REMOTE_LATE_MS;
         let is_under_way = is_read && awake;
         // Without a daemon no schedule runs, and nobody is heard.
@@ -396,7 +397,7 @@ impl HealthInputs<'_> {
             );
         }
         for server in
-            self.here.servers.iter().filter(|server| server.lies_in(state, me, s) && !server.is_covered(state, me))
+            self.here.servers.iter().filter(|server| server.is_under(state, me, s) && !server.is_covered(state, me))
         {
             let folder = server.folder.as_deref().map(crate::text::units::shown).unwrap_or_default();
             let kind = HealthIssueKind::DatabaseInFolder {
@@ -434,7 +435,7 @@ impl HealthInputs<'_> {
 
     fn of_checkpoints(&self, all: &mut Vec<HealthIssue>) {
         // Folds come each hour. Those of one day are one problem, which the tag on the newest ends.
-        let mut of_folds = BTreeMap::new();
+        let mut of_compactions = BTreeMap::new();
         let mut changes = sudden(self.state);
         for alarm in self.state.alarm_records().filter(|alarm| alarm.is_open()) {
             let AlarmEvidence { cause, files, of } = alarm.evidence;
@@ -456,7 +457,7 @@ impl HealthInputs<'_> {
             let before = self.state.history().map(|c| c.seq).rfind(|n| *n < seq);
             let Some(c) = self.state.checkpoints.of(seq).next() else { continue };
             let day = c.tags.contains(FOLD).then_some((source, c.started_ms / DAY_MS));
-            let earlier = day.and_then(|day| of_folds.remove(&day));
+            let earlier = day.and_then(|day| of_compactions.remove(&day));
             if self.state.is_answered(&change) {
                 continue;
             }
@@ -465,12 +466,12 @@ impl HealthInputs<'_> {
             let issue = self.on_source(source, kind).since(since_ms);
             match day {
                 Some(day) => {
-                    of_folds.insert(day, (first, issue.part(format_args!("day-{}", day.1))));
+                    of_compactions.insert(day, (first, issue.part(format_args!("day-{}", day.1))));
                 }
                 None => all.push(issue.part(seq)),
             }
         }
-        all.extend(of_folds.into_values().map(|(_, issue)| issue));
+        all.extend(of_compactions.into_values().map(|(_, issue)| issue));
         let Some(newest) = self.state.newest() else { return };
         let files = newest.tasks.iter().map(|t| t.stats.unsteady).sum();
         if files > 0 {
@@ -563,7 +564,7 @@ impl HealthInputs<'_> {
         if backups > 0 {
             all.push(self.on_device(self.here.me, HealthIssueKind::SideBackups { backups }));
         }
-        for alarm in &self.here.side_alarms {
+        for alarm in &self.here.offline_alarms {
             let is_known =
                 self.state.alarm_records().any(|it| it.source == alarm.source && it.since_ms == alarm.since_ms);
             if !is_known {

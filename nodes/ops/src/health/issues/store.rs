@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::NodeReport;
-use zoneward_actors::services::garage::engine::program::{TESTED, Unfit};
+use zoneward_actors::services::garage::engine::program::{GarageUnavailable, TESTED};
 use zoneward_actors::services::garage::{EngineReport, GarageFault, StoreCensus};
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::SILENT_MS;
@@ -79,7 +79,7 @@ pub(crate) fn unsaved_buckets(state: &State) -> impl Iterator<Item = HealthIssue
         .map(|name| HealthIssue::new(HealthIssueKind::BucketUnsaved { bucket: name.clone() }, Subject::Zone).part(name))
 }
 
-pub(crate) fn garage_issue(device: String, Unfit { found }: Unfit) -> HealthIssue {
+pub(crate) fn garage_issue(device: String, GarageUnavailable { found }: GarageUnavailable) -> HealthIssue {
     HealthIssue::new(HealthIssueKind::GarageUnfit { found, tested: TESTED.into() }, Subject::Device(device))
 }
 

@@ -177,10 +177,10 @@ fn with_causes<'a>(first: Option<&'a HealthIssue>, all: &'a [HealthIssue]) -> Ve
 fn repeats(issue: &HealthIssue, earlier: &HealthIssue) -> bool {
     use RatingCause::{NoMajority, NodeDown, NothingWorks};
     let HealthIssueKind::Level(own) = &issue.kind else { return false };
-    let HealthIssueKind::Level(told) = &earlier.kind else { return false };
-    match (own, told) {
+    let HealthIssueKind::Level(reported) = &earlier.kind else { return false };
+    match (own, reported) {
         (NodeDown { node, .. }, NoMajority { node: named, .. } | NothingWorks { node: named, .. }) => node == named,
-        _ => is_about_own_disk(own) && is_about_own_disk(told),
+        _ => is_about_own_disk(own) && is_about_own_disk(reported),
     }
 }
 

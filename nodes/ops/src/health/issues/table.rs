@@ -29,7 +29,7 @@ use zoneward_restore::rollback::RollbackPhase;
 use self::commands::*;
 use self::phrases::*;
 use super::Severity::{Error, Info, Warning};
-use super::kind::{HOUR_MS, HealthIssueArea, MINUTE_MS, Pace, PrivateText, Row, methods, table};
+use super::kind::{AlertTiming, HOUR_MS, HealthIssueArea, MINUTE_MS, PrivateText, Row, methods, table};
 use super::pending_recovery;
 use crate::errors::typed;
 use crate::health::quotas::day;
@@ -46,7 +46,7 @@ table! {
         BackupCut {} = ("backup-cut", Warning, Zone, is_local) {
             text: "a backup was interrupted: zoneward backup resumes it";
             commands: ["zoneward backup"];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         RecoveryUnfinished {} = ("recovery-unfinished", Error, Zone, is_local, explains_choice) {
             text: "the recovery is unfinished, so no new backups run";
@@ -69,7 +69,7 @@ table! {
                  than half must have it",
                 plural(*keepers, "node", "nodes");
             commands: [if *keepers == 1 { "zoneward backup" } else { "zoneward node ls" }];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         DeviceRemoved { devices: Vec<String> } = ("device-removed", Error, Devices, is_local) {
             text: "this node was removed from the zone: its key is not accepted by {}; to rejoin, join with a new, \
@@ -103,25 +103,25 @@ table! {
             text: "any node can add other nodes until the owner signs the node list";
             full: text + ": " + "zoneward node confirm";
             commands: ["zoneward node confirm"];
-            notify: Pace::monthly(2 * WEEK_MS).even_if_info();
+            notify: AlertTiming::monthly(2 * WEEK_MS).even_if_info();
         }
         RemovalUnconfirmed { devices: Vec<String> } = ("removal-unconfirmed", Warning, Devices) {
             text: "the owner has not confirmed the removal of {}", Text::join(devices, ", ");
             full: text + ": " + "zoneward node confirm";
             commands: ["zoneward node confirm"];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         WipeUnconfirmed { devices: Vec<String> } = ("wipe-unconfirmed", Warning, Devices) {
             text: "wiping {} requires the owner's signature", Text::join(devices, ", ");
             full: text + ": " + "zoneward node confirm";
             commands: ["zoneward node confirm"];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         VotersUnconfirmed {} = ("voters-unconfirmed", Warning, Devices) {
             text: "the owner has not confirmed the current voting nodes, so a recovery may stop and ask for confirmation";
             full: text + ": " + "zoneward node confirm";
             commands: ["zoneward node confirm"];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         FilesUnsteady { files: u64 } = ("files-unsteady", Info, Zone) {
             text: "{} changed while being read by the last backup", plural(*files, "file", "files");
@@ -148,14 +148,14 @@ table! {
                 "zoneward undelete {}",
                 Vec::from_iter(checkpoints.iter().map(u64::to_string)).join(" ")
             )];
-            notify: Pace::ONCE;
+            notify: AlertTiming::ONCE;
         }
         DeletingWaits { device: String, can_excuse: bool } = ("deleting-waits", Warning, Zone) {
             text: "retention and grace periods have been waiting for {device} since {}, so old checkpoints are not \
                  deleted: start that node, or continue without it",
                 day(since_ms);
             commands: [t!("zoneward node excuse {}", typed(device))];
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
         }
         StateLarge { bytes: u64, limit: u64 } = ("state-large", Warning, Zone) {
             text: "the zone metadata takes up {}, and at {} backups can no longer finish: permanently delete old \
@@ -167,7 +167,7 @@ table! {
             text: "the voting nodes have changed so often that the owner must sign the node list again";
             full: text + ": " + "zoneward node confirm";
             commands: ["zoneward node confirm"];
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
         }
         TokenExpires { id: String, label: String, scopes: Vec<String>, life_days: u64, until_ms: u64 } =
         ("token-expires", Warning, Zone) {
@@ -187,7 +187,7 @@ table! {
             text: "a prune was interrupted, and no space is freed until it finishes";
             full: text + ": " + prune_command(false);
             commands: [prune_command(false)];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         PruneDue { bytes: u64, of: u64, needs_owner: bool } = ("prune-due", Info, Zone, is_advice) {
             text: "a prune is due: about {} of {} belong to deleted checkpoints", size(*bytes), size(*of);
@@ -225,7 +225,7 @@ table! {
                  mark-faulty NAME",
                 Text::join(devices, ", ");
             commands: ["zoneward node ls"];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         Rollback { checkpoint: u64, phase: RollbackPhase } = ("rollback", Info, Zone, is_local) {
             text: "{}", of_rollback(*checkpoint, *phase);
@@ -260,20 +260,20 @@ table! {
         Maintenance { reason: Text, whole_zone: bool } = ("maintenance", Warning, Zone) {
             text: "{}", rollback::maintenance(name, reason, since_ms);
             commands: ["zoneward rollback"];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
             private: [reason];
         }
 
         ActorWaits { actor: Text, why: Text } = ("actor-waits", Warning, Service, is_local) {
             text: "the {actor} of this node will retry soon: {why}";
             commands: [t!("{}journalctl -e -t zoneward", sudo())];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
             private: [why];
         }
         ChoreFails { chore: Text, why: Text } = ("chore-fails", Warning, Service, is_local) {
             text: "this node could not {chore}: {why}";
             commands: [t!("{}journalctl -e -t zoneward", sudo())];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
             private: [why];
         }
         PortTaken { option: String, address: String } = ("port-taken", Warning, Service, is_local) {
@@ -289,12 +289,12 @@ table! {
         ReleaseOlder { version: String } = ("release-older", Info, Devices, is_advice) {
             text: "{name} runs an older release ({version}) than another node: update it";
             commands: ["zoneward node ls"];
-            notify: Pace::monthly(2 * WEEK_MS).even_if_info();
+            notify: AlertTiming::monthly(2 * WEEK_MS).even_if_info();
         }
         StateRepaired { what: Text } = ("state-repaired", Warning, Home, is_local) {
             text: "check this node's disk: {what}";
             commands: ["sudo smartctl -H DISK"];
-            notify: Pace::ONCE;
+            notify: AlertTiming::ONCE;
             private: [what];
         }
         DiskFailing { disk: String, label: String, why: Text, holds: Vec<String>, least_bytes: u64 } =
@@ -318,26 +318,26 @@ table! {
             text: "the clock of {name} is {} behind the zone's time; correct it", age(ahead_ms.unsigned_abs());
             full: text + ": " + "sudo timedatectl set-ntp true";
             commands: ["sudo timedatectl set-ntp true"];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
         }
         DatesAhead { ahead_ms: u64 } = ("dates-ahead", Warning, Clock, is_local) {
             text: "the zone's timestamps were {} ahead of this node's clock: the next change corrects them. If the \
                  clock is wrong, correct it first",
                 age(*ahead_ms);
             commands: ["sudo timedatectl set-ntp true"];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
         }
 
         TargetUnusable { why: Text } = ("target-unusable", Warning, Target, is_local) {
             text: "target {name} cannot be used from this node: {why}";
             commands: [t!("zoneward target test {}", typed(name))];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
             private: [why];
         }
         TargetRolledBack { showed: Text } = ("target-rolled-back", Error, Target) {
             text: "target {name} showed {showed} on {}: the target was rolled back, or lost data", local_time(since_ms);
             commands: ["zoneward check"];
-            notify: Pace::ONCE;
+            notify: AlertTiming::ONCE;
         }
         TargetArchived { sectors: u64 } = ("target-archived", Error, Target) {
             text: "the storage service of target {name} has moved the only copy of {} to archive storage: retrieve \
@@ -386,7 +386,7 @@ table! {
         BackupLate { path: String, age_ms: u64, schedule: String } = ("backup-late", Warning, Source) {
             text: "{name} has not been backed up for {}, although schedule {schedule} was due at least twice", age(*age_ms);
             commands: [t!("zoneward backup {}", typed(path))];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
         }
         SourceLate { path: String, late_ms: u64, off: Option<String> } = ("source-late", Info, Source) {
             if (let Some(device) = off) {
@@ -404,7 +404,7 @@ table! {
                 size(*bytes), plural(*files, "file is", "files are"), age(*age_ms);
             full: text + ": " + t!("zoneward backup {}", typed(path));
             commands: [t!("zoneward backup {}", typed(path))];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
         }
         SourcePassed { node: String, why: Text } = ("source-passed", Info, Source) {
             text: "node {node} could not read {name} for the last backup, so another node read it: {why}";
@@ -538,7 +538,7 @@ table! {
         MomentsNeedDaemon {} = ("moments-need-daemon", Warning, Source, is_local) {
             text: "{name} is a continuous source, but no daemon is running on this node to record its changes";
             commands: ["zoneward up"];
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         SourceUnfollowed { path: String, off: Option<String> } = ("source-unfollowed", Warning, Source) {
             if (let Some(device) = off) {
@@ -546,12 +546,12 @@ table! {
             }
             text: "no node is recording the changes of {name}";
             commands: [t!("zoneward backup {}", typed(path))];
-            notify: Pace::after(if off.as_deref().is_some_and(sleeps) { DAY_MS } else { 2 * HOUR_MS });
+            notify: AlertTiming::after(if off.as_deref().is_some_and(sleeps) { DAY_MS } else { 2 * HOUR_MS });
         }
         MomentsStopped { path: String, why: Text } = ("moments-stopped", Warning, Source) {
             text: "the changes of {name} are not being recorded: {why}";
             commands: [t!("zoneward backup {}", typed(path))];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
             private: [why];
         }
         MomentsUnsent { why: Option<Text> } = ("moments-unsent", Warning, Source) {
@@ -560,7 +560,7 @@ table! {
             }
             text: "changes to {name} since {} are not stored on any target", local_time(since_ms);
             commands: ["zoneward target ls"];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
             private: [why];
         }
         SourcePolled { path: String, why: Text } = ("source-polled", Info, Source, is_advice) {
@@ -591,7 +591,7 @@ table! {
                      versions are kept until you respond to this alarm";
             }
             text: "{}: was that you? The earlier versions are kept for at least 30 days, unless the owner deletes them",
-                retention_holds::sudden_text(name, *checkpoint, *files, *of);
+                retention_holds::mass_change_text(name, *checkpoint, *files, *of);
             commands: if *ruined {
                 [t!("zoneward undo {}", typed(name)), t!("zoneward undo {} --that-was-me", typed(name))]
             } else {
@@ -602,14 +602,14 @@ table! {
             } else {
                 look_or_confirm_choice()
             };
-            notify: if *ruined { Pace::after(0) } else { Pace::ONCE };
+            notify: if *ruined { AlertTiming::after(0) } else { AlertTiming::ONCE };
         }
         MaybeOlder { checkpoint: u64, before: Option<u64> } = ("maybe-older", Warning, Source) {
             text: "{name} moved to a new node without being restored, so checkpoint {checkpoint} may contain an \
                  outdated copy. The previous checkpoint is kept until you respond to this alarm";
             commands: look_or_confirm(*checkpoint, *before);
             choice: look_or_confirm_choice();
-            notify: Pace::ONCE;
+            notify: AlertTiming::ONCE;
         }
 
         StoreObjectsLost { objects: Vec<String> } = ("store-objects-lost", Error, Store) {
@@ -697,7 +697,7 @@ table! {
             text: "the recovery kit is still stored in this zone ({path}): print it, keep it elsewhere, and delete \
                  the file";
             commands: open_kit(path);
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
             private: [path];
         }
         KitUnproved {} = ("kit-unproved", Warning, Kit, is_advice, is_local) {
@@ -705,18 +705,18 @@ table! {
                  its 24 recovery words";
             commands: ["zoneward key show-recovery --same-words"];
             // The list has waited two days already.
-            notify: Pace::monthly(0);
+            notify: AlertTiming::monthly(0);
         }
         KitOutdated {} = ("kit-outdated", Warning, Kit, is_advice, is_local) {
             text: "the targets have changed since the recovery kit was written: print it again";
             commands: ["zoneward key show-recovery --same-words"];
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
         }
 
         NoticeUndelivered { channel: String } = ("notice-undelivered", Warning, Notices) {
             text: "notifications cannot be delivered through channel {channel}";
             commands: [t!("zoneward notify test {}", typed(channel))];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
         }
         ChannelsUnreadable { why: Text } = ("channels-unreadable", Warning, Notices, is_local) {
             text: "this node cannot send notifications: {why}";
@@ -736,7 +736,7 @@ table! {
                  stop these notifications, remove its tokens",
                 age(*age_ms);
             commands: ["zoneward target token ls --data DIR"];
-            notify: Pace::after(2 * HOUR_MS);
+            notify: AlertTiming::after(2 * HOUR_MS);
         }
 
         // Only `doctor` looks for the rest.
@@ -873,23 +873,23 @@ table! {
         }
         NoSources {} = ("no-sources", Warning, Zone) {
             text: "no folders are selected for backup";
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         NoTargets {} = ("no-targets", Warning, Zone) {
             text: "no targets are configured";
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         NeverStored {} of source = ("never-stored", Warning, Source) {
             if (source.others == 0) {
                 text: "{} has not been backed up yet", sources(source);
             }
             text: "{} have not been backed up yet", sources(source);
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         OnlyPart { files, bytes } of source = ("backup-in-parts", Warning, Source) {
             text: "only part of {} is backed up so far; remaining: {}, {}",
                 sources(source), plural(*files, "file", "files"), size(*bytes);
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         StoredInPart {} of source = ("stored-in-part", Error, Source) {
             text: "the backup of {} is incomplete: copies are damaged or lost", sources(source);
@@ -906,11 +906,11 @@ table! {
         }
         SameDisk { target } of source = ("same-disk", Warning, Zone, is_advice) {
             text: "the files of {} are on the same disk as their recent copies (target {target})", sources(source);
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
         }
         DiskUnknown { target } of source = ("disk-unknown", Warning, Zone, is_advice) {
             text: "the files of {} may be on the same disk as their recent copies (target {target})", sources(source);
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
         }
         PlaceUnknown { target } of source = ("place-unknown", Info, Zone, is_advice) {
             text: "target {target} holds {}, but it may be at the same site", sources(source);
@@ -945,7 +945,7 @@ table! {
         Unaudited { copies, target } = ("copies-unaudited", Warning, Zone) {
             text: "{} not been checked for a long time; the longest unchecked is on {target}",
                 plural(*copies, "copy has", "copies have");
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         OlderDamaged { sectors } = ("older-damaged", Error, Zone) {
             text: "older checkpoints cannot be fully restored: no readable copy of {} is left",
@@ -963,16 +963,16 @@ table! {
         }
         TargetMissing { target } = ("target-missing", Warning, Target) {
             text: "target {target} may be lost, so its copies are not counted until it responds";
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         LoginUnprinted { target } = ("login-unprinted", Warning, Kit, is_advice) {
             text: "the recovery kit lacks the credentials of target {target}: in a disaster recovery, nobody could \
                  access it";
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
         }
         KitUnconfirmed { node } = ("kit-unconfirmed", Warning, Kit, is_advice) {
             text: "the recovery kit may exist only on {node}: if all nodes were lost, nobody could read the backups";
-            notify: Pace::monthly(2 * DAY_MS);
+            notify: AlertTiming::monthly(2 * DAY_MS);
         }
         OneNode {} = ("one-node", Info, Devices, is_advice) {
             text: "the zone has only one node";
@@ -988,7 +988,7 @@ table! {
         }
         NodeDown { node, standing } = ("device-silent", Warning, Devices) {
             text: "{}", down(node, *standing);
-            notify: Pace::after(if sleeps(node) { WEEK_MS } else { DAY_MS });
+            notify: AlertTiming::after(if sleeps(node) { WEEK_MS } else { DAY_MS });
         }
         SourceWaits { node, standing } of source = ("source-waits", Warning, Source) {
             if (*standing == Some(MemberState::Standby)) {
@@ -1001,7 +1001,7 @@ table! {
                 text: "the backup of {} is waiting: node {node} is unreachable", sources(source);
             }
             text: "the backup of {} is waiting: no node is left that can run it ({node})", sources(source);
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         Electing {} = ("electing", Info, Devices) {
             text: "the nodes are electing a leader";
@@ -1012,11 +1012,11 @@ table! {
         UpgradeNeeded { node } = ("upgrade-needed", Error, Zone, is_local) {
             text: "{node} makes only offline backups until the zone is upgraded";
             // It passes while somebody updates one node after the other.
-            notify: Pace::after(10 * MINUTE_MS);
+            notify: AlertTiming::after(10 * MINUTE_MS);
         }
         NobodyWorks { node } = ("nobody-works", Warning, Devices) {
             text: "no node accepts work: {node} is set not to accept any";
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         NoMajority { heard, voters, node, standing } = ("no-majority", Error, Devices) {
             if (*heard == 1) {
@@ -1026,18 +1026,18 @@ table! {
             text: "{heard} of {} are reachable: no quorum; {}",
                 plural(*voters as u64, "voting node", "voting nodes"), down(node, *standing);
             // A laptop that has left the house hears no majority either.
-            notify: Pace::after(if sleeps(me) || sleeps(node) { DAY_MS } else { 10 * MINUTE_MS });
+            notify: AlertTiming::after(if sleeps(me) || sleeps(node) { DAY_MS } else { 10 * MINUTE_MS });
         }
         AllPaused { target } = ("all-paused", Warning, Zone) {
             text: "all targets are paused, including {target}";
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         TargetAway { target, all } = ("target-away", Warning, Target) {
             if (*all) {
                 text: "no writable target responds, including {target}";
             }
             text: "target {target} does not respond";
-            notify: Pace::after(DAY_MS);
+            notify: AlertTiming::after(DAY_MS);
         }
         Unreadable { target, gone } of source = ("not-restorable", Error, Zone) {
             if (let Some(t) = target) {

@@ -14,7 +14,7 @@ const TOKEN_NOTICE_MS: u64 = 2 * WEEK_MS;
 
 impl HealthInputs<'_> {
     pub(super) fn of_upkeep(&self, all: &mut Vec<HealthIssue>) {
-        self.of_credit(all);
+        self.of_trusted_time(all);
         all.extend(self.state.tokens.values().filter_map(|token| self.of_token(token)));
         if heads::has_many_handovers(self.state) {
             all.push(HealthIssue::new(HealthIssueKind::HandoversMany {}, Subject::Zone));
@@ -29,7 +29,7 @@ impl HealthInputs<'_> {
         }
     }
 
-    fn of_credit(&self, all: &mut Vec<HealthIssue>) {
+    fn of_trusted_time(&self, all: &mut Vec<HealthIssue>) {
         let state = self.state;
         let Some(stop) = state.credit_stop() else { return };
         let waited_ms = self.now_ms.saturating_sub(stop.since_ms);

@@ -178,7 +178,7 @@ impl FolderKeeper {
         // A command that holds the trees brings them forward itself.
         let Some(mut trees) = MirrorTrees::try_lock(&self.home, self.id)? else { return Ok(()) };
         self.node.need_majority()?;
-        let (version, updated, told) =
+        let (version, updated, reported) =
             self.gated(|watch| update::bring(&self.context(), &mut trees, self.id, None, trail, watch))??;
         if let Some(written) = &updated.written {
             let put_aside = updated.put_aside.count;
@@ -188,7 +188,7 @@ impl FolderKeeper {
         if updated.untidy.is_some() && again(("untidy", self.id), ()).is_some() {
             warn!(source = %self.id, "a mirror's older version is not tidied: zoneward mirror update says why");
         }
-        told
+        reported
     }
 
     /// Like [`Self::keep_good`]. A failure is logged, and counts as a try.
@@ -216,7 +216,7 @@ impl FolderKeeper {
         let cx = self.context();
         let Some(mut trees) = MirrorTrees::try_lock(&self.home, self.id)? else { return Ok(false) };
         cx.read_zone(|zone| Ok(trees.clear(zone, good, &self.progress)?))?;
-        update::tell_aside(&cx, &trees, self.id)?;
+        update::report_aside(&cx, &trees, self.id)?;
         Ok(true)
     }
 

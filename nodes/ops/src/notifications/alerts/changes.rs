@@ -13,15 +13,15 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::chain;
 
-use super::clock::NoticeClock;
+use super::clock::AlertClock;
 use super::delivery::{CatalogUpdates, Notification};
-use super::message::{NoticeSender, NotificationHeader, of_letter};
+use super::message::{AlertSender, NotificationHeader, of_letter};
 use super::sentences;
 use crate::OpContext;
 use crate::errors::typed;
 use crate::health::issues::{Severity, Subject};
 use crate::notifications::channels::delivery_state::{
-    CaseRepeat, CaseStage, CaseSummary, CaseText, DeliveredCase, DeliveryFile, DeliveryState, NoticeCase,
+    AlertOccurrence, CaseRepeat, CaseStage, CaseSummary, CaseText, DeliveredCase, DeliveryFile, DeliveryState,
     stored_command, told_key,
 };
 use crate::notifications::channels::send::Message;
@@ -129,7 +129,7 @@ pub(super) fn is_change(key: &str) -> bool {
     key.starts_with(KEY)
 }
 
-fn deletes(case: &NoticeCase) -> bool {
+fn deletes(case: &AlertOccurrence) -> bool {
     case.line.severity == Severity::Warning.name()
 }
 
@@ -158,7 +158,7 @@ pub(crate) fn enter(
     for (key, case) in open(book) {
         if case.owner == Some(me) && case.line.kind == kind.name() {
             names.extend(book.changed.get(&key).into_iter().flatten().cloned());
-            book.cases.put(&key, NoticeCase { stage: CaseStage::Over(now_ms), ..case }, now_ms);
+            book.cases.put(&key, AlertOccurrence { stage: CaseStage::Over(now_ms), ..case }, now_ms);
         }
     }
     if kind == ChangeKind::Forgotten {
@@ -176,8 +176,8 @@ pub(crate) fn enter(
     key
 }
 
-fn new_case(line: CaseSummary, me: NodeId, now_ms: u64) -> NoticeCase {
-    NoticeCase {
+fn new_case(line: CaseSummary, me: NodeId, now_ms: u64) -> AlertOccurrence {
+    AlertOccurrence {
         opened_ms: now_ms,
         since_ms: now_ms,
         owner: Some(me),
@@ -202,13 +202,13 @@ pub(super) fn enter_claims(book: &mut DeliveryState, state: &State, me: NodeId, 
     }
 }
 
-fn open(book: &DeliveryState) -> Vec<(String, NoticeCase)> {
+fn open(book: &DeliveryState) -> Vec<(String, AlertOccurrence)> {
     let all = book.cases.iter().filter(|(key, case)| is_change(key) && case.stage == CaseStage::Open);
     all.map(|(key, case)| (key.to_owned(), case.clone())).collect()
 }
 
 /// A ping can only fail. A script that forgets each night must not keep its monitor red.
-fn is_owed(book: &DeliveryState, id: &str, channel: &Channel, key: &str, case: &NoticeCase) -> bool {
+fn is_owed(book: &DeliveryState, id: &str, channel: &Channel, key: &str, case: &AlertOccurrence) -> bool {
     let is_for_it = !matches!(channel.way, ChannelKind::Ping(_)) || case.line.kind == ChangeKind::RulesShortened.name();
     is_for_it && book.told.get(&told_key(id, key)).is_none()
 }
@@ -218,7 +218,7 @@ pub(super) fn close(book: &mut DeliveryState, me: NodeId, now_ms: u64) {
     for (key, case) in open(book) {
         let is_stale = case.owner == Some(me) && now_ms.saturating_sub(case.opened_ms) > WAIT_MS;
         if is_stale || !book.live().any(|(id, channel)| is_owed(book, id, channel, &key, &case)) {
-            book.cases.put(&key, NoticeCase { stage: CaseStage::Over(now_ms), ..case }, now_ms);
+            book.cases.put(&key, AlertOccurrence { stage: CaseStage::Over(now_ms), ..case }, now_ms);
         }
     }
 }
@@ -255,7 +255,7 @@ fn letters(book: &DeliveryState, id: &str, channel: &Channel) -> Vec<Notificatio
 }
 
 /// The next letter of changes, if the day has space for it.
-pub(super) fn owed(book: &DeliveryState, id: &str, channel: &Channel, clock: &NoticeClock) -> Option<Notification> {
+pub(super) fn owed(book: &DeliveryState, id: &str, channel: &Channel, clock: &AlertClock) -> Option<Notification> {
     let letter = letters(book, id, channel).into_iter().next()?;
     let most = if letter.cases.iter().any(|(_, _, case)| deletes(case)) { A_DAY_MAX } else { A_DAY_MAX / 2 };
     let is_recent = |ms: &&u64| !clock.is_ahead(**ms) && clock.now_ms < **ms + clock.span(DAY_MS);
@@ -272,7 +272,7 @@ pub(crate) fn last_messages(
     book: &DeliveryState,
     id: &str,
     channel: &Channel,
-    sender: NoticeSender<'_>,
+    sender: AlertSender<'_>,
 ) -> Vec<Message> {
     let from = NotificationHeader { sender, lang: channel.lang(), now_ms: now_ms() };
     letters(book, id, channel).iter().map(|letter| of_letter(letter, from)).collect()

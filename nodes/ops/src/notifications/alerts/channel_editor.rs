@@ -12,7 +12,7 @@ use zoneward_zone::util::clock::now_ms;
 use super::changes::{self, ChangeKind};
 use crate::errors::{Failure, table};
 use crate::i18n::Lang;
-use crate::notifications::alerts::{self, NoticeSender};
+use crate::notifications::alerts::{self, AlertSender};
 use crate::notifications::channels::delivery_state::{ChannelDeliveries, DeliveryFile, DeliveryState};
 use crate::notifications::channels::send::{Message, send};
 use crate::notifications::channels::{CHANNELS_MAX, Channel, ChannelKind, ChatService, Undelivered};
@@ -100,9 +100,9 @@ fn enter(book: &mut DeliveryState, channel: &mut Channel, name: Option<&str>) ->
 }
 
 /// Fails on a device whose state the others no longer take.
-pub fn must_keep_data(sender: NoticeSender<'_>) -> Result<(), Failure> {
+pub fn must_keep_data(sender: AlertSender<'_>) -> Result<(), Failure> {
     match sender {
-        NoticeSender::Node { state, me } if !keepers(state).contains(&me) => Err(Failure::new(
+        AlertSender::Node { state, me } if !keepers(state).contains(&me) => Err(Failure::new(
             table::BAD_CHANNEL,
             "a node that is on standby or marked faulty cannot change notification channels",
         )
@@ -124,7 +124,7 @@ pub struct AddedChannel {
 /// [`exchange`](crate::notifications::channels::exchange).
 pub struct ChannelEditor<'a> {
     pub shelf: &'a DeliveryFile,
-    pub sender: NoticeSender<'a>,
+    pub sender: AlertSender<'a>,
     pub stop: &'a AtomicBool,
     /// Hears what a person should know of a test.
     pub say: &'a dyn Fn(&Text),
@@ -185,10 +185,10 @@ impl ChannelEditor<'_> {
         let goes =
             |(id, old): &(&str, &Channel)| matches!(trial.channels.get(id), Some(None)) && old.way != channel.way;
         let replaced = Vec::from_iter(book.live().filter(goes).map(|(id, old)| (id.to_owned(), old.clone())));
-        let told = self.take_leave(&replaced, ChangeKind::ChannelReplaced)?;
+        let reported = self.take_leave(&replaced, ChangeKind::ChannelReplaced)?;
         let (id, replaces) = self.shelf.edit(|book| -> Result<(String, bool), Failure> {
             let (id, replaces) = enter(book, &mut channel, name)?;
-            if let Some(key) = &told {
+            if let Some(key) = &reported {
                 changes::skip(book, &id, key, channel.added_ms);
             }
             if answer.is_some() {
@@ -202,7 +202,7 @@ impl ChannelEditor<'_> {
     /// Tells channels that they go, and all else that they have not heard of. One that is broken can still be removed.
     /// Returns the key of the change, of which the other channels hear as usual.
     fn take_leave(&self, going: &[(String, Channel)], kind: ChangeKind) -> Result<Option<String>, Failure> {
-        let NoticeSender::Node { state, me } = self.sender else { return Ok(None) };
+        let AlertSender::Node { state, me } = self.sender else { return Ok(None) };
         if going.is_empty() || state.newest().is_none() {
             return Ok(None);
         }

@@ -7,7 +7,7 @@ use zoneward_model::health::safety_rating::DAY_MS;
 pub(crate) use crate::health::issues::{HOUR_MS, MINUTE_MS};
 
 #[derive(Clone, Debug)]
-pub struct NoticeClock {
+pub struct AlertClock {
     pub now_ms: u64,
     /// Tests shorten the day, and all waits with it.
     pub day_ms: u64,
@@ -16,7 +16,7 @@ pub struct NoticeClock {
     pub time_zone: TimeZone,
 }
 
-impl NoticeClock {
+impl AlertClock {
     pub fn at(now_ms: u64) -> Self {
         Self { now_ms, day_ms: DAY_MS, early_ms: 0, time_zone: TimeZone::system() }
     }

@@ -3,10 +3,10 @@
 use zoneward_model::health::safety_rating::{DAY_MS, WEEK_MS};
 
 use super::changes::{self, is_change};
-use super::clock::{HOUR_MS, MINUTE_MS, NoticeClock};
+use super::clock::{AlertClock, HOUR_MS, MINUTE_MS};
 use super::tracking::{NO_MAJORITY, RoundView};
 use crate::notifications::channels::delivery_state::{
-    CaseRepeat, CaseStage, ChannelDeliveries, DeliveredCase, DeliveryState, NoticeCase, told_key,
+    AlertOccurrence, CaseRepeat, CaseStage, ChannelDeliveries, DeliveredCase, DeliveryState, told_key,
 };
 use crate::notifications::channels::{Channel, ChannelKind};
 
@@ -30,7 +30,7 @@ pub enum CatalogUpdates {
 #[derive(Clone, Debug, Default)]
 pub struct Notification {
     /// With the key of each case; new errors first.
-    pub cases: Vec<(CatalogUpdates, String, NoticeCase)>,
+    pub cases: Vec<(CatalogUpdates, String, AlertOccurrence)>,
     /// It is the monthly proof of life.
     pub proof: bool,
     /// The report of a ping.
@@ -48,13 +48,19 @@ impl Notification {
 }
 
 /// What the channel was told of this occurrence of a problem.
-fn told<'b>(book: &'b DeliveryState, id: &str, key: &str, case: &NoticeCase, now_ms: u64) -> Option<&'b DeliveredCase> {
+fn told<'b>(
+    book: &'b DeliveryState,
+    id: &str,
+    key: &str,
+    case: &AlertOccurrence,
+    now_ms: u64,
+) -> Option<&'b DeliveredCase> {
     // A case from the future was opened by a clock that was ahead.
     let is_this_one = |told: &DeliveredCase| told.last_ms >= case.opened_ms || case.opened_ms > now_ms;
     book.told.get(&told_key(id, key)).filter(|told| !told.resolved && is_this_one(told))
 }
 
-fn is_time_to_remind(repeat: CaseRepeat, told: &DeliveredCase, clock: &NoticeClock) -> bool {
+fn is_time_to_remind(repeat: CaseRepeat, told: &DeliveredCase, clock: &AlertClock) -> bool {
     // The age of the case at its last mention, on a clock that is not shortened.
     let age_ms = told.last_ms.saturating_sub(told.first_ms).saturating_mul(DAY_MS / clock.day_ms) + NEAR_MS;
     let next = |every_ms: u64| (age_ms / every_ms + 1) * every_ms;
@@ -67,7 +73,7 @@ fn is_time_to_remind(repeat: CaseRepeat, told: &DeliveredCase, clock: &NoticeClo
 }
 
 /// Pauses double from a minute to four hours. After a day of failures there is one try a day.
-fn may_try(post: &ChannelDeliveries, clock: &NoticeClock) -> bool {
+fn may_try(post: &ChannelDeliveries, clock: &AlertClock) -> bool {
     let Some(doublings) = post.tries.checked_sub(1) else { return true };
     let is_hopeless = post.failing_ms.is_some_and(|ms| post.tried_ms >= ms + clock.span(DAY_MS));
     let pause_ms = if is_hopeless { DAY_MS } else { (MINUTE_MS << doublings.min(16)).min(PAUSE_MAX_MS) };
@@ -82,7 +88,7 @@ fn has_turn(view: &RoundView<'_>, channel: &Channel, post: &ChannelDeliveries) -
     (post.tries as usize).checked_rem(able.len()).is_some_and(|n| able[n] == view.me)
 }
 
-fn fails_pings(case: &NoticeCase, clock: &NoticeClock) -> bool {
+fn fails_pings(case: &AlertOccurrence, clock: &AlertClock) -> bool {
     let is_stale_event = case.repeat == CaseRepeat::Event && clock.passed(case.opened_ms, DAY_MS);
     case.stage == CaseStage::Open && case.repeat != CaseRepeat::Monthly && !is_stale_event
 }
@@ -90,7 +96,7 @@ fn fails_pings(case: &NoticeCase, clock: &NoticeClock) -> bool {
 /// Whether the test of a ping may report that all is well. It must not calm a monitor that was told of a problem, or
 /// that has missed its daily call.
 pub fn test_is_well(book: &DeliveryState, channel: &Channel, now_ms: u64) -> bool {
-    let clock = NoticeClock::at(now_ms);
+    let clock = AlertClock::at(now_ms);
     let is_calm = |(id, known): (&str, &Channel)| {
         let post = book.post(id);
         let last_ms = post.sent_ms.last().copied().unwrap_or(known.added_ms);
@@ -101,7 +107,7 @@ pub fn test_is_well(book: &DeliveryState, channel: &Channel, now_ms: u64) -> boo
 }
 
 /// The letter that this device is to send through a channel now.
-pub fn owed(book: &DeliveryState, id: &str, view: &RoundView<'_>, clock: &NoticeClock) -> Option<Notification> {
+pub fn owed(book: &DeliveryState, id: &str, view: &RoundView<'_>, clock: &AlertClock) -> Option<Notification> {
     let channel = book.channels.get(id)?.as_ref()?;
     let post = book.post(id);
     let cut_off = view.is_cut_off();

@@ -12,7 +12,7 @@ use super::sentences;
 use crate::health::issues::sentences::on_device;
 use crate::health::issues::{HealthIssue, HealthIssueKind, Subject, device_name};
 use crate::i18n::{Lang, shown, translated};
-use crate::notifications::channels::delivery_state::{CaseStage, CaseSummary, CaseText, NoticeCase};
+use crate::notifications::channels::delivery_state::{AlertOccurrence, CaseStage, CaseSummary, CaseText};
 use crate::notifications::channels::send::{Message, MessageUrgency};
 use crate::text::escape::one_line;
 use crate::text::units::{local_time, utc_time};
@@ -23,7 +23,7 @@ const ISSUES_LEN_MAX: usize = 2800;
 const ACCOUNTS_MAX: usize = 10;
 
 #[derive(Clone, Copy)]
-pub enum NoticeSender<'a> {
+pub enum AlertSender<'a> {
     Node {
         state: &'a State,
         me: NodeId,
@@ -35,7 +35,7 @@ pub enum NoticeSender<'a> {
     },
 }
 
-impl NoticeSender<'_> {
+impl AlertSender<'_> {
     /// Its id in the state. A server is the only one that uses its state.
     pub fn id(self) -> NodeId {
         match self {
@@ -55,7 +55,7 @@ impl NoticeSender<'_> {
 /// Who writes, and when.
 #[derive(Clone, Copy)]
 pub struct NotificationHeader<'a> {
-    pub sender: NoticeSender<'a>,
+    pub sender: AlertSender<'a>,
     pub lang: Lang,
     pub now_ms: u64,
 }
@@ -64,8 +64,8 @@ impl NotificationHeader<'_> {
     fn message(self, kind: &str, summary: Text, mut paragraphs: Vec<String>, troubles: Vec<Value>) -> Message {
         let me = self.sender.name_of(self.sender.id());
         let zone = match self.sender {
-            NoticeSender::Node { state, .. } => Some(state.zone.as_ref().map_or("", |z| &z.name)),
-            NoticeSender::Server { .. } => None,
+            AlertSender::Node { state, .. } => Some(state.zone.as_ref().map_or("", |z| &z.name)),
+            AlertSender::Server { .. } => None,
         };
         paragraphs.push(translated(self.lang, t!("Sent by {me}.")));
         let title = translated(self.lang, t!("Zoneward {}: {summary}", zone.unwrap_or(&me)));
@@ -79,8 +79,8 @@ impl NotificationHeader<'_> {
 
     fn proof(self) -> Text {
         match self.sender {
-            NoticeSender::Node { state, .. } => self.proof_of_zone(state),
-            NoticeSender::Server { accounts, .. } => {
+            AlertSender::Node { state, .. } => self.proof_of_zone(state),
+            AlertSender::Server { accounts, .. } => {
                 let line = |(name, ms): (&String, &u64)| sentences::account(name, self.now_ms.saturating_sub(*ms));
                 let more = accounts.len().checked_sub(ACCOUNTS_MAX).filter(|n| *n > 0).map(|n| t!("… +{n}"));
                 Text::join(accounts.iter().take(ACCOUNTS_MAX).map(line).chain(more), "\n")
@@ -106,7 +106,7 @@ impl NotificationHeader<'_> {
         Text::join(state.nodes.values().filter_map(device).chain([all]), "\n")
     }
 
-    fn paragraph(self, news: CatalogUpdates, key: &str, case: &NoticeCase) -> String {
+    fn paragraph(self, news: CatalogUpdates, key: &str, case: &AlertOccurrence) -> String {
         let CaseText { what, advice, commands } = case.line.text();
         // Such a sentence says "here" or "this node".
         let seen_by = case.owner.map(|id| format!("[{}] ", self.sender.name_of(id))).unwrap_or_default();
@@ -170,17 +170,17 @@ pub fn of_letter(letter: &Notification, from: NotificationHeader<'_>) -> Message
 }
 
 /// The one problem of a device whose zone does not open, so that it can make no round.
-pub fn failure_message(sender: NoticeSender<'_>, lang: Lang, now_ms: u64, code: u16) -> Message {
-    let trouble = HealthIssue::new(HealthIssueKind::BackupFailed { code }, Subject::Zone);
-    let line = super::tracking::line(&trouble);
-    let text = translated(lang, crate::health::issues::sentences::text(&trouble));
-    let json = line_json(CatalogUpdates::New, &trouble.key, &line, now_ms);
+pub fn failure_message(sender: AlertSender<'_>, lang: Lang, now_ms: u64, code: u16) -> Message {
+    let issue = HealthIssue::new(HealthIssueKind::BackupFailed { code }, Subject::Zone);
+    let line = super::tracking::line(&issue);
+    let text = translated(lang, crate::health::issues::sentences::text(&issue));
+    let json = line_json(CatalogUpdates::New, &issue.key, &line, now_ms);
     let from = NotificationHeader { sender, lang, now_ms };
     let message = from.message("troubles", sentences::summary(1, 0, 0), vec![text], vec![json]);
     Message { urgency: MessageUrgency::High, well: false, ..message }
 }
 
-pub fn test_message(sender: NoticeSender<'_>, lang: Lang, now_ms: u64) -> Message {
+pub fn test_message(sender: AlertSender<'_>, lang: Lang, now_ms: u64) -> Message {
     let text = translated(lang, "This channel works. You will be notified here when the backups need attention.");
     Message {
         urgency: MessageUrgency::Usual,

@@ -13,8 +13,8 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::{again, chain};
 
-use super::clock::{MINUTE_MS, NoticeClock};
-use super::message::NoticeSender;
+use super::clock::{AlertClock, MINUTE_MS};
+use super::message::AlertSender;
 use super::tracking::{RoundView, judge};
 use super::{delivery, round};
 use crate::health::issues::{HealthInputs, LocalObservations, sleeps, troubles};
@@ -66,8 +66,8 @@ impl Service for Notifier {
 }
 
 impl Rounds<'_> {
-    fn clock(&self) -> NoticeClock {
-        NoticeClock { day_ms: self.day_ms, ..NoticeClock::at(self.node.cluster.time().now_ms) }
+    fn clock(&self) -> AlertClock {
+        AlertClock { day_ms: self.day_ms, ..AlertClock::at(self.node.cluster.time().now_ms) }
     }
 
     fn run(&self) {
@@ -141,7 +141,7 @@ impl Rounds<'_> {
         self.desk.sending.store(true, Ordering::SeqCst);
         let sent = exchange::with(node, &others).and_then(|peers| match peers.values().any(|peer| peer.sending) {
             true => Ok(Vec::new()),
-            false => round::deliver(&shelf, NoticeSender::Node { state: &state, me }, &view, &clock, &self.stop.flag),
+            false => round::deliver(&shelf, AlertSender::Node { state: &state, me }, &view, &clock, &self.stop.flag),
         });
         self.desk.sending.store(false, Ordering::SeqCst);
         sent.and_then(|_| exchange::with(node, &others)).map(drop)

@@ -9,9 +9,9 @@ use zoneward_zone::Zone;
 use zoneward_zone::util::clock::now_ms;
 
 use super::changes;
-use super::clock::{HOUR_MS, NoticeClock};
+use super::clock::{AlertClock, HOUR_MS};
 use super::delivery::{self, Notification};
-use super::message::{NoticeSender, NotificationHeader, of_letter};
+use super::message::{AlertSender, NotificationHeader, of_letter};
 use super::tracking::{RoundView, judge};
 use crate::health::issues::HealthIssue;
 use crate::notifications::channels::Undelivered;
@@ -24,9 +24,9 @@ const TIMER_SLACK_MS: u64 = 4 * HOUR_MS;
 /// Sends what this device owes. Returns the channels that failed, with the causes.
 pub(super) fn deliver(
     shelf: &DeliveryFile,
-    sender: NoticeSender<'_>,
+    sender: AlertSender<'_>,
     view: &RoundView<'_>,
-    clock: &NoticeClock,
+    clock: &AlertClock,
     stop: &AtomicBool,
 ) -> Result<Vec<(String, Text)>, DeliveryStateError> {
     deliver_by(shelf, sender, clock.now_ms, stop, |book, id| delivery::owed(book, id, view, clock))
@@ -34,7 +34,7 @@ pub(super) fn deliver(
 
 fn deliver_by(
     shelf: &DeliveryFile,
-    sender: NoticeSender<'_>,
+    sender: AlertSender<'_>,
     now_ms: u64,
     stop: &AtomicBool,
     owed: impl Fn(&DeliveryState, &str) -> Option<Notification>,
@@ -83,13 +83,13 @@ fn deliver_by(
 
 /// Tells of changes, and of no problems. Returns the channels that failed, with the causes.
 pub fn changes_without_daemon(zone: &Zone, stop: &AtomicBool) -> Result<Vec<(String, Text)>, DeliveryStateError> {
-    let clock = NoticeClock { early_ms: TIMER_SLACK_MS, ..NoticeClock::at(now_ms()) };
+    let clock = AlertClock { early_ms: TIMER_SLACK_MS, ..AlertClock::at(now_ms()) };
     let state = zone.state();
     let me = zone.node();
     let view = RoundView { state, troubles: &[], me, heard: &[me], ready: vec![me] };
     deliver_by(
         &DeliveryFile::of_home(zone.home.dir()),
-        NoticeSender::Node { state, me },
+        AlertSender::Node { state, me },
         clock.now_ms,
         stop,
         |book, id| delivery::owed(book, id, &view, &clock).filter(Notification::is_of_changes),
@@ -102,22 +102,22 @@ pub fn without_daemon(
     troubles: &[HealthIssue],
     stop: &AtomicBool,
 ) -> Result<Vec<(String, Text)>, DeliveryStateError> {
-    let clock = NoticeClock { early_ms: TIMER_SLACK_MS, ..NoticeClock::at(now_ms()) };
-    let sender = NoticeSender::Node { state: zone.state(), me: zone.node() };
+    let clock = AlertClock { early_ms: TIMER_SLACK_MS, ..AlertClock::at(now_ms()) };
+    let sender = AlertSender::Node { state: zone.state(), me: zone.node() };
     alone(&DeliveryFile::of_home(zone.home.dir()), sender, troubles, &clock, stop)
 }
 
 /// One round of a sender that shares its state with nobody.
 pub(super) fn alone(
     shelf: &DeliveryFile,
-    sender: NoticeSender<'_>,
+    sender: AlertSender<'_>,
     troubles: &[HealthIssue],
-    clock: &NoticeClock,
+    clock: &AlertClock,
     stop: &AtomicBool,
 ) -> Result<Vec<(String, Text)>, DeliveryStateError> {
     let me = sender.id();
     let no_zone = State::default();
-    let state = if let NoticeSender::Node { state, .. } = sender { state } else { &no_zone };
+    let state = if let AlertSender::Node { state, .. } = sender { state } else { &no_zone };
     let view = RoundView { state, troubles, me, heard: &[me], ready: vec![me] };
     shelf.edit(|book| judge(book, &view, clock))?;
     deliver(shelf, sender, &view, clock, stop)

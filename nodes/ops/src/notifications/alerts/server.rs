@@ -11,8 +11,8 @@ use zoneward_targets::server::TargetServer;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::{again, chain};
 
-use super::clock::NoticeClock;
-use super::message::NoticeSender;
+use super::clock::AlertClock;
+use super::message::AlertSender;
 use super::notifier::{ROUND_MS, SHORTEST_MS};
 use super::round;
 use crate::health::issues::{HealthIssue, HealthIssueKind, Subject};
@@ -36,7 +36,7 @@ impl ServerNotifier {
         if Instant::now() < self.next {
             return;
         }
-        let clock = NoticeClock { day_ms: self.day_ms, ..NoticeClock::at(now_ms()) };
+        let clock = AlertClock { day_ms: self.day_ms, ..AlertClock::at(now_ms()) };
         if let Err(error) = self.round(server, &clock, stop).map_err(|e| chain(&*e))
             && again("notices", &error).is_some()
         {
@@ -45,7 +45,7 @@ impl ServerNotifier {
         self.next = Instant::now() + Duration::from_millis(clock.span(ROUND_MS).max(SHORTEST_MS.0));
     }
 
-    fn round(&self, server: &TargetServer, clock: &NoticeClock, stop: &AtomicBool) -> Result<(), Box<dyn Error>> {
+    fn round(&self, server: &TargetServer, clock: &AlertClock, stop: &AtomicBool) -> Result<(), Box<dyn Error>> {
         if self.shelf.read()?.live().next().is_none() {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl ServerNotifier {
         // A channel that fails is in the log.
         round::alone(
             &self.shelf,
-            NoticeSender::Server { host: &self.host, accounts: &accounts },
+            AlertSender::Server { host: &self.host, accounts: &accounts },
             &troubles,
             clock,
             stop,

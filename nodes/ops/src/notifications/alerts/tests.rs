@@ -5,9 +5,9 @@ use zoneward_model::health::safety_rating::DAY_MS;
 use zoneward_model::records::RefusedSource;
 
 use super::changes::{self, ChangeKind};
-use super::clock::{HOUR_MS, MINUTE_MS, NoticeClock};
+use super::clock::{AlertClock, HOUR_MS, MINUTE_MS};
 use super::delivery;
-use super::message::{NoticeSender, NotificationHeader, of_letter};
+use super::message::{AlertSender, NotificationHeader, of_letter};
 use super::tracking::{self, RoundView};
 use crate::health::issues::fixtures::{House, add_checkpoint, kinds, node};
 use crate::health::issues::{HealthIssue, HealthIssueKind, Subject};
@@ -90,7 +90,7 @@ impl World {
         let view =
             RoundView { state: &self.house.state, troubles: &troubles, me: node(me), heard: &ids, ready: ids.clone() };
         let (book, now_ms) = (&mut self.books[usize::from(me)], self.now_ms);
-        let clock = NoticeClock { now_ms, day_ms: DAY_MS, early_ms: 0, time_zone: TimeZone::UTC };
+        let clock = AlertClock { now_ms, day_ms: DAY_MS, early_ms: 0, time_zone: TimeZone::UTC };
         tracking::judge(book, &view, &clock);
         if let Some(letter) = delivery::owed(book, "c", &view, &clock) {
             delivery::begin(book, "c", now_ms);
@@ -100,7 +100,7 @@ impl World {
             } else {
                 delivery::arrived(book, "c", &letter, now_ms);
                 let from = NotificationHeader {
-                    sender: NoticeSender::Node { state: view.state, me: view.me },
+                    sender: AlertSender::Node { state: view.state, me: view.me },
                     lang: Lang::En,
                     now_ms,
                 };

@@ -6,11 +6,11 @@ use zoneward_model::health::safety_rating::RatingCause;
 use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 
-use super::clock::{HOUR_MS, MINUTE_MS, NoticeClock};
+use super::clock::{AlertClock, HOUR_MS, MINUTE_MS};
 use super::{changes, sentences};
 use crate::health::issues::{HealthIssue, HealthIssueKind, Severity, device_name};
 use crate::notifications::channels::delivery_state::{
-    CaseRepeat, CaseStage, CaseSummary, CaseText, DeliveryState, NoticeCase,
+    AlertOccurrence, CaseRepeat, CaseStage, CaseSummary, CaseText, DeliveryState,
 };
 
 /// The key of the one problem that a device without a majority tells.
@@ -71,14 +71,14 @@ impl RoundView<'_> {
     }
 
     /// Whether a problem may be missing from the list only because its device is off.
-    fn cannot_see(&self, case: &NoticeCase) -> bool {
+    fn cannot_see(&self, case: &AlertOccurrence) -> bool {
         let is_off = |name: &str| self.state.nodes.values().any(|n| n.name == name && !self.heard.contains(&n.id));
         matches!(case.line.kind.as_str(), "backup-late" | "backlog" | "moments-stopped" | "moments-unsent")
             && case.line.device.as_deref().is_some_and(is_off)
     }
 }
 
-pub fn judge(book: &mut DeliveryState, view: &RoundView<'_>, clock: &NoticeClock) {
+pub fn judge(book: &mut DeliveryState, view: &RoundView<'_>, clock: &AlertClock) {
     let me = device_name(view.state, view.me);
     let now_ms = clock.now_ms;
     let mut present = BTreeSet::new();
@@ -102,7 +102,7 @@ pub fn judge(book: &mut DeliveryState, view: &RoundView<'_>, clock: &NoticeClock
     changes::close(book, view.me, now_ms);
     let of_issues = book.cases.iter().filter(|(key, _)| !changes::is_change(key));
     let absent = of_issues.filter(|(key, case)| !present.contains(key) && view.judges(key, case.owner));
-    let ended = |(key, case): (&str, &NoticeCase)| {
+    let ended = |(key, case): (&str, &AlertOccurrence)| {
         let stage = match case.stage {
             CaseStage::Waiting | CaseStage::Gathering(_) | CaseStage::Open if view.explains(key) => case.stage,
             CaseStage::Waiting => CaseStage::Over(now_ms),
@@ -112,7 +112,7 @@ pub fn judge(book: &mut DeliveryState, view: &RoundView<'_>, clock: &NoticeClock
             CaseStage::Well(ms) if clock.passed(ms, WELL_MS) => CaseStage::Over(ms),
             stays => stays,
         };
-        (key.to_owned(), NoticeCase { stage, ..case.clone() })
+        (key.to_owned(), AlertOccurrence { stage, ..case.clone() })
     };
     for (key, case) in absent.map(ended).collect::<Vec<_>>() {
         book.cases.put(&key, case, now_ms);
@@ -121,12 +121,12 @@ pub fn judge(book: &mut DeliveryState, view: &RoundView<'_>, clock: &NoticeClock
 
 /// The case of a problem that is there now.
 fn seen(
-    old: Option<&NoticeCase>,
+    old: Option<&AlertOccurrence>,
     t: &HealthIssue,
     owner: Option<NodeId>,
     pace: (u64, CaseRepeat),
-    clock: &NoticeClock,
-) -> NoticeCase {
+    clock: &AlertClock,
+) -> AlertOccurrence {
     let (wait_ms, repeat) = pace;
     let now_ms = clock.now_ms;
     let old = old.filter(|case| !matches!(case.stage, CaseStage::Over(_)));
@@ -151,7 +151,7 @@ fn seen(
         {
             old.clone()
         }
-        _ => NoticeCase { opened_ms, since_ms, owner, stage, repeat, line, worded_ms: now_ms },
+        _ => AlertOccurrence { opened_ms, since_ms, owner, stage, repeat, line, worded_ms: now_ms },
     }
 }
 

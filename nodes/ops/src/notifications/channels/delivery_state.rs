@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zoneward_base::message::{Text, messages, serialize_in_full};
 use zoneward_sectors::ids::NodeId;
-use zoneward_zone::home::{Home, HomeFile, LoadError, files};
+use zoneward_zone::home::{HomeFile, LoadError, StateDir, files};
 use zoneward_zone::util::log::chain;
 
 use super::{Channel, ChannelKind};
@@ -75,7 +75,7 @@ pub struct DeliveryState {
     #[serde(flatten, with = "chats_apart")]
     pub channels: Entries<Option<Channel>>,
     /// By the key of the problem.
-    pub cases: Entries<NoticeCase>,
+    pub cases: Entries<AlertOccurrence>,
     /// The names in each change that waits to be told, by the key of its case.
     pub changed: Entries<Vec<String>>,
     /// By the id of the channel.
@@ -117,7 +117,7 @@ mod chats_apart {
 
 /// One occurrence of a problem.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct NoticeCase {
+pub struct AlertOccurrence {
     /// When a device first saw it.
     pub opened_ms: u64,
     /// When it began, as far as that is known.
@@ -343,7 +343,7 @@ pub struct DeliveryFile {
 
 impl DeliveryFile {
     pub fn of_home(home: &Path) -> Self {
-        Self { path: Home::guest(home).notices(), home: Some(home.to_owned()) }
+        Self { path: StateDir::guest(home).notices(), home: Some(home.to_owned()) }
     }
 
     /// The state of the target server with this data folder.

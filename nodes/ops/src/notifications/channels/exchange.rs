@@ -29,7 +29,7 @@ pub struct NotificationService {
 
 /// Another node's work on notices.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct NoticePeer {
+pub struct AlertPeer {
     /// It has run for long enough to know how the zone is.
     pub ready: bool,
     pub sending: bool,
@@ -39,7 +39,7 @@ pub struct NoticePeer {
 
 #[derive(Serialize, Deserialize)]
 struct ExchangeAnswer {
-    peer: NoticePeer,
+    peer: AlertPeer,
     book: DeliveryState,
 }
 
@@ -59,7 +59,7 @@ pub fn heard(me: NodeId, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<NodeId> 
 }
 
 /// Exchanges states with these nodes. Returns those that took part.
-pub fn with(node: &RunningNode, others: &[NodeId]) -> Result<BTreeMap<NodeId, NoticePeer>, DeliveryStateError> {
+pub fn with(node: &RunningNode, others: &[NodeId]) -> Result<BTreeMap<NodeId, AlertPeer>, DeliveryStateError> {
     let Some(shelf) = shelf(node) else { return Ok(BTreeMap::new()) };
     let keepers = keepers(&node.cluster.view());
     let others: Vec<_> = others.iter().copied().filter(|id| *id != node.id() && keepers.contains(id)).collect();
@@ -77,12 +77,12 @@ pub fn with(node: &RunningNode, others: &[NodeId]) -> Result<BTreeMap<NodeId, No
 
 /// Answers the other nodes for as long as the desk exists.
 pub fn serve(node: &Arc<RunningNode>, desk: &Arc<NotificationService>) {
-    node.cluster.services().serve(kind::NOTICES, Arc::new(Books(Arc::downgrade(node), Arc::downgrade(desk))));
+    node.cluster.services().serve(kind::NOTICES, Arc::new(DeliveryRecords(Arc::downgrade(node), Arc::downgrade(desk))));
 }
 
-struct Books(Weak<RunningNode>, Weak<NotificationService>);
+struct DeliveryRecords(Weak<RunningNode>, Weak<NotificationService>);
 
-impl RpcHandler for Books {
+impl RpcHandler for DeliveryRecords {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         let later = |text: &Text| CallRefusal::new(CallRetry::Later, text);
         Box::pin(async move {
@@ -97,7 +97,7 @@ impl RpcHandler for Books {
             // This comes before the state is read. So a node that is no longer sending shows what it sent.
             let ready = desk.ready.load(Ordering::SeqCst);
             let sending = desk.sending.load(Ordering::SeqCst);
-            let peer = NoticePeer { ready, sending, chats: true };
+            let peer = AlertPeer { ready, sending, chats: true };
             let merge = |book: &mut DeliveryState| {
                 book.merge(theirs);
                 book.clone()

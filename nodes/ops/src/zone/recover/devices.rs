@@ -56,14 +56,14 @@ pub fn readers(state: &State) -> Vec<NodeId> {
 }
 
 /// Tells the steps that are left once the files are back, in their order.
-pub fn tell_steps(person: &dyn RecoveryUi, zone: &Zone) {
+pub fn report_steps(person: &dyn RecoveryUi, zone: &Zone) {
     let list = pending::list(zone);
     if list.is_empty() && zone.state().sources.keys().all(|id| zone.state().alarm_of(*id).is_none()) {
         person.say(&t!("the zone is working normally again, with this node as its only node"));
     }
     pending::tell(person, zone, &list);
     let state = zone.state();
-    for target in zone.not_at_hand() {
+    for target in zone.unavailable_targets() {
         for source in state.sources.values().filter(|s| state.is_last_of(&s.targets, target.target)) {
             let name = one_line(&target.name);
             let path = crate::i18n::next_commands::path(&state.full_name(source));

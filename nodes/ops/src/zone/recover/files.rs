@@ -47,11 +47,11 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
         Some(recovery) if recovery.checkpoint == Some(checkpoint.seq) => recovery.fallbacks,
         _ => Vec::new(),
     };
-    state_trust::tell_fallbacks(person, own.state(), &fallbacks);
+    state_trust::report_fallbacks(person, own.state(), &fallbacks);
     // A source that is left out holds up neither the end of the recovery nor the rest.
     let lacks_sources = request.only.is_empty() && fallbacks.iter().any(|fallback| fallback.taken.is_none());
     let least_code = if lacks_sources { exit::INCOMPLETE } else { exit::OK };
-    state_trust::tell_gap(person, own.state(), &checkpoint, &own.targets().keys().copied().collect());
+    state_trust::report_gap(person, own.state(), &checkpoint, &own.targets().keys().copied().collect());
     let layers: Vec<_> = checkpoint.tasks.iter().flat_map(|t| t.layers.iter().copied()).collect();
     let owner = match recovered.owner {
         Some(keys) => OnceCell::from(keys),
@@ -86,7 +86,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
     let when = moments::when(own.state(), request.checkpoint, None)?;
     let view = view_of(&own, checkpoint.id, when, request.only, DeviceScope::One, person)?;
     if let Some(view) = &view {
-        person.hear_of_moment(&own, view);
+        person.report_recovery_point(&own, view);
     }
     let (zone, id) = match &view {
         Some(view) => (&view.zone, view.checkpoint),
@@ -141,7 +141,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
     plan.warn_of_parts(zone, person);
     let is_short = !fallbacks.is_empty() || checkpoint.tasks.iter().any(|task| task.stats.is_part());
     // A recovery writes nothing to a target.
-    crate::health::check::tell_repaired(&own, zoneward_targets::ParityWork::Look, person);
+    crate::health::check::report_repaired(&own, zoneward_targets::ParityWork::Look, person);
     match recovered.doubt {
         Some(StaleStateReason::Older) => {
             person.warn(&t!("these files were restored using older zone metadata: the newest could not be read"))
@@ -158,7 +158,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
     drop(view);
     if code != exit::OK || !can_finish {
         note_restored(own.home.dir(), &wholly_wanted, checkpoint.seq)?;
-        tell_next(person, request, is_all, is_short, code);
+        report_next(person, request, is_all, is_short, code);
         for source in &to_undo {
             let name = crate::i18n::next_commands::path(&source.path);
             person.warn(&t!(
@@ -196,7 +196,7 @@ fn finish_in_place(
     {
         code = code.max(pending::run(&mut own, &rest.buckets(), person)?);
     }
-    devices::tell_steps(person, &own);
+    devices::report_steps(person, &own);
     Ok(code)
 }
 
@@ -210,7 +210,7 @@ impl Reporter for SilentReporter {
 }
 
 /// The next step of a recovery that is not finished. It `is_short` if a source is left out, older, or only a part.
-fn tell_next(reporter: &dyn RecoveryUi, request: &FileRecovery<'_>, is_all: bool, is_short: bool, code: i32) {
+fn report_next(reporter: &dyn RecoveryUi, request: &FileRecovery<'_>, is_all: bool, is_short: bool, code: i32) {
     match (code, is_all) {
         (exit::OK, true) => {
             reporter.say(&match is_short {

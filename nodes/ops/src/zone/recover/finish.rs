@@ -41,26 +41,26 @@ struct Differences {
 }
 
 /// Ends a recovery. [`super::tell_steps`] names what comes next.
-pub fn end(home: &Path, heir: &dyn ReplacementUi) -> Result<(), Failure> {
+pub fn end(home: &Path, successor: &dyn ReplacementUi) -> Result<(), Failure> {
     let Some(recovery) = pending(home)? else {
         return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this state directory"));
     };
-    let mut zone = heir.open()?;
+    let mut zone = successor.open()?;
     let records = DeviceRecords::read(home);
     let restored_in_place = noted_back(home);
     let mut waiting = Vec::from_iter(zone.state().sources.values().filter(|it| it.is_on(zone.node())).cloned());
     waiting.retain(|it| !restored_in_place.contains(&it.id) && !is_held_back(&records, zone.node(), it.id));
     if waiting.iter().any(|source| source.write_only) {
-        match heir.owner_keys(&zone) {
+        match successor.owner_keys(&zone) {
             Ok(keys) => zone.use_owner_keys(Arc::new(keys)),
             Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
             // Each folder that cannot be compared is named below.
-            Err(failure) => heir.warn(&failure.what),
+            Err(failure) => successor.warn(&failure.what),
         }
     }
     let mut back = Vec::new();
     for source in &waiting {
-        if is_back(&zone, source, &recovery, heir)? {
+        if is_back(&zone, source, &recovery, successor)? {
             back.push(source.id);
         }
     }
@@ -127,12 +127,12 @@ fn compare(own: &Zone, paths: &[PathBuf]) -> Result<Differences, Failure> {
     let options = RestoreOptions { other_disk: true, ..RestoreOptions::default() };
     let plan = CheckedRestore::new(zone, checkpoint, selection, RestorePlace::Own, options, &SilentReporter)?;
     let mut found = Differences::default();
-    plan.foresee(zone, &RestoreProgress::default(), &mut |path, fate, wish| {
+    plan.predict(zone, &RestoreProgress::default(), &mut |path, planned_action, wish| {
         let kind = match wish {
             Some(wish) => wish.entry.meta.kind,
             None => EntryKind::Dir,
         };
-        match fate {
+        match planned_action {
             PlannedAction::New if kind != EntryKind::Dir => found.missing += 1,
             // A plain copy splits hard links. Their content is compared under its first name.
             PlannedAction::Replaces { .. } if !matches!(kind, EntryKind::Dir | EntryKind::HardLink) => {

@@ -67,7 +67,7 @@ pub fn note(note: &SearchNote) -> Text {
     }
 }
 
-pub fn side_note(OfflineBackup { device, time_ms, refused }: &OfflineBackup) -> Text {
+pub fn offline_note(OfflineBackup { device, time_ms, refused }: &OfflineBackup) -> Text {
     let time = local_time(*time_ms);
     match refused {
         None => {

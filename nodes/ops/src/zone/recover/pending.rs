@@ -52,7 +52,7 @@ pub trait ReplacementUi: Reporter {
     /// The answer of the state directory's daemon, if one runs.
     fn daemon(&self) -> Option<NodeStatus>;
     /// Reports why a row stays on the list. The other rows are still tried.
-    fn hear_of_failure(&self, failure: &Failure);
+    fn report_failure(&self, failure: &Failure);
 
     /// Whether the corrupted files of a folder get their good versions as soon as it is back.
     fn agrees_to_undo(&self, _folder: &str) -> bool {

@@ -115,24 +115,24 @@ pub(super) fn announce(
 }
 
 /// Asks whether to undo the corruption of a source, if that can be done in place.
-pub(super) fn wants_undo(heir: &dyn ReplacementUi, zone: &Zone, source: &Source) -> bool {
+pub(super) fn wants_undo(successor: &dyn ReplacementUi, zone: &Zone, source: &Source) -> bool {
     let is_own_folder = source.is_on(zone.node()) && zone.state().is_folder(source);
-    is_own_folder && heir.agrees_to_undo(&one_line(&show_path(&source.path)))
+    is_own_folder && successor.agrees_to_undo(&one_line(&show_path(&source.path)))
 }
 
 /// Returns the exit code. An undo that fails leaves its row on the list, and the recovery goes on.
-pub(super) fn undo(heir: &dyn ReplacementUi, zone: &mut Zone, sources: &[Source]) -> Result<i32, Failure> {
+pub(super) fn undo(successor: &dyn ReplacementUi, zone: &mut Zone, sources: &[Source]) -> Result<i32, Failure> {
     let mut code = exit::OK;
     for source in sources {
         let undone = match alarms::examine(zone, source, &crate::process::interrupt::stop()) {
-            Ok(found) => heir.undo(zone, &found),
+            Ok(found) => successor.undo(zone, &found),
             Err(failure) => Err(failure),
         };
         match undone {
             Ok(undo_code) => code = code.max(undo_code),
             Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
             Err(failure) => {
-                heir.hear_of_failure(&failure);
+                successor.report_failure(&failure);
                 code = code.max(exit::INCOMPLETE);
             }
         }

@@ -98,8 +98,13 @@ fn compare(known: &HeadCode, found: &FoundState) -> Result<(), Failure> {
 }
 
 /// Warns of a checkpoint that these targets do not hold whole. Names its incomplete sources, and older backups of them.
-pub(super) fn tell_gap(reporter: &dyn Reporter, state: &State, checkpoint: &Checkpoint, at_hand: &BTreeSet<TargetId>) {
-    let Some(IncompleteCheckpoint { sectors, whole, sources }) = gap(state, checkpoint, at_hand) else { return };
+pub(super) fn report_gap(
+    reporter: &dyn Reporter,
+    state: &State,
+    checkpoint: &Checkpoint,
+    available: &BTreeSet<TargetId>,
+) {
+    let Some(IncompleteCheckpoint { sectors, whole, sources }) = gap(state, checkpoint, available) else { return };
     let seq = checkpoint.seq;
     let sectors = plural(sectors as u64, "sector", "sectors");
     reporter.warn(&t!("checkpoint {seq} is missing {sectors} on the reachable targets"));
@@ -131,7 +136,7 @@ pub(super) fn tell_gap(reporter: &dyn Reporter, state: &State, checkpoint: &Chec
 }
 
 /// Names the sources that come from an older backup or not at all, and the way to the rest.
-pub(super) fn tell_fallbacks(reporter: &dyn Reporter, state: &State, fallbacks: &[SourceFallback]) {
+pub(super) fn report_fallbacks(reporter: &dyn Reporter, state: &State, fallbacks: &[SourceFallback]) {
     for fallback in fallbacks {
         let Some(source) = state.source_ever(fallback.source) else { continue };
         let name = state.full_name(source);

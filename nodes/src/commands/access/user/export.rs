@@ -25,7 +25,7 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::util::log::chain;
 
 use crate::cli::{GlobalArgs, UserExportArgs};
-use crate::commands::reading::stored_names::tell_taken;
+use crate::commands::reading::stored_names::report_taken;
 use crate::commands::storage::target_place::{apart, parse_url, place, separate};
 use crate::commands::{open, threads};
 use crate::output::Out;
@@ -55,7 +55,7 @@ pub fn export(g: &GlobalArgs, out: Out, a: &UserExportArgs) -> Result<i32, Failu
     let sources: Vec<_> = user.sources.iter().filter_map(|id| zone.state().source_ever(*id)).collect();
     let view = when.view(&zone, &sources, &zoneward_ops::process::interrupt::stop())?;
     if let Some(view) = &view {
-        tell_taken(out, &zone, view, when);
+        report_taken(out, &zone, view, when);
     }
     let checkpoint = view.as_ref().and_then(dated).unwrap_or_else(|| backup.clone());
     let then = view.as_ref().map_or(&zone, |view| &view.zone);
@@ -217,7 +217,7 @@ pub(super) fn failed(e: UserError) -> Failure {
         UserError::Taken(_) => Failure::new(table::IMPORT_PATH_TAKEN, text).help(
             "nothing is overwritten: move it away and run this again; or --give-up, then import with --at SOURCE=PATH",
         ),
-        UserError::Room { .. } => Failure::new(table::IMPORT_NO_ROOM, text)
+        UserError::Room { .. } => Failure::new(table::IMPORT_NO_SPACE, text)
             .help("free up space and run this again; nothing was moved to its destination"),
         UserError::Place { .. } => {
             Failure::new(table::IMPORT_MOVE_FAILED, text).help("fix the cause, then run it again")

@@ -68,7 +68,7 @@ pub fn import(g: &GlobalArgs, out: Out, a: &UserImportArgs) -> Result<i32, Failu
     let started = Instant::now();
     let report = match with_progress(g, &mut zone, &dir, &mut plan, a.as_stored) {
         // A refusal changes nothing, so nothing is left to go on with.
-        Err(e) if fresh && e.is(table::IMPORT_NO_ROOM) => {
+        Err(e) if fresh && e.is(table::IMPORT_NO_SPACE) => {
             give_up(&dir, &plan).map_err(failed)?;
             return Err(e);
         }
@@ -283,7 +283,7 @@ fn placed(plan: &ImportPlan, path: &[u8]) -> String {
 
 fn tell(out: Out, plan: &ImportPlan, r: &RestoreReport, seconds: f64) -> i32 {
     out.warn_some(r.flaws.iter().map(|(p, why)| t!("{}: {why}", placed(plan, p))), r.flaws_count);
-    limits::tell_by(out, r, &|path| placed(plan, path));
+    limits::report_by(out, r, &|path| placed(plan, path));
     out.warn_some(r.bad_copies.iter().map(|why| t!("not read: {why}")), r.bad_copies.len() as u64);
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.user-import/1", "user": plan.name, "new": plan.new,

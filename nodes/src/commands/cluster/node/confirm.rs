@@ -76,12 +76,12 @@ fn show(out: Out, zone: &Zone, voters: &BTreeSet<NodeId>) -> Vec<serde_json::Val
         out.say(t!("{} {} {vote} {:.8}", left(&n.name, 14), left(&local(word), 12), n.id.to_string()));
         all.push(serde_json::json!({"id": n.id, "name": n.name, "role": role, "votes": votes}));
     }
-    tell_cut_off(out, zone);
+    report_cut_off(out, zone);
     all
 }
 
 /// Says which removals and wipes the next signature confirms besides its own change. It comes before the passphrase.
-pub(crate) fn tell_cut_off(out: Out, zone: &Zone) {
+pub(crate) fn report_cut_off(out: Out, zone: &Zone) {
     let state = zone.state();
     if !cut_off(state).is_empty() {
         out.say(t!("this also confirms the removal of {}", Text::join(cut_off(state).iter(), ", ")));
@@ -158,7 +158,7 @@ pub(super) fn owner_if_there(g: &GlobalArgs, out: Out, zone: &Zone) -> Result<Op
     if zone.state().roster().is_none() || !can_get_passphrase {
         return Ok(None);
     }
-    tell_cut_off(out, zone);
+    report_cut_off(out, zone);
     if !is_given {
         out.say("this change needs the owner's signature. To continue without signing, press Enter");
     }

@@ -13,7 +13,7 @@ use zoneward_model::records::{MemberState, State};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::health::status::NodeStatus;
 use zoneward_ops::nodes;
-use zoneward_ops::nodes::quorum::is_heard;
+use zoneward_ops::nodes::quorum::is_reachable;
 use zoneward_ops::nodes::roster::LastMomentsPolicy;
 use zoneward_ops::text::escape::one_line;
 use zoneward_sectors::cert::NodeCertificate;
@@ -62,7 +62,7 @@ fn is_given_up(out: Out, state: &State, status: &NodeStatus, name: &str) -> bool
             "{} does not respond. Is it permanently lost, and should it be removed from the zone? [y/N]",
             one_line(name)
         );
-        n.standing == MemberState::Faulty || (!is_heard(status, n.id) && is_watched(out) && agrees(&question))
+        n.standing == MemberState::Faulty || (!is_reachable(status, n.id) && is_watched(out) && agrees(&question))
     })
 }
 
@@ -73,7 +73,7 @@ pub fn invite(g: &GlobalArgs, out: Out, a: &InviteArgs, host: &mut dyn InviteHos
     let status = client.status().map_err(client_failed)?;
     let mut unlocked = None;
     if let Some(name) = a.replaces.as_deref().filter(|name| is_given_up(out, zone.state(), &status, name)) {
-        confirm::tell_cut_off(out, &zone);
+        confirm::report_cut_off(out, &zone);
         let owner = &*unlocked.insert(keys::unlock(g, &zone)?);
         leave::take_out(g, out, name, true, LastMomentsPolicy::Keep, |_| Ok(Some(owner)))?;
         zone.refresh();
@@ -82,7 +82,7 @@ pub fn invite(g: &GlobalArgs, out: Out, a: &InviteArgs, host: &mut dyn InviteHos
     let is_free = |name: &String| zone.state().nodes.values().all(|n| n.name != *name);
     let (lost, old_name) = lost.unzip();
     let name = a.name.clone().or(old_name.filter(is_free));
-    confirm::tell_cut_off(out, &zone);
+    confirm::report_cut_off(out, &zone);
     let unlocked = unlocked.map_or_else(|| keys::unlock(g, &zone), Ok)?;
     if let Some(name) = &name {
         nodes::free_name(&context(g, &mut zone), name)?;

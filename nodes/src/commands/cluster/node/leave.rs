@@ -21,12 +21,12 @@ use zoneward_ops::errors::{Failure, exit, table, typed};
 use zoneward_ops::health::issues;
 use zoneward_ops::health::status::NodeStatus;
 use zoneward_ops::nodes::leaving::{self, Departure, Membership, ask_votes, former_device, not_this, stuck};
-use zoneward_ops::nodes::quorum::is_heard;
+use zoneward_ops::nodes::quorum::is_reachable;
 use zoneward_ops::nodes::roster::LastMomentsPolicy;
 use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::sources::hand_over;
 use zoneward_ops::text::units::show_path;
-use zoneward_restore::recover::pending_items::{note_heir, note_loss};
+use zoneward_restore::recover::pending_items::{note_loss, note_successor};
 use zoneward_sectors::ids::NodeId;
 use zoneward_sources::ReadingDevice;
 use zoneward_zone::Zone;
@@ -105,7 +105,7 @@ pub(super) fn take_out<U: Borrow<UnlockedKeys>>(
     // The removal looks again. This spares a refusal after its vote has gone.
     roster::measure_journals(&mut zone, id, moments)?;
     let owner = owner(&zone)?;
-    note_loss(ReadingDevice::of(&zone), id, is_heard(&status, id))?;
+    note_loss(ReadingDevice::of(&zone), id, is_reachable(&status, id))?;
     free_device(g, &mut zone, id, yes)?;
     let was_witness = zone.state().nodes.get(&id).is_some_and(|n| n.standing == MemberState::Witness);
     let departure = Departure { id, name: node, status: &status, votes: &votes, way: &way, is_signed: owner.is_some() };
@@ -123,7 +123,7 @@ pub(super) fn take_out<U: Borrow<UnlockedKeys>>(
         None => {}
     }
     if !was_witness {
-        tell_secrets(out, zone.state());
+        report_secrets(out, zone.state());
     }
     Ok(zone)
 }
@@ -134,7 +134,7 @@ pub(super) fn show_rest(g: &GlobalArgs, zone: &Zone) -> i32 {
     0
 }
 
-pub(super) fn tell_secrets(out: Out, state: &State) {
+pub(super) fn report_secrets(out: Out, state: &State) {
     out.say("the zone is now generating a new secret, which the removed node does not have");
     let known: Vec<&str> = state.targets.values().filter(|t| t.credentials.is_some()).map(|t| &*t.name).collect();
     if !known.is_empty() {
@@ -181,7 +181,7 @@ pub(super) fn replace(g: &GlobalArgs, out: Out, old: &str, new: &str, keep: bool
         return Ok(show_rest(g, &zone));
     }
     if keep {
-        nodes::set_standing(&context(g, &mut zone), old_id, MemberState::Standby)?;
+        nodes::set_member_state(&context(g, &mut zone), old_id, MemberState::Standby)?;
         let word = typed(old);
         out.say(t!(
             "{old} is on standby: it accepts no work and keeps its data. To undo that: zoneward node standby {word} \
@@ -191,7 +191,7 @@ pub(super) fn replace(g: &GlobalArgs, out: Out, old: &str, new: &str, keep: bool
         show(out, &zone, Some(&status));
         return Ok(0);
     }
-    nodes::set_standing(&context(g, &mut zone), old_id, MemberState::Faulty)?;
+    nodes::set_member_state(&context(g, &mut zone), old_id, MemberState::Faulty)?;
     drop(zone);
     remove(g, out, old, true, LastMomentsPolicy::Keep)
 }
@@ -234,9 +234,9 @@ pub(super) fn move_sources(g: &GlobalArgs, zone: &mut Zone, out: Out, old: NodeI
         let before = source;
         let source = operate(g, zone, |cx| hand_over(cx, source.id, old, new))?;
         out.say(t!("{label} backs up {} from now on", show_path(&source.path)));
-        crate::commands::source::tell_readers(zone, out, &source, Some(before));
+        crate::commands::source::report_readers(zone, out, &source, Some(before));
     }
-    note_heir(zone.home.dir(), old, new)?;
+    note_successor(zone.home.dir(), old, new)?;
     if issues::not_back_rows(zone).iter().any(|row| row.device == Some(new)) {
         out.say(t!("next, on {label}, unless it has joined with --restore: zoneward recover --rest").elsewhere());
     }

@@ -13,16 +13,16 @@ use zoneward_model::membership::roster::RosterRole;
 use zoneward_model::records::{MemberState, Node, State, WipeState};
 use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::nodes::leaving::{Membership, ask_votes, ended, mandate, not_this, stuck, walk};
-use zoneward_ops::nodes::quorum::is_heard;
+use zoneward_ops::nodes::quorum::is_reachable;
 use zoneward_ops::nodes::{self, roster};
 use zoneward_ops::text::units::plural;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
-use zoneward_zone::home::{Home, is_being_wiped};
+use zoneward_zone::home::{StateDir, is_being_wiped};
 
 use super::confirm::owner_if_there;
-use super::leave::{take_out, tell_secrets};
+use super::leave::{report_secrets, take_out};
 use super::{LOOK_MS, client_failed, need_daemon, show};
 use crate::cli::GlobalArgs;
 use crate::commands::cluster::majority::adopt_before_removal;
@@ -53,7 +53,7 @@ pub(super) fn wipe(g: &GlobalArgs, out: Out, node: &str, confirm: Option<&str>) 
     let status = client.status().map_err(client_failed)?;
     let is_cut_off = known.wipe.is_some() && !status.members.contains_key(&id);
     let was_wiped = known.wipe == Some(WipeState::Done);
-    let mut asked = !is_cut_off && !was_wiped && is_heard(&status, id);
+    let mut asked = !is_cut_off && !was_wiped && is_reachable(&status, id);
     if asked {
         let votes = ask_votes(zone.state(), &client)?;
         // Without its vote nothing waits for it when it is gone.
@@ -82,7 +82,7 @@ pub(super) fn wipe(g: &GlobalArgs, out: Out, node: &str, confirm: Option<&str>) 
         asked = answers(&client, &mut zone, id)?;
     }
     let done = if asked { wait_for_wipe(out, &client, &mut zone, &known)? } else { was_wiped };
-    tell_end(out, node, done, asked);
+    report_end(out, node, done, asked);
     let zone_after = take_out(g, out, node, true, roster::LastMomentsPolicy::Keep, |_| Ok(owner))?;
     Ok(super::leave::show_rest(g, &zone_after))
 }
@@ -114,7 +114,7 @@ fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Re
     Ok(known)
 }
 
-fn tell_end(out: Out, node: &str, done: bool, asked: bool) {
+fn report_end(out: Out, node: &str, done: bool, asked: bool) {
     out.say(match (done, asked) {
         (true, _) => t!("{node} deleted the zone's secret and its zone data"),
         (false, true) => {
@@ -137,14 +137,14 @@ fn cut_off(g: &GlobalArgs, out: Out, client: &DaemonClient, zone: &mut Zone, kno
         within(ANSWER, || {
             let status = client.status().map_err(client_failed)?;
             let knows_its_mark = status.reports.get(&id).is_some_and(|report| report.applied >= revision);
-            Ok(knows_its_mark || !is_heard(&status, id))
+            Ok(knows_its_mark || !is_reachable(&status, id))
         })?;
     }
     if client.status().map_err(client_failed)?.members.contains_key(&id) {
-        nodes::set_standing(&context(g, zone), id, MemberState::Faulty)?;
+        nodes::set_member_state(&context(g, zone), id, MemberState::Faulty)?;
         client.change(&MemberChange::Remove { node: id })?;
         if zone.state().role(id) == Some(RosterRole::Full) {
-            tell_secrets(out, zone.state());
+            report_secrets(out, zone.state());
         }
     }
     out.warn(t!(
@@ -157,7 +157,7 @@ fn cut_off(g: &GlobalArgs, out: Out, client: &DaemonClient, zone: &mut Zone, kno
 
 /// Wipes the state directory of this node, which waits for the owner's signature. Its daemon sees the note, and does
 /// the work.
-fn wipe_here(out: Out, home: &Home) -> Result<i32, Failure> {
+fn wipe_here(out: Out, home: &StateDir) -> Result<i32, Failure> {
     wipe::begin(home)?;
     if !within(WIPE, || Ok(!is_being_wiped(home.dir())))? {
         return Err(pending().help("if its daemon has stopped, zoneward up finishes the wipe"));
@@ -196,7 +196,7 @@ pub(super) fn finish_all(out: Out, client: &DaemonClient, zone: &mut Zone, owner
             ));
             continue;
         }
-        tell_end(out, node, true, true);
+        report_end(out, node, true, true);
         client.change(&MemberChange::Remove { node: id })?;
         if let Some(warning) = roster::remove(zone, id, roster::LastMomentsPolicy::Keep, Some(owner))? {
             out.warn(warning);
@@ -230,7 +230,7 @@ fn wait_for_wipe(out: Out, client: &DaemonClient, zone: &mut Zone, known: &Node)
     let id = known.id;
     let node = &known.name;
     out.say(t!("{node} is wiping its state directory …"));
-    if !within(WIPE, || Ok(is_wiped(zone, id) || !is_heard(&client.status().map_err(client_failed)?, id)))? {
+    if !within(WIPE, || Ok(is_wiped(zone, id) || !is_reachable(&client.status().map_err(client_failed)?, id)))? {
         return Err(pending()
             .help("the wipe continues automatically; run the same command again to wait for it and remove the node"));
     }

@@ -7,7 +7,7 @@ use clap::Args;
 use zeroize::Zeroizing;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::i18n::Lang;
-use zoneward_ops::notifications::alerts::NoticeSender;
+use zoneward_ops::notifications::alerts::AlertSender;
 use zoneward_ops::notifications::alerts::channel_editor::ChannelEditor;
 use zoneward_ops::notifications::channels::delivery_state::{DeliveryFile, DeliveryState};
 use zoneward_ops::notifications::channels::{Channel, ChannelKind, ChatService, MailTls, WebEndpoint};
@@ -196,7 +196,7 @@ fn parse(session: &ConfigSession, entry: &ConfigEntry) -> Result<ChannelEntry, F
 
 fn edit<T>(session: &ConfigSession, work: impl FnOnce(&ChannelEditor) -> T) -> T {
     let shelf = DeliveryFile::of_home(session.zone.home.dir());
-    let sender = NoticeSender::Node { state: session.state(), me: session.me() };
+    let sender = AlertSender::Node { state: session.state(), me: session.me() };
     let stop = zoneward_ops::process::interrupt::stop();
     work(&ChannelEditor { shelf: &shelf, sender, stop: &stop, say: &|line| session.g.out().say(line) })
 }

@@ -32,7 +32,7 @@ use crate::commands::config::file::{ConfigEntry, at_key, mistake, variable_in};
 use crate::commands::config::keys;
 use crate::commands::config::plan::ConfigSession;
 use crate::commands::config::record::{ConfigRecord, IfUnnamed, texts, time};
-use crate::commands::source::{settings, tell_path, tell_patterns};
+use crate::commands::source::{report_path, report_patterns, settings};
 
 pub static TABLE: ConfigTable = ConfigTable {
     name: "source",
@@ -268,8 +268,8 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         }
     };
     if session.is_real() {
-        tell_path(&change);
-        tell_patterns(&change, false);
+        report_path(&change);
+        report_patterns(&change, false);
     }
 
     let source = session.state().sources.get(&change.source.id).cloned().ok_or_else(gone)?;

@@ -65,7 +65,7 @@ fn all(session: &ConfigSession) -> Result<Vec<ConfigRecord>, Failure> {
 
 /// The folder of a target, if this device has it now.
 fn folder(session: &ConfigSession, target: &TargetRecord) -> Option<DirectoryTarget> {
-    let is_away = session.zone.not_at_hand().any(|away| away.target == target.id);
+    let is_away = session.zone.unavailable_targets().any(|away| away.target == target.id);
     match target.url.parse() {
         Ok(Url::File(path)) if !is_away => DirectoryTarget::open(&path, Some(target.id)).ok(),
         _ => None,
@@ -187,8 +187,8 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
 
     // The folder itself remembers its parity. A rehearsal has made no new one, and a disk may be away.
     let parity = settings.parity;
-    let is_at_hand = old.as_ref().is_some_and(|old| folder(session, old).is_some());
-    if matches!(url, Url::File(_)) && !is_at_hand && (old.is_some() || !session.is_real()) {
+    let is_available = old.as_ref().is_some_and(|old| folder(session, old).is_some());
+    if matches!(url, Url::File(_)) && !is_available && (old.is_some() || !session.is_real()) {
         settings.parity = None;
     }
     let target = old.as_ref().map(|old| old.name.clone()).or(settings.name.clone()).unwrap_or_default();
@@ -204,7 +204,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         after.predict("credentials-file", true);
     }
     if let Some(is_on) = parity
-        && (is_at_hand || old.is_none())
+        && (is_available || old.is_none())
     {
         after.predict("parity", is_on);
     }

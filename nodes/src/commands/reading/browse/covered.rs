@@ -11,7 +11,7 @@ use zoneward_ops::i18n::next_commands;
 use zoneward_ops::moments::coverage::{CoveredTimes, SpanView, has_moments, in_seconds};
 use zoneward_ops::text::time_input::exact;
 use zoneward_ops::text::units::{bytes, duration, utc_time};
-use zoneward_restore::history::{History, NameFilter, Save, SearchTerms};
+use zoneward_restore::history::{History, NameFilter, SavedChange, SearchTerms};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::scan::glob::Excludes;
 use zoneward_sectors::tree::entry::EntryKind;
@@ -19,7 +19,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::util::paths::is_within;
 
 use super::{entry_json, long_line};
-use crate::commands::reading::stored_names::tell_doubts;
+use crate::commands::reading::stored_names::report_doubts;
 use crate::output::Out;
 
 /// The versions or names in moments that a person is shown.
@@ -36,11 +36,11 @@ pub(super) fn sources_around<'z>(zone: &'z Zone, name: &[u8]) -> Vec<&'z Source>
 }
 
 /// The times of the moments that wrote a name, with its size unless it is a folder.
-pub(super) type Saves = BTreeMap<u64, Option<u64>>;
+pub(super) type SaveTimes = BTreeMap<u64, Option<u64>>;
 
-pub(super) fn saves(zone: &Zone, history: &History, name: &[u8]) -> Result<Saves, Failure> {
+pub(super) fn saves(zone: &Zone, history: &History, name: &[u8]) -> Result<SaveTimes, Failure> {
     let sources = sources_around(zone, name);
-    let mut all = Saves::new();
+    let mut all = SaveTimes::new();
     let mut last = None;
     let read = history.each_save(NameFilter::Names(&[name.to_vec()]), |save| {
         let Some(item) = save.item else { return };
@@ -62,7 +62,7 @@ pub(super) fn tell(
     out: Out,
     (zone, history): (&Zone, &History),
     name: &[u8],
-    (saves, are_listed): (&Saves, bool),
+    (saves, are_listed): (&SaveTimes, bool),
     summary: &mut Value,
 ) {
     let sources = sources_around(zone, name);
@@ -109,7 +109,7 @@ pub(super) fn tell(
         None if end.is_none() => out.say("it has no recovery points"),
         None => {}
     }
-    tell_doubts(out, history);
+    report_doubts(out, history);
     summary["covered"] = json!(covered.into_iter().map(SpanView::from).collect::<Vec<_>>());
     summary["moments"] = saves.iter().map(|(ms, size)| json!({"at": utc_time(*ms), "size": size})).collect();
     summary["doubts"] = json!(history.doubts());
@@ -119,7 +119,7 @@ pub(super) fn tell(
 /// number.
 pub(super) fn by_base(out: Out, history: &History, rules: Excludes) -> Result<u64, Failure> {
     let sought = SearchTerms::from(rules);
-    let mut rows = BTreeMap::<Vec<u8>, (Save, u64)>::new();
+    let mut rows = BTreeMap::<Vec<u8>, (SavedChange, u64)>::new();
     let mut base = None;
     let mut count = 0;
     let read = history.each_save(NameFilter::Fitting(&sought), |save| {
@@ -136,7 +136,7 @@ pub(super) fn by_base(out: Out, history: &History, rules: Excludes) -> Result<u6
     Ok(count)
 }
 
-fn print_rows(out: Out, rows: BTreeMap<Vec<u8>, (Save, u64)>) -> u64 {
+fn print_rows(out: Out, rows: BTreeMap<Vec<u8>, (SavedChange, u64)>) -> u64 {
     for (save, saves) in rows.values() {
         let Some(item) = &save.item else { continue };
         let mut row = entry_json(item);
@@ -150,11 +150,11 @@ fn print_rows(out: Out, rows: BTreeMap<Vec<u8>, (Save, u64)>) -> u64 {
 }
 
 /// Names the first matches of a pattern in the moments of these sources. Returns whether there are any.
-pub(super) fn tell_matches(out: Out, zone: &Zone, sources: &[SourceId], rules: Excludes) -> Result<bool, Failure> {
+pub(super) fn report_matches(out: Out, zone: &Zone, sources: &[SourceId], rules: Excludes) -> Result<bool, Failure> {
     let history = History::new(zone).with_moments(zone, sources)?;
     let saves = history.last_saves(NameFilter::Fitting(&SearchTerms::from(rules)), SHOWN_MAX + 1)?;
     let names: Vec<_> = saves.into_values().filter(|save| save.item.is_some()).map(|save| save.name).collect();
-    tell_doubts(out, &history);
+    report_doubts(out, &history);
     for name in names.iter().take(SHOWN_MAX) {
         out.say(t!(
             "not in any checkpoint, but found in a recovery point: zoneward versions {}",

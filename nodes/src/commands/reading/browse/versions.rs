@@ -27,7 +27,7 @@ use super::{changed_at, covered, entry_json, kind_name, to_look, with_journals};
 use crate::cli::{GlobalArgs, VersionsArgs};
 use crate::columns::{left, listed, right, word};
 use crate::commands::reading::stored_names::{
-    is_for_person, tell_doubts, versions_of, warn_of_alarms, warn_of_corrupted_moments,
+    is_for_person, report_doubts, versions_of, warn_of_alarms, warn_of_corrupted_moments,
 };
 use crate::output::Out;
 
@@ -72,7 +72,7 @@ pub fn versions(g: &GlobalArgs, out: Out, a: &VersionsArgs) -> Result<i32, Failu
     let newest = found.all.iter().rfind(|v| v.item.is_some()).map(|v| v.last.seq);
     let loss = found.loss_after(0);
     if steps.is_empty() && saves.is_empty() {
-        tell_doubts(out, &history);
+        report_doubts(out, &history);
         if let Some(loss) = loss {
             return Err(ZoneError::NoCopy(loss).into());
         }

@@ -29,7 +29,7 @@ const THREADS: usize = 8;
 /// An error is printed at most once in this time.
 const TOLD_ONCE: Duration = Duration::from_secs(60);
 /// Most errors that are remembered as printed.
-const TOLD_MAX: usize = 1000;
+const REPORTED_MAX: usize = 1000;
 /// The block size for `statfs`.
 const BLOCK: u64 = 4096;
 
@@ -72,15 +72,15 @@ pub struct ErrorPrinter(Mutex<HashMap<Text, Instant>>);
 
 impl ErrorPrinter {
     pub fn tell(&self, text: &Text) {
-        let mut told = self.0.lock();
-        if told.get(text).is_some_and(|t| t.elapsed() < TOLD_ONCE) {
+        let mut reported = self.0.lock();
+        if reported.get(text).is_some_and(|t| t.elapsed() < TOLD_ONCE) {
             return;
         }
-        if told.len() >= TOLD_MAX {
-            told.clear();
+        if reported.len() >= REPORTED_MAX {
+            reported.clear();
         }
-        told.insert(text.to_owned(), Instant::now());
-        drop(told);
+        reported.insert(text.to_owned(), Instant::now());
+        drop(reported);
         crate::output::tell(t!("error: {}", zoneward_ops::text::escape::on_one_line(text)));
     }
 }

@@ -22,14 +22,14 @@ use zoneward_restore::recover::{DeletedBackup, kept_backups, take_over, zones_on
 use zoneward_targets::{DeletedFilesUnavailable, Target, UndeletedTarget, Url};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
-use zoneward_zone::home::Home;
+use zoneward_zone::home::StateDir;
 use zoneward_zone::init::{TargetAccess, credentials_of};
 use zoneward_zone::storage::copy_reader::Targets;
 
 use super::{TerminalRecovery, options};
 use crate::cli::RecoverArgs;
 use crate::commands::reading::restore;
-use crate::commands::reading::stored_names::{print_json, tell_taken};
+use crate::commands::reading::stored_names::{print_json, report_taken};
 use crate::commands::storage::target::code::way_in;
 use crate::commands::{ZoneUse, open_for};
 use crate::output::Out;
@@ -91,7 +91,7 @@ pub(super) fn recover(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<
 
 /// Opens a state directory with no other target than this one.
 fn open_with(dir: &Path, target: Arc<dyn Target>) -> Result<Zone, ZoneError> {
-    let home = Home::open(dir)?;
+    let home = StateDir::open(dir)?;
     let store = Store::open(&home.state())?;
     Zone::unfinished(Arc::new(home), store, Targets::from([(target.id(), target)]))
 }
@@ -267,7 +267,7 @@ fn restore_files(
     let mut id = backup.checkpoint.id;
     let view = view_of(own, id, when, &a.only, DeviceScope::One, person)?;
     if let Some(view) = &view {
-        tell_taken(out, own, view, when);
+        report_taken(out, own, view, when);
         print_json(out, view);
         zone = &view.zone;
         id = view.checkpoint;
@@ -279,7 +279,7 @@ fn restore_files(
         return Err(Failure::new(table::NO_SUCH_PATH, what));
     }
     let plan = CheckedRestore::new(zone, id, selection, RestorePlace::Below(to), options(a), person)?;
-    let report = restore::run_and_tell(person.g, zone, &plan)?;
+    let report = restore::run_and_report(person.g, zone, &plan)?;
     out.say(
         "the zone and the target are unchanged: deleted checkpoints stay deleted, and are removed permanently when \
          their lock expires",

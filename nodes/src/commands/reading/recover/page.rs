@@ -37,7 +37,7 @@ pub fn run(
     let done = restore::run_by_source(g, zone, plan, course.progress.clone(), reached);
     course.end(done.as_ref().is_ok_and(|report| report.failed_count == 0));
     drop(server);
-    done.map(|report| restore::tell_after_loss(g.out(), zone, plan, report, started))
+    done.map(|report| restore::report_after_loss(g.out(), zone, plan, report, started))
 }
 
 fn serve(

@@ -78,7 +78,7 @@ impl ReplacementUi for TerminalRecovery<'_> {
     }
 
     fn restore(&self, zone: &Zone, plan: &CheckedRestore) -> Result<RestoreReport, Failure> {
-        restore::run_and_tell(self.g, zone, plan)
+        restore::run_and_report(self.g, zone, plan)
     }
 
     fn watch(&self, name: &str, work: &mut dyn FnMut(&WorkloadProgress)) {
@@ -93,7 +93,7 @@ impl ReplacementUi for TerminalRecovery<'_> {
         daemon::status_if_answered(self.g)
     }
 
-    fn hear_of_failure(&self, failure: &Failure) {
+    fn report_failure(&self, failure: &Failure) {
         show_failure(failure, false);
     }
 
@@ -146,7 +146,7 @@ pub(super) fn bring_back(person: &TerminalRecovery<'_>, names: &[String]) -> Res
         false if person.agrees_to(&rest.wishes) => run(person.g, &mut zone, &rest, person)?,
         false => exit::REFUSED,
     };
-    tell_list(person.out, &mut zone);
+    report_list(person.out, &mut zone);
     Ok(code)
 }
 
@@ -157,11 +157,11 @@ pub(super) fn give_up(person: &TerminalRecovery<'_>, names: &[String]) -> Result
             .out
             .say(t!("{} was removed from the restore list. Its checkpoints are kept", one_line(&show_path(&name))));
     }
-    tell_list(person.out, &mut zone);
+    report_list(person.out, &mut zone);
     Ok(exit::OK)
 }
 
-fn tell_list(out: Out, zone: &mut Zone) {
+fn report_list(out: Out, zone: &mut Zone) {
     zone.refresh();
     let list = pending::list(zone);
     let rows = Vec::from_iter(list.iter().map(TroubleView::from));

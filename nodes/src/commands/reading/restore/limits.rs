@@ -110,20 +110,20 @@ fn line(limit: &MissingPropertyGroup, is_root: bool, path: &dyn Fn(&[u8]) -> Str
 
 /// One line for each kind.
 pub(crate) fn tell(out: Out, r: &RestoreReport, in_place: bool) {
-    tell_by(out, r, &|path| shown(path, in_place));
+    report_by(out, r, &|path| shown(path, in_place));
 }
 
 /// Like `tell`, with a function that shows the paths.
-pub(crate) fn tell_by(out: Out, r: &RestoreReport, path: &dyn Fn(&[u8]) -> String) {
+pub(crate) fn report_by(out: Out, r: &RestoreReport, path: &dyn Fn(&[u8]) -> String) {
     let is_root = rustix::process::geteuid().is_root();
     for limit in r.limits.all().iter() {
         out.warn(line(limit, is_root, path));
     }
-    tell_owners(out, &r.owners);
+    report_owners(out, &r.owners);
 }
 
 /// Names the users and groups whose files do not get their name.
-pub(super) fn tell_owners(out: Out, lines: &BTreeSet<Text>) {
+pub(super) fn report_owners(out: Out, lines: &BTreeSet<Text>) {
     out.warn_some(lines.iter().cloned(), lines.len() as u64);
 }
 
@@ -146,7 +146,7 @@ mod tests {
             "300 files belong to you now: only root can give them back (/a, /b, /c, …)"
         );
         let one = MissingPropertyGroup { files: 0, dirs: 1, paths: vec![b"d".to_vec()], ..limit };
-        let told = line(&one, false, &|path| shown(path, false));
-        assert_eq!(told, "1 directory belongs to you now: only root can give it back (d)");
+        let reported = line(&one, false, &|path| shown(path, false));
+        assert_eq!(reported, "1 directory belongs to you now: only root can give it back (d)");
     }
 }

@@ -74,6 +74,6 @@ pub(super) fn run(
         .then(|| ProgressDisplay::start(g, meter, move |m| m.done.store(seen.bytes.load(Relaxed), Relaxed)));
     let done = plan.run_buckets(zone, preview, &progress, &mut report);
     drop(shown);
-    done.inspect_err(|_| super::tell_aside(g.out(), &report))?;
+    done.inspect_err(|_| super::report_aside(g.out(), &report))?;
     Ok(report)
 }

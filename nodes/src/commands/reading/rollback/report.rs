@@ -166,7 +166,7 @@ fn quiet_nodes(zone: &Zone) -> Vec<Text> {
 fn warn_told(out: Out, intent_log: &RollbackLog, done: &RollbackReport) {
     let r = &done.restored;
     out.warn_some(r.flaws.iter().map(|(p, why)| t!("{}: {why}", show_path(p))), r.flaws_count);
-    limits::tell_by(out, r, &show_path);
+    limits::report_by(out, r, &show_path);
     if r.limits.withheld() > 0 {
         out.warn(t!("if you trust those files: zoneward restore {} PATH --in-place --as-stored", intent_log.seq));
     }

@@ -211,7 +211,7 @@ impl CheckpointPath {
         }
         let asked = zone.state().checkpoints.get(&self.checkpoint).map_or(0, |c| c.seq);
         let mut by_seq = BTreeMap::<u64, Vec<String>>::new();
-        let mut told = None;
+        let mut reported = None;
         for name in names {
             if hold(zone, &[self.checkpoint], name)? {
                 by_seq.entry(asked).or_default().push(next_commands::path(name));
@@ -220,13 +220,13 @@ impl CheckpointPath {
             let Some((last, stored)) = last_holder(zone, name)? else {
                 return Ok(self.lacks(&show_path(name)).help(FIND));
             };
-            told = told.or((name == gone).then_some(last));
+            reported = reported.or((name == gone).then_some(last));
             by_seq.entry(last.seq).or_default().push(next_commands::path(&stored));
         }
         // The oldest first: where paths are in each other, the newer files stay.
         let lines = by_seq.into_iter().map(|(seq, paths)| command(g, words(&seq.to_string(), &paths.join(" "))));
         let shown = show_path(gone);
         let lines = Text::join(lines, " && ");
-        Ok(told.map_or_else(|| self.lacks(&shown).help(FIND), |last| self.lacks_since(&shown, last, &lines)))
+        Ok(reported.map_or_else(|| self.lacks(&shown).help(FIND), |last| self.lacks_since(&shown, last, &lines)))
     }
 }

@@ -38,7 +38,7 @@ pub fn warn_of_moments(out: Out, zone: &Zone) {
 }
 
 /// Warns of the moments and backups that a history could not read.
-pub fn tell_doubts(out: Out, history: &History) {
+pub fn report_doubts(out: Out, history: &History) {
     let doubts = history.doubts();
     out.warn_some(doubts.iter().map(doubt_text), doubts.len() as u64);
 }
@@ -97,7 +97,7 @@ impl CheckpointPath {
         if self.moment_ms.is_none() {
             self.text = view.zone.state().checkpoints.get(&view.checkpoint).map_or(0, |c| c.seq).to_string();
         }
-        tell_taken(out, zone, &view, when);
+        report_taken(out, zone, &view, when);
         Ok(ChosenMoment(Some(view)))
     }
 }
@@ -134,7 +134,7 @@ impl ChosenMoment {
 }
 
 /// Says which moment is taken of each source, and warns of what it lacks.
-pub fn tell_taken(out: Out, zone: &Zone, view: &ZoneAtTime, when: RestoreTime) {
+pub fn report_taken(out: Out, zone: &Zone, view: &ZoneAtTime, when: RestoreTime) {
     let all = TakenView::all(zone.state(), zone.node(), &view.taken);
     for taken in &all {
         // Standard output may be a file's bytes, or a list for a script.

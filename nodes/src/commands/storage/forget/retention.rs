@@ -10,7 +10,7 @@ use zoneward_ops::retention::previous_policy::{self, counts, options};
 use zoneward_ops::retention::{OwnerKeyPrompt, SetRetention, set};
 use zoneward_ops::text::units::span;
 
-use super::{is_at_hand, owner_keys};
+use super::{is_available, owner_keys};
 use crate::cli::{GlobalArgs, KeepArgs, PruningArg, RetentionCommand};
 use crate::columns::{left, listed, word};
 use crate::commands::{open, operate};
@@ -76,7 +76,7 @@ pub fn retention(g: &GlobalArgs, out: Out, command: RetentionCommand) -> Result<
                 keep_moments_s: keep_moments,
                 auto_prune: prune.map(|p| p == PruningArg::Auto),
                 owner: owner.then_some::<OwnerKeyPrompt<'_>>(&keys),
-                at_hand: is_at_hand(g).then_some::<OwnerKeyPrompt<'_>>(&keys),
+                available: is_available(g).then_some::<OwnerKeyPrompt<'_>>(&keys),
                 seen: None,
             };
             operate(g, &mut zone, |cx| set(cx, request))?;

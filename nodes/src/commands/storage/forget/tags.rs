@@ -6,7 +6,7 @@ use zoneward_ops::retention::{self, OwnerKeyPrompt, TagChange, check_tags, recor
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 
-use super::{find, is_at_hand, line, owner_keys};
+use super::{find, is_available, line, owner_keys};
 use crate::cli::{GlobalArgs, TagArgs};
 use crate::commands::{open, operate};
 use crate::output::Out;
@@ -17,17 +17,17 @@ pub fn tag(g: &GlobalArgs, out: Out, a: &TagArgs) -> Result<i32, Failure> {
     let ids = find(zone.state(), &a.checkpoints)?;
     let tags = TagChange::Edit { add: a.add.clone(), remove: a.remove.clone() };
     let keys = owner_keys(g);
-    let at_hand = is_at_hand(g).then_some::<OwnerKeyPrompt<'_>>(&keys);
-    let back = operate(g, &mut zone, |cx| retention::tag_as_owner(cx, &ids, &tags, None, at_hand))?;
-    let mut told = Vec::new();
+    let available = is_available(g).then_some::<OwnerKeyPrompt<'_>>(&keys);
+    let back = operate(g, &mut zone, |cx| retention::tag_as_owner(cx, &ids, &tags, None, available))?;
+    let mut reported = Vec::new();
     for c in records(zone.state(), &ids) {
-        told.push(serde_json::json!({"id": c.id, "tags": c.tags, "forgotten": c.forgotten.is_some()}));
+        reported.push(serde_json::json!({"id": c.id, "tags": c.tags, "forgotten": c.forgotten.is_some()}));
         out.say(Text::plain(line(c)));
         if back.contains(&c.id) {
             out.say(t!("forgotten checkpoint {} was undeleted, because the retention policy keeps this tag", c.seq));
         }
     }
-    out.json(&serde_json::json!({"schema": "zoneward.tag/1", "checkpoints": told}));
+    out.json(&serde_json::json!({"schema": "zoneward.tag/1", "checkpoints": reported}));
     Ok(0)
 }
 

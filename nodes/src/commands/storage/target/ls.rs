@@ -98,8 +98,8 @@ pub fn list(g: &GlobalArgs, out: Out, zone: &Zone) {
 
 /// How a target protects deleted data, from the newest report or by asking it. `None` if it does not answer.
 fn protection_of(zone: &Zone, status: Option<&NodeStatus>, id: TargetId) -> Option<ProtectionStatus> {
-    let told = status.into_iter().flat_map(|s| s.reports.values());
-    let newest = told.filter_map(|r| Some((r.at_ms, r.guards.get(&id)?))).max_by_key(|(at, _)| *at);
+    let reported = status.into_iter().flat_map(|s| s.reports.values());
+    let newest = reported.filter_map(|r| Some((r.at_ms, r.guards.get(&id)?))).max_by_key(|(at, _)| *at);
     newest
         .map(|(_, protection)| protection.clone())
         .or_else(|| zoneward_backup::copies::bucket_locks::known(&**zone.target(id)?).ok())

@@ -10,7 +10,7 @@ use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_ops::process::machine::host_name;
 use zoneward_ops::process::release::RELEASE;
 use zoneward_sectors::ids::hex;
-use zoneward_sectors::log_throttle::{Repeats, count};
+use zoneward_sectors::log_throttle::{LogThrottle, count};
 use zoneward_targets::ServerUrl;
 use zoneward_targets::server::{GivenCertificate, ServerEvent, ServerSettings, TargetServer, address};
 use zoneward_transport::Interfaces;
@@ -43,10 +43,10 @@ fn told(event: &ServerEvent) -> Text {
 
 /// Tells an operator of an event: in the log, if there is one.
 fn tell(event: &ServerEvent) {
-    static SAID: Repeats = Repeats::new();
+    static SAID: LogThrottle = LogThrottle::new();
     let text = told(event);
     if !enabled!(Level::ERROR) {
-        return crate::output::tell_as_it_is(text.english());
+        return crate::output::report_unchanged(text.english());
     }
     // A chore that fails does so each minute, and locks of a thousand sectors end together. Damage is always named.
     let damaged = match event {
@@ -69,7 +69,7 @@ fn own_host(listen: IpAddr) -> String {
     if !listen.is_unspecified() {
         return listen.to_string();
     }
-    Interfaces::now().unwrap_or_default().to_tell(listen).first().map_or_else(host_name, IpAddr::to_string)
+    Interfaces::now().unwrap_or_default().to_report(listen).first().map_or_else(host_name, IpAddr::to_string)
 }
 
 pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {

@@ -8,7 +8,7 @@ use crate::extract::{ExtractRoot, NEW_PREFIX};
 const KEPT: &str = ".zoneward-kept-";
 
 fn root(dest: &Path, date: &str) -> ExtractRoot {
-    ExtractRoot::open(dest).unwrap().with_aside(Arc::new(AsideFolders::new(date)), b"")
+    ExtractRoot::open(dest).unwrap().with_aside(Arc::new(DisplacedFolders::new(date)), b"")
 }
 
 fn names(dir: &Path) -> Vec<PathBuf> {

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU32;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::limits::{PATIENCE, TRIES};
+use crate::limits::{TIMEOUT, TRIES};
 use crate::transfer::net::served::{Request, Served, answer};
 use crate::transfer::net::wait;
 
@@ -16,7 +16,7 @@ fn wire(url: &str) -> Arc<Wire> {
 
 fn ask(
     wire: &Arc<Wire>,
-    patience: RequestTimeouts,
+    timeouts: RequestTimeouts,
     method: Method,
     url: String,
     body: &'static str,
@@ -26,11 +26,11 @@ fn ask(
         (header::RANGE, "bytes=0-3".parse().unwrap()),
     ]);
     let (wire, ask) = (wire.clone(), WireRequest { method, url, headers, body: body.into(), answer_max: 100 });
-    wait(patience, async move { wire.ask(&ask).await }).unwrap()
+    wait(timeouts, async move { wire.ask(&ask).await }).unwrap()
 }
 
-fn get(wire: &Arc<Wire>, patience: RequestTimeouts, served: &Served) -> Result<HttpAnswer, WireError> {
-    ask(wire, patience, Method::GET, format!("http://127.0.0.1:{}/x", served.port), "")
+fn get(wire: &Arc<Wire>, timeouts: RequestTimeouts, served: &Served) -> Result<HttpAnswer, WireError> {
+    ask(wire, timeouts, Method::GET, format!("http://127.0.0.1:{}/x", served.port), "")
 }
 
 #[test]
@@ -96,14 +96,14 @@ fn a_transfer_waits_five_minutes_and_opening_a_target_a_few_seconds() {
     });
     let one = wire("s3+http://x");
     assert_eq!(get(&one, RequestTimeouts::Long, &served).unwrap().body, "yes");
-    assert!((Duration::from_secs(100)..PATIENCE).contains(&one.pauses.skipped()), "{:?}", one.pauses.skipped());
+    assert!((Duration::from_secs(100)..TIMEOUT).contains(&one.pauses.skipped()), "{:?}", one.pauses.skipped());
     // It never heals: the first request has all the patience, the next ones need not have it again.
     heals_after.store(u32::MAX, Ordering::SeqCst);
     let before = one.pauses.skipped();
     assert!(get(&one, RequestTimeouts::Long, &served).is_err());
     let waited = one.pauses.skipped() - before;
     // Real time that passes on a busy machine counts as well.
-    assert!((PATIENCE - Duration::from_secs(90)..=PATIENCE).contains(&waited), "{waited:?}");
+    assert!((TIMEOUT - Duration::from_secs(90)..=TIMEOUT).contains(&waited), "{waited:?}");
     assert!(get(&one, RequestTimeouts::Long, &served).is_err());
     assert!(one.pauses.skipped() - before - waited < Duration::from_secs(10));
     let other = wire("s3+http://x");
@@ -249,13 +249,13 @@ fn a_server_that_takes_the_call_and_stays_silent_is_soon_given_up_when_it_is_ope
 
 #[test]
 fn silence_counts_against_the_patience() {
-    for (patience, silence, again) in [
-        (RequestTimeouts::Long, PATIENCE / 5, true),
-        (RequestTimeouts::Long, PATIENCE, false),
-        (RequestTimeouts::Short, PATIENCE / 5, false),
+    for (timeouts, silence, again) in [
+        (RequestTimeouts::Long, TIMEOUT / 5, true),
+        (RequestTimeouts::Long, TIMEOUT, false),
+        (RequestTimeouts::Short, TIMEOUT / 5, false),
     ] {
         let pauses = Pauses::default();
-        let mut trial = pauses.begin(patience);
+        let mut trial = pauses.begin(timeouts);
         trial.was_silent(silence);
         assert_eq!(trial.again(None).is_some(), again);
     }

@@ -81,9 +81,9 @@ pub(in crate::kinds::database) fn prepare(
     prepared: PreparedFolder,
 ) -> Result<ReadySource> {
     let zone = pass.zone;
-    let patience = WaitLimits::of(source, pass.stop);
-    let access = ReceiverAccess::of(ReadingDevice::of(zone), source, &patience)?;
-    let (server, mut about) = describe(source, &access.slot.name, &patience)?;
+    let timeouts = WaitLimits::of(source, pass.stop);
+    let access = ReceiverAccess::of(ReadingDevice::of(zone), source, &timeouts)?;
+    let (server, mut about) = describe(source, &access.slot.name, &timeouts)?;
     // Without a readable catalog, this backup counts as the first.
     let stored =
         LogLayout::read(zone, &zone.state().base_chain(source.id, CheckpointKind::Incremental)).unwrap_or_default();

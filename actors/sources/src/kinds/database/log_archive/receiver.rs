@@ -46,9 +46,9 @@ pub struct ReceiverAccess {
 }
 
 impl ReceiverAccess {
-    pub fn of(here: ReadingDevice<'_>, source: &Source, patience: &WaitLimits) -> Result<Self> {
+    pub fn of(here: ReadingDevice<'_>, source: &Source, timeouts: &WaitLimits) -> Result<Self> {
         check(source)?;
-        let server = DatabaseServer::of(source, engine_of(source)?.defaults(), patience)?;
+        let server = DatabaseServer::of(source, engine_of(source)?.defaults(), timeouts)?;
         Ok(Self {
             log: log_of(source)?,
             server,
@@ -112,11 +112,11 @@ impl LogReceiver {
     /// Waits until a buffer has the server's log up to now, and at least all commits up to `sure_ms`. It is a new
     /// buffer if the log has broken. `None` if it is full.
     pub fn catch_up(&mut self, sure_ms: u64, mut if_full: IfFull) -> Result<Option<(LogBuffer, LogMark)>> {
-        let patience = self.access.server.site.patience.clone();
+        let timeouts = self.access.server.site.timeouts.clone();
         let begun = Instant::now();
         let mut since = begun;
         let mut progress = None;
-        let wait = |since| patience.check("the log receiver", since).map(|()| back_off(begun));
+        let wait = |since| timeouts.check("the log receiver", since).map(|()| back_off(begun));
         loop {
             let known = self.access.buffer().and_then(|buffer| Some((buffer.end()?, buffer)));
             let (mark, identity) = self.mark()?;
@@ -207,7 +207,7 @@ impl LogReceiver {
                 lchown(&path, Some(account.uid), Some(account.gid)).map_err(WorkloadError::at(&path))?;
             }
         }
-        let tool = call.start_on(File::open(inbox)?.into(), &server.site.patience)?;
+        let tool = call.start_on(File::open(inbox)?.into(), &server.site.timeouts)?;
         Ok(Some(Process { name, tool, has_joined: false }))
     }
 

@@ -65,18 +65,18 @@ impl ReplicationSlot {
     }
 
     fn release(&self, top: &Path) -> Result<()> {
-        let patience = WaitLimits::unstoppable(RELEASE_S);
+        let timeouts = WaitLimits::unstoppable(RELEASE_S);
         let since = Instant::now();
         let _lock = loop {
             match try_lock(top)? {
                 Some(lock) => break lock,
-                None if since.elapsed() < patience.silence => std::thread::sleep(LOOK),
+                None if since.elapsed() < timeouts.silence => std::thread::sleep(LOOK),
                 None => return Err(WorkloadError::Failed(t!("its log is still being read"))),
             }
         };
         self.write_down(top)?;
         [BUFFER, RECEIVED].iter().try_for_each(|name| remove(&top.join(name)))?;
-        let server = DatabaseServer::of(&self.source, engine_of(&self.source)?.defaults(), &patience)?;
+        let server = DatabaseServer::of(&self.source, engine_of(&self.source)?.defaults(), &timeouts)?;
         log_of(&self.source)?.release(&server, &self.name)?;
         remove(top)
     }

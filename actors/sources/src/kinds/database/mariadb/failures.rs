@@ -167,10 +167,10 @@ pub(super) fn flaws(
         if let Some(error) = &group.error {
             causes.extend((&group.names & known).into_iter().map(|name| (name, error.clone())));
         }
-        let is_told = |name: &String| all.iter().any(|told| told.databases.contains(name));
+        let is_reported = |name: &String| all.iter().any(|reported| reported.databases.contains(name));
         let is_new = |flaw: &ReplayFlaw| match flaw.databases.is_empty() {
-            true => all.iter().all(|told| !told.databases.is_empty()),
-            false => !flaw.databases.iter().all(is_told),
+            true => all.iter().all(|reported| !reported.databases.is_empty()),
+            false => !flaw.databases.iter().all(is_reported),
         };
         let flaw = group.flaw(known).filter(is_new);
         all.extend(flaw);

@@ -318,7 +318,7 @@ impl EngineLog for Mariadb {
     }
 
     fn replay_into(&self, server: &DatabaseServer, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ReplayReport> {
-        let server = &server.with_patience(WaitLimits::long(&server.site.patience.stop));
+        let server = &server.with_timeouts(WaitLimits::long(&server.site.timeouts.stop));
         let site = &server.site;
         let dir = format!("{}/log", folder.top);
         let start = start_of(replay.base()?)?;

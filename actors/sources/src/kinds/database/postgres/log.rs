@@ -227,7 +227,7 @@ impl EngineLog for Postgres {
     fn set_up(&self, site: &ToolSite, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ToolCall> {
         let about = &replay.stored.about;
         let data = &folder.data;
-        let site = &ToolSite { patience: WaitLimits::long(&site.patience.stop), ..site.clone() };
+        let site = &ToolSite { timeouts: WaitLimits::long(&site.timeouts.stop), ..site.clone() };
         let postgres = program(site, "postgres", &about.version)?;
         let wanted = major(&about.version);
         if major(&postgres.clone().version()?) != wanted {
@@ -266,7 +266,7 @@ impl EngineLog for Postgres {
             site.call("dd").args(["bs=1", "conv=notrunc"]).args(place).feed(bytes).map(drop)
         };
         let mut wal = Wal::open((&dir).into(), file_len, number("page")?, &label, &replay.whole, &replay.stop)?;
-        let last = wal.last_wanted(&site.patience, &mut write);
+        let last = wal.last_wanted(&site.timeouts, &mut write);
         let last = last.map_err(|e| replay.with_last_time(e, |end| *end <= wal.position()))?;
         // The server fails unless it reaches this record. Alone, it is ready when it ends, and names a failure's cause.
         let libraries = about.facts.get("libraries").map(|names| format!("--shared_preload_libraries={names}"));

@@ -242,7 +242,7 @@ impl Wal {
 
     /// The start of the last wanted commit, or else of the base's last record. Tablespaces on the way are made
     /// harmless.
-    pub fn last_wanted(&mut self, patience: &WaitLimits, write: LogPatcher<'_>) -> Result<u64> {
+    pub fn last_wanted(&mut self, timeouts: &WaitLimits, write: LogPatcher<'_>) -> Result<u64> {
         let until_us = i64::try_from(self.clock_ms).map_or(i64::MAX, |ms| (ms - EPOCH_MS).saturating_mul(1000));
         let mut head = Vec::new();
         let mut last = None;
@@ -255,7 +255,7 @@ impl Wal {
                 break;
             }
             if is_commit || self.at <= self.whole {
-                patience.check("postgres", since)?;
+                timeouts.check("postgres", since)?;
                 last = Some(start);
             }
             match (manager, kind) {

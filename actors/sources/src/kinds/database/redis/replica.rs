@@ -42,14 +42,14 @@ impl Connection for Tool {
 /// A socket with a short read timeout, so that an interruption is noticed.
 struct Socket<S> {
     stream: S,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
 }
 
 impl<S: Read> Read for Socket<S> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let since = Instant::now();
         loop {
-            self.patience.check(NAME, since)?;
+            self.timeouts.check(NAME, since)?;
             match self.stream.read(buf) {
                 Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
                 read => return read,
@@ -65,23 +65,23 @@ impl<S: Read + Write + Send> Connection for Socket<S> {
 }
 
 fn connect(server: &DatabaseServer) -> Result<Box<dyn Connection>> {
-    let patience = server.site.patience.clone();
+    let timeouts = server.site.timeouts.clone();
     match &server.address {
         ServerAddress::Socket(path) => {
             let stream = UnixStream::connect(path)?;
             stream.set_read_timeout(Some(LOOK))?;
-            Ok(Box::new(Socket { stream, patience }))
+            Ok(Box::new(Socket { stream, timeouts }))
         }
         ServerAddress::Tcp(host, port) => {
             let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
             for address in (host.as_str(), *port).to_socket_addrs()? {
-                connected = connected.or_else(|_| TcpStream::connect_timeout(&address, patience.silence));
+                connected = connected.or_else(|_| TcpStream::connect_timeout(&address, timeouts.silence));
             }
             let stream = connected?;
             stream.set_read_timeout(Some(LOOK))?;
-            Ok(Box::new(Socket { stream, patience }))
+            Ok(Box::new(Socket { stream, timeouts }))
         }
-        ServerAddress::Container(_) => Ok(Box::new(server.site.call("sh").args(["-c", RELAY]).start(&patience)?)),
+        ServerAddress::Container(_) => Ok(Box::new(server.site.call("sh").args(["-c", RELAY]).start(&timeouts)?)),
     }
 }
 

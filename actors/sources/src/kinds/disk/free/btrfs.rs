@@ -39,7 +39,7 @@ pub(super) fn find(
     sandbox: &Sandbox,
     disk: &File,
     offset: u64,
-    patience: &WaitLimits,
+    timeouts: &WaitLimits,
     take: FreeRangeSink<'_>,
 ) -> Result<()> {
     let number = |at: u64| field(disk, offset + SUPERBLOCKS[0] + at, if at == NODE_LEN { 4 } else { 8 });
@@ -54,7 +54,7 @@ pub(super) fn find(
         }
         take(start..end);
     };
-    let chunks = chunks(sandbox, patience)?;
+    let chunks = chunks(sandbox, timeouts)?;
     let mut stripes = Vec::from_iter(
         chunks.iter().flat_map(|c| c.stripes.iter().map(|at| (*at, c.addresses.end - c.addresses.start))),
     );
@@ -81,7 +81,7 @@ pub(super) fn find(
     let node_len = number(NODE_LEN)?;
     let mut end = 0;
     let mut sum = 0u64;
-    each_line(sandbox, "extent", patience, |words| {
+    each_line(sandbox, "extent", timeouts, |words| {
         if let ["item", _, "key", at, kind @ ("EXTENT_ITEM" | "METADATA_ITEM"), len, ..] = *words {
             let at = at.parse::<u64>().ok().filter(|at| *at >= end)?;
             let len = if kind == "EXTENT_ITEM" { len.parse().ok()? } else { node_len };
@@ -94,10 +94,10 @@ pub(super) fn find(
     require_clean(sum == number(EXTENTS_LEN)?)
 }
 
-fn chunks(sandbox: &Sandbox, patience: &WaitLimits) -> Result<Vec<Chunk>> {
+fn chunks(sandbox: &Sandbox, timeouts: &WaitLimits) -> Result<Vec<Chunk>> {
     let mut all = Vec::<Chunk>::new();
     let mut start = 0u64;
-    each_line(sandbox, "chunk", patience, |words| {
+    each_line(sandbox, "chunk", timeouts, |words| {
         // One disk has at most two copies of a chunk.
         if all.len() > CHUNKS_MAX || all.last().is_some_and(|last| last.stripes.len() > 2) {
             return None;
@@ -119,10 +119,10 @@ fn chunks(sandbox: &Sandbox, patience: &WaitLimits) -> Result<Vec<Chunk>> {
 fn each_line(
     sandbox: &Sandbox,
     tree: &str,
-    patience: &WaitLimits,
+    timeouts: &WaitLimits,
     mut take: impl FnMut(&[&str]) -> Option<()>,
 ) -> Result<()> {
-    let dump = sandbox.run("btrfs", &["inspect-internal", "dump-tree", "--noscan", "--tree", tree], patience)?;
+    let dump = sandbox.run("btrfs", &["inspect-internal", "dump-tree", "--noscan", "--tree", tree], timeouts)?;
     lines(dump).try_for_each(|line| {
         take(&Vec::from_iter(line?.split([' ', '\t', '(', ')']).filter(|word| !word.is_empty())))
             .ok_or_else(|| unexpected("btrfs"))

@@ -147,7 +147,7 @@ impl FileEvents {
     pub fn begin(aim: WatchScope, stop: &AtomicBool) -> Result<Self, NoEventsReason> {
         let root = follow(&aim.place).map_err(|_| NoEventsReason::Lost)?.path;
         let mounts = mounts()?;
-        if let Some(mount) = mount_of(&mounts, &root).filter(|mount| !mount.tells_changes()) {
+        if let Some(mount) = mount_of(&mounts, &root).filter(|mount| !mount.reports_changes()) {
             return Err(NoEventsReason::Silent(mount.fs_type));
         }
         let queue =
@@ -358,7 +358,7 @@ impl FileEvents {
                 _ if self.is_out(&path) => continue,
                 Some(m) if m.is_made_up() || m.device == Path::new(OWN_MOUNTS) => continue,
                 Some(m) if m.may_hang() && self.aim.source.one_file_system => continue,
-                Some(m) if !m.tells_changes() => return Err(NoEventsReason::Silent(m.fs_type.clone())),
+                Some(m) if !m.reports_changes() => return Err(NoEventsReason::Silent(m.fs_type.clone())),
                 _ => {}
             }
             match self.watch_one(&path, &mounted, &mut todo, &mut lacking) {

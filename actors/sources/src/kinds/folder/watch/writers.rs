@@ -16,7 +16,7 @@ use zoneward_sectors::scan::walk::ScanScope;
 use zoneward_zone::mounts::{mount_of, mounts, parse};
 
 /// A program that hangs on a share may keep its list of maps locked.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The thread that got no answer. No other is started while it hangs.
 static HANGING: Mutex<Option<JoinHandle<bool>>> = Mutex::new(None);
 
@@ -36,7 +36,7 @@ pub(super) fn in_folder(root: &Path) -> Option<Writers> {
     let root = root.to_owned();
     let thread =
         std::thread::Builder::new().name("writers".into()).spawn(move || answer.send(ask(&root)).is_ok()).ok()?;
-    asked.recv_timeout(PATIENCE).inspect_err(|_| *HANGING.lock() = Some(thread)).ok()?
+    asked.recv_timeout(TIMEOUT).inspect_err(|_| *HANGING.lock() = Some(thread)).ok()?
 }
 
 fn lines(path: &Path) -> impl Iterator<Item = Vec<u8>> + use<> {

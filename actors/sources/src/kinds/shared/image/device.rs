@@ -102,11 +102,11 @@ impl BlockDevice {
 
     /// The extents, data files and bases that an image names, from the top down. A base on a network has a name that is
     /// no file.
-    fn other_files(&self, format: &str, patience: &WaitLimits) -> Result<Vec<PathBuf>> {
+    fn other_files(&self, format: &str, timeouts: &WaitLimits) -> Result<Vec<PathBuf>> {
         let mut info = program("qemu-img")?;
         info.args(["info", "--backing-chain", "--output=json", "-f", format, "--"]).arg(&self.path);
         let chain: Vec<Value> =
-            serde_json::from_slice(&Tool::run(&mut info, patience)?.bytes()?).map_err(|_| unexpected("qemu-img"))?;
+            serde_json::from_slice(&Tool::run(&mut info, timeouts)?.bytes()?).map_err(|_| unexpected("qemu-img"))?;
         let mut names = Vec::new();
         for image in &chain {
             let own = &image["format-specific"]["data"];
@@ -144,15 +144,15 @@ impl BlockDevice {
     }
 
     /// The length and the content of the disk. QEMU reads any format but `raw`, and serves it on `socket`.
-    pub fn blocks(&mut self, format: &str, socket: &Path, patience: &WaitLimits) -> Result<(u64, Box<dyn DiskBlocks>)> {
+    pub fn blocks(&mut self, format: &str, socket: &Path, timeouts: &WaitLimits) -> Result<(u64, Box<dyn DiskBlocks>)> {
         if format == "raw" {
             return Ok((
                 self.len,
                 Box::new(Raw { file: self.file.try_clone()?, data: 0..0, behind: DropBehind::default() }),
             ));
         }
-        for path in self.other_files(format, patience)? {
-            self.of_users().try_for_each(|file| on_behalf::require(&file.path, file.opened.uid(), &path, patience))?;
+        for path in self.other_files(format, timeouts)? {
+            self.of_users().try_for_each(|file| on_behalf::require(&file.path, file.opened.uid(), &path, timeouts))?;
             if !path.exists() {
                 continue;
             }
@@ -162,8 +162,8 @@ impl BlockDevice {
             part.file = on_behalf::open(&path, OFlags::RDONLY).map_err(WorkloadError::at(&path))?;
             self.parts.push(part);
         }
-        self.server = Some(nbd::export(&self.path, &["--read-only", "--format", format], socket, patience)?);
-        let client = NbdClient::connect(socket, "", None, patience)?;
+        self.server = Some(nbd::export(&self.path, &["--read-only", "--format", format], socket, timeouts)?);
+        let client = NbdClient::connect(socket, "", None, timeouts)?;
         if self.of_users().next().is_some() {
             self.check_server(&socket.with_extension("pid"))?;
         }

@@ -26,7 +26,7 @@ pub fn nbd(data: &[u8]) {
         while request(&mut &socket).is_ok() {}
     }
     let (socket, _theirs) = bringing(data);
-    let line = TimedSocket { socket, patience: WaitLimits::unstoppable(0) };
+    let line = TimedSocket { socket, timeouts: WaitLimits::unstoppable(0) };
     let Ok(mut client) = NbdClient::over(line, "", Some("changes")) else { return };
     let len = client.len;
     let mut at = 0;

@@ -124,7 +124,7 @@ pub struct ImageBrowser {
     volumes: Option<(usize, Vec<String>)>,
     /// The time of the backup.
     made: Stamp,
-    patience: WaitLimits,
+    timeouts: WaitLimits,
 }
 
 impl ImageBrowser {
@@ -140,15 +140,15 @@ impl ImageBrowser {
         let Some((task, source)) = held.find(|(_, source)| source.path == path.source) else { return Ok(None) };
         let stored = StoredImages::open(zone, checkpoint, source)?;
         let made = Stamp { secs: (task.as_of_ms / 1000) as i64, nanos: 0 };
-        let patience = WaitLimits { silence: SILENCE, stop: stop.clone() };
+        let timeouts = WaitLimits { silence: SILENCE, stop: stop.clone() };
         stored
             .has(path.image)
-            .then(|| Self::of(stored, path, made, patience))
+            .then(|| Self::of(stored, path, made, timeouts))
             .transpose()
             .map_err(|e| e.of(path.source))
     }
 
-    fn of(stored: StoredImages, path: InnerPath<'_>, made: Stamp, patience: WaitLimits) -> Result<Self> {
+    fn of(stored: StoredImages, path: InnerPath<'_>, made: Stamp, timeouts: WaitLimits) -> Result<Self> {
         let _scratch = Scratch::new(stored.node())?;
         let sector_len = stored.sector_len(path.image)?;
         let overlay = ImageOverlay::serve(
@@ -156,14 +156,14 @@ impl ImageBrowser {
             _scratch.private_folder()?.join("image.qcow2"),
             Duration::ZERO,
         )?;
-        overlay.create(&patience)?;
+        overlay.create(&timeouts)?;
         let len = overlay.image.len;
         let (open, partitions, volumes) = Default::default();
         let mut inside =
-            Self { open, overlay, _scratch, stored, source: path.source.into(), partitions, volumes, made, patience };
+            Self { open, overlay, _scratch, stored, source: path.source.into(), partitions, volumes, made, timeouts };
         let layout = inside.window(0..len).and_then(|whole| {
             let sandbox = Sandbox::of_window(&whole.path)?;
-            PartitionLayout::of(&whole.path, &sandbox, len / 512 * 512, sector_len, &inside.patience)
+            PartitionLayout::of(&whole.path, &sandbox, len / 512 * 512, sector_len, &inside.timeouts)
         });
         inside.partitions = inside.judged(layout)?.partitions;
         Ok(inside)
@@ -183,7 +183,7 @@ impl ImageBrowser {
     fn window(&mut self, range: Range<u64>) -> Result<FuseWindow> {
         self.open = None;
         let path = self.overlay.path.with_file_name(format!("{:.8}", CheckpointId::random().to_string()));
-        FuseWindow::open(qcow2(&self.overlay.path), range, true, path, &self.patience)
+        FuseWindow::open(qcow2(&self.overlay.path), range, true, path, &self.timeouts)
     }
 
     fn file_system(&mut self, volume: &Volume) -> Result<&mut dyn FileSystem> {
@@ -200,9 +200,9 @@ impl ImageBrowser {
                 let window = self.window(partition.range())?;
                 let has_ntfs_3g = || which("ntfs-3g").is_some() && rustix::process::geteuid().is_root();
                 let reader: Box<dyn FileSystem> = match &*partition.content {
-                    _ if partition.is_ext() => Box::new(Ext::open(&window.path, &self.patience)?),
-                    "ntfs" if has_ntfs_3g() => Box::new(Ntfs::open(&window.path, &self.patience)?),
-                    _ => Box::new(Guestfs::open(&window.path, volume.1.as_deref(), &self.patience)?),
+                    _ if partition.is_ext() => Box::new(Ext::open(&window.path, &self.timeouts)?),
+                    "ntfs" if has_ntfs_3g() => Box::new(Ntfs::open(&window.path, &self.timeouts)?),
+                    _ => Box::new(Guestfs::open(&window.path, volume.1.as_deref(), &self.timeouts)?),
                 };
                 (volume.clone(), reader, window)
             }
@@ -229,7 +229,7 @@ impl ImageBrowser {
             &Some((i, None)) if self.partitions[i].content == LVM => {
                 let all = match self.volumes.take().filter(|known| known.0 == i) {
                     Some((_, all)) => all,
-                    None => guestfs::logical_volumes(&self.window(self.partitions[i].range())?.path, &self.patience)?,
+                    None => guestfs::logical_volumes(&self.window(self.partitions[i].range())?.path, &self.timeouts)?,
                 };
                 let child =
                     |device: &String| top(device.rsplit('/').next().unwrap_or_default(), (i, Some(device.clone())));

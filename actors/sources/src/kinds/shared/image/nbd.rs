@@ -68,17 +68,17 @@ pub fn require(holds: bool) -> io::Result<()> {
 /// A connection to QEMU whose silence is limited.
 pub struct TimedSocket {
     pub socket: UnixStream,
-    pub patience: WaitLimits,
+    pub timeouts: WaitLimits,
 }
 
 impl TimedSocket {
-    pub fn to(path: &Path, patience: &WaitLimits) -> io::Result<Self> {
+    pub fn to(path: &Path, timeouts: &WaitLimits) -> io::Result<Self> {
         let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None)?;
         // This also limits the wait for a listener whose queue is full.
-        socket.set_write_timeout(Some(patience.silence))?;
+        socket.set_write_timeout(Some(timeouts.silence))?;
         socket.set_read_timeout(Some(5 * LOOK))?;
         socket.connect(&socket2::SockAddr::unix(path)?)?;
-        Ok(Self { socket: std::os::fd::OwnedFd::from(socket).into(), patience: patience.clone() })
+        Ok(Self { socket: std::os::fd::OwnedFd::from(socket).into(), timeouts: timeouts.clone() })
     }
 }
 
@@ -87,7 +87,7 @@ impl Read for TimedSocket {
         let since = Instant::now();
         loop {
             match self.socket.read(buf) {
-                Err(e) if e.kind() == ErrorKind::WouldBlock => self.patience.check("QEMU", since)?,
+                Err(e) if e.kind() == ErrorKind::WouldBlock => self.timeouts.check("QEMU", since)?,
                 Ok(0) if !buf.is_empty() => return Err(io::Error::other(t!("QEMU closed the connection"))),
                 read => return read,
             }
@@ -120,8 +120,8 @@ pub struct NbdClient {
 }
 
 impl NbdClient {
-    pub fn connect(socket: &Path, export: &str, bitmap: Option<&str>, patience: &WaitLimits) -> Result<Self> {
-        Self::over(TimedSocket::to(socket, patience).map_err(WorkloadError::at(socket))?, export, bitmap)
+    pub fn connect(socket: &Path, export: &str, bitmap: Option<&str>, timeouts: &WaitLimits) -> Result<Self> {
+        Self::over(TimedSocket::to(socket, timeouts).map_err(WorkloadError::at(socket))?, export, bitmap)
     }
 
     pub(super) fn over(mut line: TimedSocket, export: &str, bitmap: Option<&str>) -> Result<Self> {
@@ -256,11 +256,11 @@ impl DiskBlocks for NbdClient {
 }
 
 /// Has `qemu-nbd` serve an image file on a new socket.
-pub fn export(file: &Path, options: &[&str], socket: &Path, patience: &WaitLimits) -> Result<Tool> {
+pub fn export(file: &Path, options: &[&str], socket: &Path, timeouts: &WaitLimits) -> Result<Tool> {
     // The socket comes before the image is opened, and this file after that.
     let mut server = program("qemu-nbd")?;
     let ready = socket.with_extension("pid");
     zoneward_sectors::fsx::remove_file(&ready)?;
     server.args(options).args(["--persistent", "--shared=8", "--socket"]).arg(socket).arg("--pid-file").arg(&ready);
-    Tool::run(server.arg("--").arg(file), patience)?.until(|| ready.exists())
+    Tool::run(server.arg("--").arg(file), timeouts)?.until(|| ready.exists())
 }

@@ -53,7 +53,7 @@ impl ImageOverlay {
         WorkloadError::Exists(self.path.display().to_string())
     }
 
-    pub fn create(&self, patience: &WaitLimits) -> Result<()> {
+    pub fn create(&self, timeouts: &WaitLimits) -> Result<()> {
         let mut create = program("qemu-img")?;
         create.args(["create", "-q", "-f", "qcow2", "-u", "-F", "raw", "-b", &self.url()]);
         create.arg(&self.path).arg(self.image.len.to_string());
@@ -61,16 +61,16 @@ impl ImageOverlay {
             ErrorKind::AlreadyExists => self.exists(),
             _ => WorkloadError::at(&self.path)(e),
         })?;
-        let made = Tool::run(&mut create, patience).and_then(Tool::text);
+        let made = Tool::run(&mut create, timeouts).and_then(Tool::text);
         made.map(drop).inspect_err(|_| dropped("remove a test instance", std::fs::remove_file(&self.path)))
     }
 
     /// Whether the existing file still reads from the backup. Fails if it lies over anything else.
-    pub fn needs_backup(&self, patience: &WaitLimits) -> Result<bool> {
+    pub fn needs_backup(&self, timeouts: &WaitLimits) -> Result<bool> {
         let mut info = program("qemu-img")?;
         info.args(["info", "-U", "-f", "qcow2", "--output=json"]).arg(&self.path);
         let info: serde_json::Value =
-            serde_json::from_slice(&Tool::run(&mut info, patience)?.bytes()?).map_err(|_| unexpected("qemu-img"))?;
+            serde_json::from_slice(&Tool::run(&mut info, timeouts)?.bytes()?).map_err(|_| unexpected("qemu-img"))?;
         match info["backing-filename"].as_str() {
             Some(url) if url != self.url() => Err(self.exists()),
             url => Ok(url.is_some()),
@@ -78,7 +78,7 @@ impl ImageOverlay {
     }
 
     /// Marks the image's long holes as zeros in a new file, so that filling it does not read them.
-    pub fn mark_holes(&self, patience: &WaitLimits) -> Result<()> {
+    pub fn mark_holes(&self, timeouts: &WaitLimits) -> Result<()> {
         let mut script = String::new();
         for hole in self.image.holes(HOLE_LEN_MIN)? {
             let start = hole.start.next_multiple_of(CLUSTER_LEN);
@@ -89,13 +89,13 @@ impl ImageOverlay {
         }
         let mut write = program("qemu-io")?;
         write.args(["-f", "qcow2", "-t", "writeback"]).arg(&self.path);
-        Tool::start("qemu-io", &mut write, patience)?.feed(Cursor::new(script)).map(drop)
+        Tool::start("qemu-io", &mut write, timeouts)?.feed(Cursor::new(script)).map(drop)
     }
 
     /// Copies the rest of the image into a file that no machine has open.
-    pub fn fill(&self, patience: &WaitLimits) -> Result<()> {
+    pub fn fill(&self, timeouts: &WaitLimits) -> Result<()> {
         let mut rebase = program("qemu-img")?;
         rebase.args(["rebase", "-f", "qcow2", "-t", "writeback", "-b", ""]).arg(&self.path);
-        Tool::run(&mut rebase, &WaitLimits::long(&patience.stop))?.text().map(drop)
+        Tool::run(&mut rebase, &WaitLimits::long(&timeouts.stop))?.text().map(drop)
     }
 }

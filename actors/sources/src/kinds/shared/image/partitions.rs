@@ -56,12 +56,12 @@ impl PartitionLayout {
         sandbox: &Sandbox,
         len: u64,
         sector_len: Option<u32>,
-        patience: &WaitLimits,
+        timeouts: &WaitLimits,
     ) -> Result<Self> {
         let probe = |number, start: u64, size: u64| -> Result<(Partition, String)> {
             let mut call = sandbox.call("blkid", NOTHING_KNOWN)?;
             call.args(["-p", "-o", "export", "-O", &start.to_string(), "-S", &size.to_string()]).arg(sandbox.disk());
-            let text = Tool::start("blkid", &mut call, patience)?.close_input().text()?;
+            let text = Tool::start("blkid", &mut call, timeouts)?.close_input().text()?;
             let facts: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
             let [content, uuid, table] =
                 ["TYPE", "UUID", "PTTYPE"].map(|key| facts.get(key).copied().unwrap_or("").to_owned());
@@ -81,7 +81,7 @@ impl PartitionLayout {
             let mut list = sandbox.call("partx", "")?;
             list.args(["--noheadings", "--raw", "--output=NR,START,SECTORS,TYPE"]);
             list.args(sector_len.map(|len| format!("--sector-size={len}"))).arg("-").arg(sandbox.disk());
-            let lines = Tool::start("partx", &mut list, patience)?.close_input().text()?;
+            let lines = Tool::start("partx", &mut list, timeouts)?.close_input().text()?;
             if lines.lines().count() > PARTITIONS_MAX {
                 return Err(WorkloadError::Unfit(t!(
                     "the disk's partition table has more than {PARTITIONS_MAX} partitions"

@@ -39,7 +39,7 @@ pub struct NbdServer {
 
 impl NbdServer {
     /// A read waits for an absent target as long as `patience`.
-    pub fn start(image: Arc<StoredImage>, socket: &Path, patience: Duration) -> Result<Self> {
+    pub fn start(image: Arc<StoredImage>, socket: &Path, timeout: Duration) -> Result<Self> {
         let is_socket = socket.symlink_metadata().is_ok_and(|m| m.file_type().is_socket());
         if is_socket && UnixStream::connect(socket).is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused) {
             std::fs::remove_file(socket)?;
@@ -50,7 +50,7 @@ impl NbdServer {
         })?);
         let server = Self { socket: socket.to_owned(), export: export_of(&image), listener: listener.clone() };
         std::fs::set_permissions(socket, std::fs::Permissions::from_mode(0o600))?;
-        thread::Builder::new().name("nbd".into()).spawn(move || accept(&listener, &image, patience))?;
+        thread::Builder::new().name("nbd".into()).spawn(move || accept(&listener, &image, timeout))?;
         Ok(server)
     }
 }
@@ -66,7 +66,7 @@ fn export_of(image: &StoredImage) -> String {
     format!("{:016x}", image.mark)
 }
 
-fn accept(listener: &UnixListener, image: &Arc<StoredImage>, patience: Duration) {
+fn accept(listener: &UnixListener, image: &Arc<StoredImage>, timeout: Duration) {
     let mut open: Vec<Weak<UnixStream>> = Vec::new();
     for client in listener.incoming().map_while(Result::ok).map(Arc::new) {
         open.retain(|other| other.strong_count() > 0);
@@ -74,9 +74,8 @@ fn accept(listener: &UnixListener, image: &Arc<StoredImage>, patience: Duration)
             open.push(Arc::downgrade(&client));
             let image = image.clone();
             // A client learns of each failure by the end of its connection.
-            let _ = thread::Builder::new().spawn(move || {
-                greet(&client, &export_of(&image), image.len).map(|()| serve(&client, &image, patience))
-            });
+            let _ = thread::Builder::new()
+                .spawn(move || greet(&client, &export_of(&image), image.len).map(|()| serve(&client, &image, timeout)));
         }
     }
     for client in open.iter().filter_map(Weak::upgrade) {
@@ -111,7 +110,7 @@ pub(super) fn greet(mut client: &UnixStream, export: &str, len: u64) -> io::Resu
     require(false)
 }
 
-fn serve(client: &UnixStream, image: &StoredImage, patience: Duration) {
+fn serve(client: &UnixStream, image: &StoredImage, timeout: Duration) {
     let input = Mutex::new(client);
     let output = Mutex::new(client);
     let answer = || -> io::Result<()> {
@@ -121,7 +120,7 @@ fn serve(client: &UnixStream, image: &StoredImage, patience: Duration) {
         let (error, bytes) = loop {
             match image.read(at, len) {
                 Ok(bytes) => break (0, bytes),
-                Err(e) if e.kind() == ErrorKind::InvalidData || since.elapsed() >= patience => break (EIO, Vec::new()),
+                Err(e) if e.kind() == ErrorKind::InvalidData || since.elapsed() >= timeout => break (EIO, Vec::new()),
                 Err(_) => thread::sleep(Duration::from_secs(1)),
             }
         };

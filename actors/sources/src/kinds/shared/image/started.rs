@@ -40,10 +40,10 @@ impl StartedImages {
     pub fn disk(stored: StoredImages, name: &str, dir: &Path, stop: &Arc<AtomicBool>) -> Result<Self> {
         // A backup that cannot be read fails here, and not at a client's first read.
         stored.about::<serde_json::Value>()?;
-        Self::start(stored, &[name.to_owned()], dir, stop, |copy, patience| {
+        Self::start(stored, &[name.to_owned()], dir, stop, |copy, timeouts| {
             copy.socket = copy.folder.join("nbd.sock");
             let options = ["--format=qcow2", "--discard=unmap"];
-            copy.overlays.iter().map(|overlay| nbd::export(&overlay.path, &options, &copy.socket, patience)).collect()
+            copy.overlays.iter().map(|overlay| nbd::export(&overlay.path, &options, &copy.socket, timeouts)).collect()
         })
     }
 
@@ -56,7 +56,7 @@ impl StartedImages {
         run: impl FnOnce(&mut Self, &WaitLimits) -> Result<Vec<Tool>>,
     ) -> Result<Self> {
         let dir = &zoneward_zone::home::real(dir);
-        let patience = &WaitLimits { silence: START, stop: stop.clone() };
+        let timeouts = &WaitLimits { silence: START, stop: stop.clone() };
         let path = |name: &String| dir.join(name).with_extension("qcow2");
         let me = rustix::process::geteuid().as_raw();
         let goes_on = dir.metadata().is_ok_and(|m| m.uid() == me && m.mode() & 0o777 == 0o700)
@@ -68,8 +68,8 @@ impl StartedImages {
             let open = |name| {
                 let overlay = ImageOverlay::serve(stored.image(String::as_str(name))?, path(name), GUEST_WAIT)?;
                 match goes_on {
-                    true if overlay.needs_backup(patience)? => Ok(overlay),
-                    _ => overlay.create(patience).map(|()| overlay),
+                    true if overlay.needs_backup(timeouts)? => Ok(overlay),
+                    _ => overlay.create(timeouts).map(|()| overlay),
                 }
             };
             let overlays = names.iter().map(open).collect::<Result<_>>()?;
@@ -77,7 +77,7 @@ impl StartedImages {
             let (socket, screen, console, warnings, programs) = Default::default();
             let mut copy =
                 Self { socket, folder: dir.clone(), screen, console, warnings, programs, overlays, stored, _served };
-            copy.programs = run(&mut copy, patience).map_err(|e| copy.stored.cause_of(e))?;
+            copy.programs = run(&mut copy, timeouts).map_err(|e| copy.stored.cause_of(e))?;
             Ok(copy)
         };
         if !goes_on {
@@ -97,10 +97,10 @@ e => e,
 
     /// Waits for the stop flag, or until the guest is off. `warn` hears of reads that fail.
     pub fn serve(mut self, stop: &AtomicBool, warn: impl Fn(&Text)) -> Result<()> {
-        let mut told = None;
+        let mut reported = None;
         while !stop.load(Ordering::Relaxed) && self.runs()? {
-            if let Some(failure) = self.stored.take_failure().filter(|failure| told.as_ref() != Some(failure)) {
-                warn(&told.insert(failure).why);
+            if let Some(failure) = self.stored.take_failure().filter(|failure| reported.as_ref() != Some(failure)) {
+                warn(&reported.insert(failure).why);
             }
             std::thread::sleep(5 * LOOK);
         }

@@ -30,7 +30,7 @@ impl FuseWindow {
         range: Range<u64>,
         is_writable: bool,
         path: PathBuf,
-        patience: &WaitLimits,
+        timeouts: &WaitLimits,
     ) -> Result<Self> {
         File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(WorkloadError::at(&path))?;
         let node = json!({
@@ -41,13 +41,13 @@ impl FuseWindow {
             "type": "fuse", "id": "window", "node-name": "window", "mountpoint": path.to_string_lossy(), "writable": is_writable,
         });
         let mut server = program("qemu-storage-daemon")?;
-        Self::mount(server.args(["--blockdev", &node.to_string(), "--export", &export.to_string()]), path, patience)
+        Self::mount(server.args(["--blockdev", &node.to_string(), "--export", &export.to_string()]), path, timeouts)
     }
 
     /// Runs a program that mounts on `path`.
-    pub fn mount(server: &mut Command, path: PathBuf, patience: &WaitLimits) -> Result<Self> {
+    pub fn mount(server: &mut Command, path: PathBuf, timeouts: &WaitLimits) -> Result<Self> {
         let before = path.metadata()?.dev();
-        let server = Tool::run(server, patience)?.until(|| path.metadata().is_ok_and(|now| now.dev() != before))?;
+        let server = Tool::run(server, timeouts)?.until(|| path.metadata().is_ok_and(|now| now.dev() != before))?;
         Ok(Self { path, server })
     }
 

@@ -48,11 +48,11 @@ pub(crate) fn judge(change: &mut StateChange<'_>, stored: CheckpointId) {
         }
     }
     // These include the changes from before the zone had this level.
-    for sudden_change in change.state.unanswered_changes() {
-        let open = change.state.alarm_records().find(|alarm| alarm.source == sudden_change.source && alarm.is_open());
+    for mass_change in change.state.unanswered_changes() {
+        let open = change.state.alarm_records().find(|alarm| alarm.source == mass_change.source && alarm.is_open());
         let is_covered = open.is_some_and(|alarm| alarm.evidence.cause >= AlarmCause::Changed);
         if !is_covered {
-            raise(change, Alarm::of_change(change.state, sudden_change));
+            raise(change, Alarm::of_change(change.state, mass_change));
         }
     }
     follow_tag(change, stored);
@@ -144,9 +144,9 @@ fn is_tag_meant_for(state: &State, checkpoint: &Checkpoint, alarm: &Alarm) -> bo
         return true;
     }
     // The mass changes in the hourly folds of one day are one problem.
-    let is_later_fold = checkpoint.tags.contains(FOLD) && checkpoint.seq > alarm.seq;
+    let is_later_compaction = checkpoint.tags.contains(FOLD) && checkpoint.seq > alarm.seq;
     let is_same_day = checkpoint.started_ms / DAY_MS == alarm.since_ms / DAY_MS;
-    is_later_fold && is_same_day && !alarm.is_of_corruption()
+    is_later_compaction && is_same_day && !alarm.is_of_corruption()
 }
 
 /// True if the checkpoint of this number has a mass change or an alarm that no corruption explains.

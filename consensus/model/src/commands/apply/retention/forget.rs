@@ -186,7 +186,7 @@ pub(crate) fn collect_systems(change: &mut StateChange<'_>, published: Checkpoin
     }
     let seq = checkpoint.seq;
     // With `unknown`, every sector of content counts as needed. So only system data goes.
-    let all_data = retention_policy::Needed { unknown: true, ..Default::default() };
+    let all_data = retention_policy::ReferencedData { unknown: true, ..Default::default() };
     let replaced = retention_policy::unneeded(change.state, &all_data);
     release(change, replaced, seq);
 }

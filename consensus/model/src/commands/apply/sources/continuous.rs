@@ -10,7 +10,7 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 
 use crate::commands::apply::{ApplyResult, Refusal, StateChange, StateRow, leases};
 use crate::records::{Checkpoint, Layer, TaskState};
-use crate::sources::continuous::{ContinuousStep, KEEP_RANGE_S, MomentBase, SPANS_MAX, SourceFold};
+use crate::sources::continuous::{ContinuousStep, KEEP_RANGE_S, MomentBase, SPANS_MAX, SourceCompaction};
 
 pub fn keep_moments(change: &mut StateChange<'_>, seconds: u32) -> ApplyResult {
     if !KEEP_RANGE_S.contains(&seconds) {
@@ -26,8 +26,8 @@ pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, st
     leases::holds_pack(change, id, source)?;
     let checkpoint = change.state.checkpoints.get_mut(&id).ok_or(Refusal::Unknown("the checkpoint"))?;
     // Of the synthetic checkpoints, only one of journals takes steps. It folds, and reads no source.
-    let is_fold_of_journals = checkpoint.is_of_journals() && !matches!(step, ContinuousStep::Read { .. });
-    let takes_step = checkpoint.rewrite.is_none() || is_fold_of_journals;
+    let is_journal_compaction = checkpoint.is_of_journals() && !matches!(step, ContinuousStep::Read { .. });
+    let takes_step = checkpoint.rewrite.is_none() || is_journal_compaction;
     if !checkpoint.is_running() || !takes_step {
         return Err(Refusal::State("the task"));
     }
@@ -59,7 +59,7 @@ pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, st
             }
             // A packer that resumes folds the same moments again.
             checkpoint.folds.retain(|fold| fold.source != source);
-            checkpoint.folds.push(SourceFold { source, layers: vec![*layer], runs: runs.clone() });
+            checkpoint.folds.push(SourceCompaction { source, layers: vec![*layer], runs: runs.clone() });
         }
         ContinuousStep::Read { read_ms, log } => {
             task.base = Some(Box::new(MomentBase { id, node: change.node, read_ms: *read_ms, log: *log, taken: None }))
@@ -72,18 +72,18 @@ pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, st
 /// Drops the folds that have lost their bases, or are older than the kept time plus the grace period. Their checkpoints
 /// may stay for years.
 pub(crate) fn expire(change: &mut StateChange<'_>) {
-    let baseless = change.state.drop_baseless_folds(&[]);
+    let baseless = change.state.drop_baseless_compactions(&[]);
     change.rows.extend(baseless.into_iter().map(StateRow::Checkpoint));
     let credit_ms = change.state.credit_ms();
     let life_ms = (u64::from(change.state.moments_stay_s()) + u64::from(change.state.policy.grace_s)) * 1000;
     // The folds that an alarm holds may have the last good version of a file.
     let held = BTreeSet::from_iter(change.state.alarm_records().flat_map(|alarm| &alarm.held).copied());
-    let has_expired_folds = |checkpoint: &Checkpoint| {
-        let has_folds = checkpoint.is_complete() && !checkpoint.folds.is_empty();
+    let has_expired_compactions = |checkpoint: &Checkpoint| {
+        let has_compactions = checkpoint.is_complete() && !checkpoint.folds.is_empty();
         let age_ms = credit_ms.saturating_sub(checkpoint.credit_ms);
-        has_folds && age_ms > life_ms && !held.contains(&checkpoint.id)
+        has_compactions && age_ms > life_ms && !held.contains(&checkpoint.id)
     };
-    for checkpoint in change.state.checkpoints.select_mut(has_expired_folds) {
+    for checkpoint in change.state.checkpoints.select_mut(has_expired_compactions) {
         checkpoint.folds.clear();
         change.rows.insert(StateRow::Checkpoint(checkpoint.id));
     }

@@ -62,7 +62,7 @@ fn then<T>(
     job.value(OpOutcome::with_warnings((), view.doubts.iter().map(|doubt| doubt_text(&doubt.why)).collect()));
     let as_of = as_of(view.zone.state().checkpoints.get(&view.checkpoint), &job.source);
     let mut earlier = OpContext::of_zone(&mut view.zone, || None);
-    earlier.asker = cx.asker;
+    earlier.caller = cx.caller;
     Ok((operation(&earlier, view.checkpoint)?, as_of))
 }
 

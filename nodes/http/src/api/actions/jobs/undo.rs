@@ -47,7 +47,7 @@ fn run(api: &Api, cx: &OpContext, job: &SourceJob, to: Option<PathBuf>) -> Resul
     let (undone, warnings) = UndoneView::of(&found, &report, matches!(has_ended, Ok(true)));
     job.value(OpOutcome::with_warnings((), warnings.iter().map(|line| api.outside(line)).collect()));
     job.view.lock().undone = Some(undone);
-    report.is_told();
+    report.is_reported();
     has_ended?;
     Ok(JobResult::default())
 }

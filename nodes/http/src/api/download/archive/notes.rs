@@ -147,9 +147,9 @@ impl ArchiveNotes {
 
 /// Whether a warning is about a path in the folder, or around it. A path may itself hold the `: ` that ends it.
 fn concerns(warning: &str, folder: &str) -> bool {
-    let lies_in = |path: &str, top: &str| top.is_empty() || is_within(path.as_bytes(), top.as_bytes());
+    let is_under = |path: &str, top: &str| top.is_empty() || is_within(path.as_bytes(), top.as_bytes());
     let mut paths = warning.match_indices(": ").map(|(end, _)| &warning[..end]);
-    paths.any(|path| lies_in(path, folder) || lies_in(folder, path))
+    paths.any(|path| is_under(path, folder) || is_under(folder, path))
 }
 
 #[cfg(test)]

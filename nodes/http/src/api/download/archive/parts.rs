@@ -108,7 +108,7 @@ pub async fn parts(
     of: &str,
     on: Option<&str>,
     size: Option<u64>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<PartsView, Problem> {
     let (api, share) = reader;
     let name = stored_name("of", of)?;
@@ -116,7 +116,7 @@ pub async fn parts(
     let (id, mut when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
     let ask = |when: RestoreTime| {
         let state = (id, when, vec![name.clone()]);
-        run_job_at(reader, (FileJobLane::Size, patience), state, (name.clone(), part_size), cut)
+        run_job_at(reader, (FileJobLane::Size, timeout), state, (name.clone(), part_size), cut)
     };
     let mut counted = ask(when).await?;
     // The newest moment may be another one by the time of the second part.

@@ -86,7 +86,7 @@ pub struct RuinedFileView {
 
 /// The preview of an undo.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
-#[schema(as = Ruin)]
+#[schema(as = RansomwareDamage)]
 pub struct RuinView {
     /// Set while the source is searched. All else is empty then.
     pub reading: Option<FileJobPending>,
@@ -139,12 +139,12 @@ pub async fn ruin(
     (api, share): (&Data<Api>, &SourceShare),
     id: &str,
     (cursor, limit): (Option<&str>, usize),
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<RuinView, Problem> {
     let bad = |_| Problem::value("cursor", "use the value of the field next from the previous page");
     let skip = cursor.unwrap_or("0").parse().map_err(bad)?;
     let question = Question { share: share.clone(), id: id.to_owned(), skip, limit };
-    match run_job_once(api, (FileJobLane::Size, patience), question, |api, watch, q| Ok(list(api, watch, &q))).await? {
+    match run_job_once(api, (FileJobLane::Size, timeout), question, |api, watch, q| Ok(list(api, watch, &q))).await? {
         Ok(found) => found,
         Err(reading) => Ok(RuinView { reading: Some(reading), ..RuinView::default() }),
     }

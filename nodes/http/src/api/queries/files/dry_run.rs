@@ -6,7 +6,7 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::roles::restorer::{RestoreOrder, foresee};
+use zoneward_actors::roles::restorer::{RestoreOrder, predict};
 use zoneward_base::message::Text;
 use zoneward_ops::text::units::show_path;
 use zoneward_restore::history::{History, QueryProgress};
@@ -21,7 +21,7 @@ use crate::api::share::SourceShare;
 use crate::api::{Api, PAGE_MAX, Problem};
 
 /// How long a request waits for the answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A restore that changed nothing.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
@@ -61,7 +61,7 @@ pub struct FateView {
 
 pub async fn dry_run(api: &Data<Api>, ask: RestoreOrder) -> Result<DryRunView, Problem> {
     let later = |_| Problem::too_many(&t!("the dry run is still in progress: send the same request again"), 1);
-    run_job_once(api, (FileJobLane::Size, PATIENCE), ask, compare).await?.map_err(later)?
+    run_job_once(api, (FileJobLane::Size, TIMEOUT), ask, compare).await?.map_err(later)?
 }
 
 fn compare(
@@ -78,10 +78,10 @@ fn compare(
     let mut sums = DryRunTotals::default();
     let mut actions = BTreeMap::<_, u64>::new();
     let mut by_weight: [Vec<FateView>; 3] = Default::default();
-    let left = foresee(&api.node, &view, &ask, watch.stop.clone(), &mut |path, fate, wish| {
-        let DryRunItem { action, kept, why } = sums.add(&fate, wish);
+    let left = predict(&api.node, &view, &ask, watch.stop.clone(), &mut |path, planned_action, wish| {
+        let DryRunItem { action, kept, why } = sums.add(&planned_action, wish);
         *actions.entry(action).or_default() += 1;
-        let list = &mut by_weight[match fate {
+        let list = &mut by_weight[match planned_action {
             PlannedAction::Replaces { kept: Some(_) } | PlannedAction::Goes { .. } | PlannedAction::Cannot(_) => 0,
             PlannedAction::Replaces { kept: None } | PlannedAction::Stays => 1,
             PlannedAction::New | PlannedAction::Same => 2,

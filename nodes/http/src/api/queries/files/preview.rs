@@ -115,21 +115,16 @@ fn suggestion(node: &RunningNode, ask: &RestoreOrder) -> PathBuf {
 pub async fn preview(
     (api, share): (&Data<Api>, &SourceShare),
     ask: impl FnOnce(&Arc<RunningNode>) -> Result<RestoreOrder, Problem> + Send + 'static,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<PreviewView, Problem> {
     let disk_of = |ask: RestoreOrder| (ask.to.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok()), ask);
     let (disk, ask) = ask_zone(api, move |node| Ok(ask(node).map(disk_of))).await??;
     let state = api.now();
     let free_bytes = disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
     let names = if ask.paths.is_empty() { vec![b"/".to_vec()] } else { ask.paths.clone() };
-    let counted = run_job_at(
-        (api, share),
-        (FileJobLane::Size, patience),
-        (ask.checkpoint, ask.when, names.clone()),
-        names,
-        count,
-    )
-    .await?;
+    let counted =
+        run_job_at((api, share), (FileJobLane::Size, timeout), (ask.checkpoint, ask.when, names.clone()), names, count)
+            .await?;
     let counted =
         counted.unwrap_or_else(|reading| Ok(PreviewView { reading: Some(reading), ..PreviewView::default() }))?;
     Ok(PreviewView {

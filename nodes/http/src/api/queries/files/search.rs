@@ -42,7 +42,7 @@ pub async fn search(api: &Data<Api>, text: &str, manner: &BrowseOptions) -> Resu
     let view = FilesView { moments: !followed.is_empty(), ..view };
     let question = Query { on, sought, deleted: manner.deleted, threads: api.node.threads };
     let reader = (api, &manner.share);
-    let lane = (FileJobLane::Search, manner.patience.0);
+    let lane = (FileJobLane::Search, manner.timeouts.0);
     let found = match view.moments {
         true => run_job(reader, lane, followed, question, find).await?,
         false => run_job_at(reader, lane, (on.checkpoint, when, Vec::new()), question, find_in_view).await?,

@@ -143,7 +143,7 @@ pub async fn versions(
     (api, share): (&Data<Api>, &SourceShare),
     (of, with_moments): (&str, bool),
     (cursor, limit): (Option<&str>, usize),
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<VersionsView, Problem> {
     let name = stored_name("of", of)?;
     let before = cursor.map(position_of).transpose()?;
@@ -158,7 +158,7 @@ pub async fn versions(
         ..VersionsView::default()
     };
     let question = Question { name: name.clone(), before, limit, hindered: hindered(&zone) };
-    match run_job((api, share), (FileJobLane::History, patience), followed, question, list).await? {
+    match run_job((api, share), (FileJobLane::History, timeout), followed, question, list).await? {
         Err(reading) => Ok(VersionsView { reading: Some(reading), ..frame }),
         Ok(view) if view.versions + view.closed + view.doubts.len() == 0 => {
             Err(Problem::not_found(&t!("no checkpoint contains this path")))

@@ -95,8 +95,8 @@ pub fn sources(affected: &AffectedSources) -> Text {
     }
 }
 
-pub fn down(node: &str, standing: MemberState) -> Text {
-    match standing {
+pub fn down(node: &str, member_state: MemberState) -> Text {
+    match member_state {
         MemberState::Faulty => t!("node {node} is marked faulty and still belongs to the zone"),
         MemberState::Witness => t!("witness {node} is unreachable"),
         MemberState::Draining => t!("node {node}, which accepts no new work, is unreachable"),

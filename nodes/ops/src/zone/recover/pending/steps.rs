@@ -81,7 +81,7 @@ pub fn run(zone: &mut Zone, rest: &RemainingRows, heir: &dyn ReplacementUi) -> R
         match taken {
             Err(failure) if failure.exit == exit::INTERRUPTED => return Err(failure),
             Err(failure) => {
-                heir.hear_of_failure(&failure);
+                heir.report_failure(&failure);
                 steps.code = steps.code.max(exit::INCOMPLETE);
             }
             Ok(()) => {}
@@ -338,7 +338,7 @@ impl Steps<'_> {
         // The original of a machine is gone, so it keeps its addresses.
         let load = LoadRequest { into: name, table: None, as_stored: true, overwrite: false, room, files };
         let OpOutcome { value, warnings } =
-            restore_workload(zone, checkpoint, name, watch, |revival| revival.restore_into(&load))?;
+            restore_workload(zone, checkpoint, name, watch, |workload_restore| workload_restore.restore_into(&load))?;
         for warning in &warnings {
             self.heir.warn(warning);
         }

@@ -27,19 +27,19 @@ const TYPES: [(&str, u32); 6] =
 pub struct Ext(Dialogue);
 
 impl Ext {
-    pub fn open(file: &Path, patience: &WaitLimits) -> Result<Self> {
+    pub fn open(file: &Path, timeouts: &WaitLimits) -> Result<Self> {
         let sandbox = Sandbox::of_window(file)?;
         let mut flags = [0];
         File::open(file)?.read_exact_at(&mut flags, NEEDS_RECOVERY.0)?;
         if flags[0] & NEEDS_RECOVERY.1 != 0 {
             let mut repair = sandbox.call("e2fsck", HAS_REPAIRED)?;
             repair.args(["-y", "-E", "journal_only"]).arg(sandbox.disk());
-            Tool::start("e2fsck", &mut repair, patience)?.close_input().text()?;
+            Tool::start("e2fsck", &mut repair, timeouts)?.close_input().text()?;
         }
         let mut call = sandbox.call("debugfs", "")?;
         // With -c it does not read the bitmaps of the whole disk first.
         call.args(["-c", "-f", "-"]).arg(sandbox.disk()).env("DEBUGFS_PAGER", "__none__");
-        let mut debugfs = Dialogue::new("debugfs", Tool::start("debugfs", &mut call, patience)?);
+        let mut debugfs = Dialogue::new("debugfs", Tool::start("debugfs", &mut call, timeouts)?);
         // The mark is a comment. This passes the greeting. If the file system did not open, each request says so.
         debugfs.tool.send(&debugfs.mark)?;
         debugfs.receive(&mut |_| Ok(())).map(|_| Self(debugfs))

@@ -29,8 +29,8 @@ fn libguestfs(name: &str, file: &Path) -> Result<Command> {
 }
 
 /// The devices of the volumes in a physical volume of LVM.
-pub fn logical_volumes(file: &Path, patience: &WaitLimits) -> Result<Vec<String>> {
-    let all = Tool::run(libguestfs("guestfish", file)?.args(["run", ":", "lvs"]), patience)?.text()?;
+pub fn logical_volumes(file: &Path, timeouts: &WaitLimits) -> Result<Vec<String>> {
+    let all = Tool::run(libguestfs("guestfish", file)?.args(["run", ":", "lvs"]), timeouts)?.text()?;
     // Each costs a start of that machine.
     if all.lines().count() > PARTITIONS_MAX {
         return Err(WorkloadError::Unfit(t!("the partition has more than {PARTITIONS_MAX} logical volumes")));
@@ -39,13 +39,13 @@ pub fn logical_volumes(file: &Path, patience: &WaitLimits) -> Result<Vec<String>
 }
 
 impl Guestfs {
-    pub fn open(file: &Path, volume: Option<&str>, patience: &WaitLimits) -> Result<Self> {
+    pub fn open(file: &Path, volume: Option<&str>, timeouts: &WaitLimits) -> Result<Self> {
         let mut server = libguestfs("guestmount", file)?;
         // Inside libguestfs, the file is the first disk.
         server.args(["--no-fork", "--mount", volume.unwrap_or("/dev/sda")]);
         let folder = file.with_extension("files");
         std::fs::create_dir(&folder)?;
-        FuseWindow::mount(server.arg(&folder), folder.clone(), patience).map(Self)
+        FuseWindow::mount(server.arg(&folder), folder.clone(), timeouts).map(Self)
     }
 }
 

@@ -27,9 +27,9 @@ fn quoted(word: &OsStr) -> Vec<u8> {
 }
 
 impl Ntfs {
-    pub fn open(file: &Path, patience: &WaitLimits) -> Result<Self> {
+    pub fn open(file: &Path, timeouts: &WaitLimits) -> Result<Self> {
         let sandbox = Sandbox::of_window(file)?;
-        let mut shell = Dialogue::new(NAME, Tool::start(NAME, &mut sandbox.mounting_shell()?, patience)?);
+        let mut shell = Dialogue::new(NAME, Tool::start(NAME, &mut sandbox.mounting_shell()?, timeouts)?);
         let rest =
             format!(r" -o {OPTIONS} {} {FOLDER} </dev/null || exit; printf '{}'", sandbox.disk().display(), shell.mark);
         let request =

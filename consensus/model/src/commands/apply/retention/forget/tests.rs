@@ -378,8 +378,8 @@ fn a_synthetic_checkpoint_needs_an_earlier_one_and_excludes_only_another() {
     assert!(matches!(say(&mut state, open(1)), CommandOutcome::Refused(Refusal::Unknown(_))));
     all_done(&mut state, &s::backup(1, CheckpointKind::Full, 1, true));
     all_done(&mut state, &[s::open_checkpoint(2, CheckpointKind::Full, &[1])]);
-    let by_hand = s::open_checkpoint(3, CheckpointKind::Synthetic, &[1]);
-    assert!(matches!(say(&mut state, by_hand), CommandOutcome::Refused(Refusal::Range(_))));
+    let manual = s::open_checkpoint(3, CheckpointKind::Synthetic, &[1]);
+    assert!(matches!(say(&mut state, manual), CommandOutcome::Refused(Refusal::Range(_))));
     all_done(&mut state, &[open(3)]);
     assert!(matches!(say(&mut state, open(4)), CommandOutcome::Refused(Refusal::State(_))));
 }

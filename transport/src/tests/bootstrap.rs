@@ -12,11 +12,11 @@ struct BootstrapService {
 }
 
 impl BootstrapHandler for BootstrapService {
-    fn hears_strangers(&self) -> bool {
+    fn accepts_unauthenticated(&self) -> bool {
         self.is_open.load(Ordering::SeqCst)
     }
 
-    fn answer(&self, visitor: Visitor, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
+    fn answer(&self, visitor: BootstrapPeer, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         self.visits.fetch_add(1, Ordering::SeqCst);
         Box::pin(async move { Ok([vec![visitor.member.map_or(0, |id| id.0[0])], body].concat()) })
     }
@@ -24,7 +24,7 @@ impl BootstrapHandler for BootstrapService {
 
 fn porter(node: &Node) -> Arc<BootstrapService> {
     let porter = Arc::new(BootstrapService::default());
-    node.endpoint.set_door(porter.clone());
+    node.endpoint.set_bootstrap_handler(porter.clone());
     porter
 }
 
@@ -53,10 +53,10 @@ async fn a_stranger_is_heard_only_at_an_open_door_and_gets_no_link() {
 async fn a_long_question_never_reaches_the_door() {
     let (a, b) = pair();
     let porter = porter(&a);
-    let (_socket, connection) = raw(Some(&b.key()), tls::ALPN_DOOR, a.addr()).await.unwrap();
-    assert!(bootstrap_rpc::knock(&connection, id(1), &[0; limits::KNOCK_LEN_MAX + 1]).await.is_err());
+    let (_socket, connection) = raw(Some(&b.key()), tls::ALPN_BOOTSTRAP, a.addr()).await.unwrap();
+    assert!(bootstrap_rpc::knock(&connection, id(1), &[0; limits::BOOTSTRAP_LEN_MAX + 1]).await.is_err());
     assert_eq!(porter.visits.load(Ordering::SeqCst), 0);
-    assert!(b.endpoint.knock(id(1), &[0; limits::KNOCK_LEN_MAX]).await.is_ok());
+    assert!(b.endpoint.knock(id(1), &[0; limits::BOOTSTRAP_LEN_MAX]).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
