@@ -1,9 +1,9 @@
 //! The calls between nodes, besides raft's own. [`serve`] registers a handler for each kind, and the files below have
-//! both sides of one kind each. This file has reports, ranges of stored copies, and changes of members on their way to
-//! the leader.
+//! both sides of one kind each. This file has reports, ranges of stored copies, and membership changes forwarded to the
+//! leader.
 //!
-//! The link proves which member calls. A handler that hands out secrets or targets also checks that member's standing.
-//! Handlers run on the cluster's runtime, so work that waits for a target goes to a blocking thread.
+//! The link authenticates the caller. A handler that hands out secrets or targets also checks the caller's member
+//! state. Handlers run on the cluster's runtime, so work that waits for a target goes to a blocking thread.
 
 pub mod cosign;
 pub mod device_records;
@@ -30,7 +30,6 @@ use crate::node::RunningNode;
 /// How long a change may take: two sets of voters have to agree.
 const CHANGE_MS: u64 = 15_000;
 
-/// Serves other nodes.
 pub fn serve(node: &Arc<RunningNode>) {
     let services = node.cluster.services();
     services.serve(kind::REPORT, Arc::new(Report(Arc::downgrade(node))));
@@ -67,7 +66,7 @@ impl RpcHandler for Read {
             if range.len > READ_LEN_MAX {
                 return Err(CallRefusal::new(CallRetry::Never, t!("at most {READ_LEN_MAX} bytes can be sent at once")));
             }
-            // A disk may take its time: consensus and links do not wait for it.
+            // A disk may be slow, and must not block consensus or links.
             let read = tokio::task::spawn_blocking(move || node.read_copy(range));
             let read = read.await.map_err(|e| CallRefusal::new(CallRetry::Later, Text::of(&e)))?;
             read.map_err(|e| CallRefusal::new(CallRetry::Later, zoneward_zone::util::log::chain(&e)))
@@ -81,7 +80,7 @@ impl RpcHandler for Report {
     fn handle(&self, _: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            // The body is empty, unless a person waits for work there.
+            // The body is empty, unless a user waits for work there.
             if let Ok(request) = serde_json::from_slice(&body) {
                 node.note_request(request);
             }

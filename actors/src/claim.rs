@@ -1,9 +1,9 @@
-//! All nodes see the same planned work, but each step must be done by only one. This file is the way of every actor
-//! from the plan to a finished step.
+//! All nodes see the same planned work, but each step must be done by only one. Every actor uses this file to get from
+//! the plan to a finished step.
 //!
-//! [`choose`] picks work that this node can do and that the gate lets pass. [`run`] claims it under a lease, hands it
-//! to the executor in [`zoneward_backup::work`], and shows its progress. A step is stopped when the gate closes, and
-//! its work stays planned. A failure is remembered, so that other work comes first for a while.
+//! [`choose`] picks work that this node can do and that the gate allows. [`run`] claims it under a lease, hands it to
+//! the executor in [`zoneward_backup::work`], and shows its progress. A step is stopped when the gate closes, and its
+//! work stays planned. A failure is remembered, so that other work comes first for a while.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -45,7 +45,7 @@ pub fn choose(
     let gate = node.gate(state);
     let passes = |w: &Work| gate.as_ref().is_none_or(|gate| gate.hold(w).is_none());
     let may_audit = |t| gate.as_ref().is_none_or(|gate| gate.hold_audits(t).is_none());
-    // Only packing writes through other nodes. All other work stays with the node that has the target at hand.
+    // Only packing writes through other nodes. All other work stays with the node that has direct access to the target.
     let reaches = |t| match kind {
         WorkKind::Pack => node.reaches(t) || node.lender(t).is_some(),
         WorkKind::Audit => node.reaches(t) && may_audit(t),
@@ -81,21 +81,21 @@ pub fn run(node: &Arc<RunningNode>, work: &[Work]) -> Result<bool, ZoneError> {
     run_as(work.first().map_or("nothing", Work::kind), node, work)
 }
 
-/// Like [`run`]. People see the work as this `kind`.
+/// Like [`run`]. Users see the work as this `kind`.
 pub fn run_as(kind: &'static str, node: &Arc<RunningNode>, work: &[Work]) -> Result<bool, ZoneError> {
     node.look_for_work();
     if node.hold_work(&node.view(), work).is_some() {
         return Err(ZoneError::Interrupted);
     }
     let done = under_lease(&mut node.zone(None)?, node.incarnation, work, |zone, epoch| {
-        // The claim may have waited long for a majority. The step gets the targets and keys of this moment.
+        // The claim may have waited long for a quorum. The step gets the current targets and keys.
         let borrows = work.iter().any(|w| matches!(w, Work::Pack { .. }) || uploader::is_for(node, &node.view(), w));
         *zone = if borrows { node.zone(Some(epoch)) } else { node.available_zone(Some(epoch)) }?;
         // A sector that another node has left open here could not be deleted by this step.
         node.close_left_sectors();
         let shown = node.board.show(RunningStep::new(epoch, kind, work.to_vec()));
         let running = &*shown.running;
-        // Reads ahead may outlive the step. They must still see its stop.
+        // Read-aheads may outlive the step. They must still see its stop.
         zone.stop_transfers_on(running.stop.clone());
         node.until(&running.stop, || must_stop(node, running), || LocalStep { node, running }.run(zone))
             .inspect_err(|e| remember(node, work, e))
@@ -106,7 +106,7 @@ pub fn run_as(kind: &'static str, node: &Arc<RunningNode>, work: &[Work]) -> Res
     Ok(done?.is_some())
 }
 
-/// True if a step is to end now. Its work stays planned, and the next holder goes on with it.
+/// True if a step must stop now. Its work stays planned, and the next holder resumes it.
 fn must_stop(node: &RunningNode, running: &RunningStep) -> bool {
     let state = node.view();
     if let Some(why) = node.hold_work(&state, &running.work) {
@@ -124,7 +124,7 @@ fn remember(node: &RunningNode, work: &[Work], e: &ZoneError) {
             node.saw_unknown_head(target);
         }
     }
-    // The fault may as well lie with the targets that were read or packed to.
+    // The fault may also be with the targets that were read or packed to.
     if matches!(work.first(), Some(Work::Pack { .. } | Work::WriteSystem { .. })) || e.is_unreadable() {
         for target in node.reached().into_keys() {
             node.doubt(target);
@@ -144,7 +144,6 @@ fn remember(node: &RunningNode, work: &[Work], e: &ZoneError) {
     }
 }
 
-/// A step on this node.
 pub(super) struct LocalStep<'a> {
     pub node: &'a Arc<RunningNode>,
     pub running: &'a RunningStep,

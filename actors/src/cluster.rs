@@ -1,9 +1,9 @@
 //! A node's part in its zone's cluster: raft over authenticated links. A late heartbeat causes an election, so both run
-//! on a tokio runtime of their own, and no work on data ever runs there.
+//! on a dedicated tokio runtime, and no work on data ever runs there.
 //!
 //! [`Cluster`] is the handle for the rest of the node. Most of its methods block, and are for worker threads. The links
-//! follow the replicated membership: once the removal of a node is applied, its links are closed. A crash leaves
-//! nothing to tidy, because all that must last is in the store.
+//! follow the replicated membership: once the removal of a node is applied, its links are closed. A crash needs no
+//! cleanup, because all durable state is in the store.
 
 pub(super) mod bootstrap_rpc;
 mod forward;
@@ -48,24 +48,20 @@ use crate::health_board::HealthBoard;
 
 /// Threads of the runtime: consensus and links, never data.
 const THREADS: usize = 2;
-/// How often a node checks for news that no entry brings: a newer membership that others vouch for, or its own address.
+/// How often a node checks for changes outside the log: a newer membership that others vouch for, or its own address.
 const LOOK_MS: u64 = 200;
 /// The pause between two searches for a leader, ms.
 const LEADER_WAIT_MS: u64 = 50;
 
-/// How a node takes part.
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
     pub zone: ZoneId,
     /// Where to listen (UDP).
     pub listen: SocketAddr,
-    /// How others reach this node, `host:port`; empty: the node finds that out.
+    /// How others reach this node, `host:port`. Empty: detected automatically.
     pub address: String,
-    /// Whether the node may use mDNS.
     pub discovery: bool,
-    /// Directory for snapshots.
     pub snapshots: PathBuf,
-    /// The node's state directory.
     pub home: PathBuf,
     /// The number of this start: see [`next_incarnation`](zoneward_zone::home::next_incarnation).
     pub incarnation: u64,
@@ -92,9 +88,8 @@ pub(crate) struct ClusterParts {
     /// The other members that this node knew at its start.
     introduced: Vec<NodeId>,
     home: PathBuf,
-    /// The content of `known.json`.
     known: Mutex<Option<KnownZone>>,
-    /// The members of which a second machine has knocked, and when it did last.
+    /// The last bootstrap request of each member's second machine.
     doubled: Mutex<BTreeMap<NodeId, Instant>>,
     /// The number of this start, until another node has said whether it is new.
     unchecked_start: tokio::sync::Mutex<Option<u64>>,
@@ -138,7 +133,6 @@ impl std::fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Starts this node on its store.
     pub fn start(store: Store, identity: Arc<NodeIdentity>, settings: ClusterSettings) -> Result<Self, ClusterError> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(THREADS).thread_name("cluster").enable_all().build();
@@ -215,12 +209,11 @@ impl Cluster {
         &self.parts.health
     }
 
-    /// This node.
     pub fn node(&self) -> NodeId {
         self.parts.me
     }
 
-    /// Who votes, as of the last entry that this node applied, and whether that is settled: during a change two sets
+    /// The voters as of the last entry that this node applied, and whether they are settled: during a change two sets
     /// are in force.
     pub fn electorate(&self) -> (BTreeSet<NodeId>, bool) {
         let members = self.parts.consensus.membership();
@@ -236,17 +229,15 @@ impl Cluster {
         self.parts.consensus.is_forked()
     }
 
-    /// On a leader: the members that have another history.
+    /// On a leader: the members whose history has diverged.
     pub(crate) fn forked_members(&self) -> BTreeSet<NodeId> {
         self.parts.consensus.forked_members()
     }
 
-    /// This node's signing identity.
     pub(crate) fn identity(&self) -> &NodeIdentity {
         &self.parts.identity
     }
 
-    /// Where others reach it.
     pub fn address(&self) -> String {
         self.parts.position.address()
     }
@@ -261,7 +252,7 @@ impl Cluster {
         self.unless_stopping(async { self.parts.consensus.linearizable().await.map_err(CommandError::from) })
     }
 
-    /// Asks whether a majority of the voters is there. The error has those that do not answer.
+    /// Checks that a quorum responds. The error lists the voters that do not.
     pub(crate) fn roll_call(&self) -> Result<(), BTreeSet<NodeId>> {
         self.block(self.parts.consensus.roll_call())
     }
@@ -295,17 +286,15 @@ impl Cluster {
         })
     }
 
-    /// Raft's current role, term, leader and voters on this node.
     pub fn metrics(&self) -> ConsensusMetrics {
         self.parts.consensus.metrics()
     }
 
-    /// True while this node is raft's leader.
     pub(crate) fn leads(&self) -> bool {
         self.metrics().role == zoneward_consensus::raft::RaftRole::Leader
     }
 
-    /// The zone's time by all clocks that this node hears, and whether the state was ahead of them.
+    /// The zone's time by all clocks that this node receives, and whether the state was ahead of them.
     pub fn time(&self) -> AgreedTime {
         self.parts.clock.time(&self.parts.consensus, here())
     }
@@ -315,12 +304,12 @@ impl Cluster {
         self.parts.clock.hear(answers, here());
     }
 
-    /// Whether every node of the zone said that it speaks this feature level. Nobody waits for one that is abandoned.
+    /// Whether every node of the zone reported support for this feature level. Abandoned nodes are ignored.
     pub(crate) fn all_speak(&self, level: u32) -> bool {
         self.parts.clock.all_speak(&self.parts.consensus, level)
     }
 
-    /// True if the others are there, and this node knows none of their clocks.
+    /// True if the others are reachable, and this node knows none of their clocks.
     pub(crate) fn lacks_clocks(&self) -> bool {
         self.parts.clock.should_ask(&self.parts.consensus)
     }
@@ -384,13 +373,13 @@ impl Cluster {
         self.parts.consensus.applied_beyond(applied).await
     }
 
-    /// The leader that spoke to this node last, and how long ago; `None` if none ever did.
+    /// The leader that last contacted this node, and how long ago; `None` if none ever did.
     pub fn last_leader(&self) -> Option<(NodeId, Duration)> {
         self.parts.consensus.last_leader()
     }
 
-    /// How long ago this node last heard a leader, which may be itself. Its state is at most that stale. `None` if it
-    /// never did.
+    /// The time since the last contact with a leader, which may be this node. Its state is at most that stale. `None`
+    /// if there was none.
     pub fn heard(&self) -> Option<Duration> {
         if self.leads() && self.takes_part() {
             return Some(Duration::ZERO);
@@ -403,22 +392,19 @@ impl Cluster {
         self.parts.consensus.silence(node)
     }
 
-    /// Whether this node takes part now: it leads and a majority answers, or a leader spoke to it a moment ago.
+    /// Whether this node is in a quorum now: it leads and a majority responds, or a leader has just contacted it.
     pub fn takes_part(&self) -> bool {
         self.parts.consensus.takes_part()
     }
 
-    /// Who belongs to the zone, and where.
     pub fn members(&self) -> BTreeMap<NodeId, Peer> {
         self.parts.consensus.known()
     }
 
-    /// Asks another node.
     pub fn ask(&self, node: NodeId, kind: u16, body: &[u8], wait: Duration) -> Result<Vec<u8>, CallError> {
         self.block(self.parts.endpoint.call(node, kind, body, wait))
     }
 
-    /// Asks several nodes at once.
     pub fn ask_all(
         &self,
         nodes: &[NodeId],
@@ -429,7 +415,6 @@ impl Cluster {
         self.block(self.parts.ask_all(nodes, kind, body, wait))
     }
 
-    /// The links.
     pub fn endpoint(&self) -> &Endpoint {
         &self.parts.endpoint
     }
@@ -444,12 +429,12 @@ impl Cluster {
         &self.handle
     }
 
-    /// Changes who belongs to the zone. Asked of the leader.
+    /// Changes the membership. Must be called on the leader.
     pub async fn change(&self, change: &MemberChange) -> Result<(), CommandError> {
         let consensus = &self.parts.consensus;
         let done = match change {
             MemberChange::Add { node, public_key } => {
-                // A joiner whose connection broke comes back. It keeps the address that it has announced.
+                // A joiner whose connection broke reconnects. It keeps the address that it has announced.
                 if consensus.known().contains_key(node) {
                     return Ok(());
                 }
@@ -470,22 +455,22 @@ impl Cluster {
         self.block(self.change(change))
     }
 
-    /// Adds a node that proved its key; it gets the log and has no vote until it is promoted. Asked of the leader.
+    /// Adds a node that proved its key; it gets the log and has no vote until it is promoted. Call on the leader.
     pub fn add(&self, node: NodeId, peer: Peer) -> Result<(), CommandError> {
         self.block(self.parts.consensus.add_learner(node, peer)).map_err(CommandError::from)
     }
 
-    /// Gives a node a vote. Asked of the leader.
+    /// Makes a node a voter. Call on the leader.
     pub fn promote(&self, node: NodeId) -> Result<(), CommandError> {
         self.block(self.parts.consensus.promote(node)).map_err(CommandError::from)
     }
 
-    /// Moves votes or the lead. Asked of the leader.
+    /// Transfers votes or leadership. Call on the leader.
     pub(crate) fn make_move(&self, step: VoteMove) -> Result<(), CommandError> {
         self.unless_stopping(async { self.parts.consensus.make_move(step).await.map_err(CommandError::from) })
     }
 
-    /// Removes a node: its links are closed on each node as soon as this is applied there. Asked of the leader.
+    /// Removes a node: its links are closed on each node as soon as this is applied there. Call on the leader.
     pub fn remove(&self, node: NodeId) -> Result<(), CommandError> {
         self.block(self.parts.consensus.remove(node)).map_err(CommandError::from)
     }
@@ -501,13 +486,13 @@ impl Drop for Cluster {
         let parts = self.parts.clone();
         let end = move || {
             runtime.block_on(async move {
-                // Whoever waits for this node finds out by itself; nothing acknowledged depends on a clean end.
+                // Waiters notice on their own; nothing acknowledged depends on a clean shutdown.
                 if let Err(e) = parts.consensus.shutdown().await {
                     tracing::debug!(error = %e, "the consensus did not end cleanly");
                 }
                 parts.endpoint.close().await;
             });
-            // Calls of the disk that are under way end by themselves.
+            // Disk operations in flight finish on their own.
             runtime.shutdown_timeout(Duration::from_secs(2));
         };
         // The last owner may be a task of another runtime, which must not block on this one.
@@ -518,18 +503,17 @@ impl Drop for Cluster {
     }
 }
 
-/// The settings of the consensus for a state directory.
 pub(super) fn raft_settings(snapshots: PathBuf, home: PathBuf) -> RaftSettings {
     RaftSettings { clock: Some(Arc::new(HomeClock(home))), ..RaftSettings::new(snapshots) }
 }
 
-/// Waits a moment, but not beyond `until`. Returns false once that time has come.
+/// Waits briefly, but not beyond `until`. Returns false once that time has come.
 async fn pause(parts: &ClusterParts, until: Instant) -> bool {
     let _ = tokio::time::timeout_at(until, parts.consensus.doze().nap(Duration::from_millis(LEADER_WAIT_MS))).await;
     Instant::now() < until
 }
 
-/// The pause of a lasting task. It lets go of the node first, which may stop meanwhile.
+/// The pause of a long-running task. It first releases the node, which may stop meanwhile.
 async fn nap(parts: Arc<ClusterParts>, pause: Duration) {
     let doze = parts.consensus.doze();
     drop(parts);

@@ -14,7 +14,6 @@ use zoneward_sectors::planted;
 use zoneward_zone::util::clock::now_ms;
 use zoneward_zone::util::log::millis;
 
-/// The health of one actor or service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct WorkerHealth {
     /// `idle` or `busy` for an actor, `running` for a service, or `waiting` after a failure.
@@ -23,15 +22,13 @@ pub struct WorkerHealth {
     pub failed: u64,
     /// Steps that ended by a panic: each is a fault of the program.
     pub panics: u64,
-    /// How often the actor itself was restarted.
     pub restarts: u64,
     pub last_error: Option<Text>,
-    /// When it tries again after its last failure, by this node's clock.
+    /// When it retries after its last failure, by this node's clock.
     #[serde(skip)]
     pub next_try_ms: Option<u64>,
 }
 
-/// The health of each, by name.
 #[derive(Debug, Default)]
 pub struct HealthBoard(Mutex<BTreeMap<&'static str, WorkerHealth>>);
 
@@ -44,7 +41,6 @@ impl HealthBoard {
         change(self.0.lock().entry(name).or_default());
     }
 
-    /// Notes a failure, and the pause until the next try.
     pub(crate) fn note_failure(&self, name: &'static str, text: Text, pause: Duration) {
         self.note(name, |health| {
             health.state = "waiting".into();
@@ -81,7 +77,7 @@ impl WorkerBackoff {
 }
 
 /// For tests, with the feature `faults`: under `ZONEWARD_PLANTED=PanicIn:DIR`, a file `DIR/NAME` makes that work panic
-/// once. Returns the longest pause before the next look.
+/// once. Returns the longest pause before the next check.
 pub(crate) fn panic_if_planted(name: &str) -> Duration {
     let Some(dir) = planted::name().and_then(|bug| bug.strip_prefix("PanicIn:")) else { return Duration::MAX };
     if std::fs::remove_file(Path::new(dir).join(name)).is_ok() {

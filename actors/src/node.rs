@@ -1,6 +1,5 @@
-//! The actors, the services and the answers to other nodes all run at once, and need the same facts. [`RunningNode`] is
-//! the one value that they share: the cluster, the state directory, the targets within reach, and the memory of each of
-//! them.
+//! The actors, the services and the RPC handlers all run at once, and need the same facts. [`RunningNode`] is the one
+//! value that they share: the cluster, the state directory, the reachable targets, and the in-memory state of each.
 //!
 //! Facts that the zone must not lose belong in the replicated state, and not here. Each part has its own lock, and the
 //! files below add the methods for their part. This file also announces the node's start, and reports how much time has
@@ -61,10 +60,9 @@ use crate::services::chores::ChoreBoard;
 use crate::services::uptime::UptimeRecord;
 use crate::services::{garage, journaler};
 
-/// How long a start or a wipe waits for a command, or a node that ended, to let go of the state directory.
+/// How long a start or a wipe waits for a command, or a stopped node, to release the state directory.
 pub const LET_GO: Duration = Duration::from_secs(20);
 
-/// A node at work.
 pub struct RunningNode {
     pub cluster: Arc<Cluster>,
     /// The parts needed for work; `None` on a witness.
@@ -72,15 +70,13 @@ pub struct RunningNode {
     /// The number of this start.
     pub incarnation: u64,
     pub version: &'static str,
-    /// Threads that a step may use.
     pub threads: usize,
     pub board: Arc<StepBoard>,
-    /// Set when the process is to end.
+    /// Set on shutdown.
     pub stop: Arc<AtomicBool>,
     pub started_ms: u64,
     /// The open invites of this node.
     pub desk: crate::node::join::JoinRegistry,
-    /// The restores that this node was asked for.
     pub restores: crate::roles::restorer::Restores,
     reach: Arc<Mutex<TargetReach>>,
     pub(crate) routes: lending::Routes,
@@ -91,7 +87,6 @@ pub struct RunningNode {
     pub(crate) awake: UptimeRecord,
     /// Why the zone refuses this start of the node.
     refused: Mutex<Option<Text>>,
-    /// The machine's load, power and network conditions.
     gate_facts: gate::GateFacts,
     /// Unsaved changes that this node found in sources whose last backup is old.
     backlog: Mutex<Vec<SourceBacklog>>,
@@ -99,12 +94,11 @@ pub struct RunningNode {
     pub(crate) memory: NodeMemory,
     /// Where this node and the others found targets and sources.
     pub places: Locations,
-    /// The health of the actors.
     pub actors: HealthBoard,
     /// The last run of each chore.
     pub chores: ChoreBoard,
     pub(crate) disks: DiskWatch,
-    /// When the zone was last told how much time passed.
+    /// When elapsed time was last reported to the zone.
     credited: Mutex<Option<Instant>>,
     /// The state's revision when [`Self::trusted_time_is_due`] was last called.
     looked_at: AtomicU64,
@@ -120,7 +114,7 @@ pub struct RunningNode {
 const TRUSTED_TIME_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 /// How often a starting node checks whether it has met its zone.
 const MEET_LOOK: Duration = Duration::from_millis(20);
-/// A starting node waits this long for a leader to speak first.
+/// A starting node waits this long for a leader to contact it first.
 const MEET_WAIT: Duration = Duration::from_secs(2);
 
 impl std::fmt::Debug for RunningNode {
@@ -178,7 +172,6 @@ impl RunningNode {
         self.cluster.node()
     }
 
-    /// The health of the services.
     pub fn services(&self) -> &HealthBoard {
         self.cluster.health()
     }
@@ -201,8 +194,8 @@ impl RunningNode {
         parts.handle(self.clone(), epoch, targets)
     }
 
-    /// Whether it is time to report again how much time has passed. A report wakes the disk of every state directory.
-    /// So an idle zone waits for hours, and the first report then brings those of the other nodes.
+    /// Whether elapsed time should be reported again. A report wakes the disk of every state directory. So an idle zone
+    /// waits for hours, and the first report then triggers those of the other nodes.
     pub(crate) fn trusted_time_is_due(&self) -> bool {
         let view = self.cluster.view();
         let is_written = self.looked_at.swap(view.revision, Ordering::Relaxed) != view.revision;
@@ -235,7 +228,6 @@ impl RunningNode {
         Ok(bytes)
     }
 
-    /// True once the process is to end.
     pub fn stopping(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
@@ -245,13 +237,13 @@ impl RunningNode {
         self.refused.lock().clone()
     }
 
-    /// Tells the zone of this start, which ends the leases of all earlier ones.
+    /// Announces this start to the zone, which ends the leases of all earlier ones.
     pub(crate) fn announce_start(&self) {
         let incarnation = self.incarnation;
         let version = self.version.to_owned();
         let begun = Instant::now();
-        // A clone of a running node gets links, but no entries. So after a while, links are enough to go on and find
-        // that out.
+        // A clone of a running node gets links, but no entries. So after a while, links are enough to proceed and
+        // detect that.
         let has_waited_with_links = || begun.elapsed() > MEET_WAIT && self.cluster.is_linked_with_majority();
         while !self.cluster.takes_part() && !has_waited_with_links() {
             if self.stopping() {
@@ -294,14 +286,14 @@ impl RunningNode {
         true
     }
 
-    /// Applies the policy's current limits for the pace of work.
+    /// Applies the policy's current rate limits.
     pub(crate) fn take_over_limits(&self) {
         if let Some(parts) = &self.parts {
             parts.pace.set(&self.cluster.view().policy);
         }
     }
 
-    /// Finds out where targets and sources lie. A witness has none, and only hears the others.
+    /// Locates targets and sources. A witness has none, and only receives findings.
     pub(crate) fn look_at_places(&self) {
         let Some(parts) = &self.parts else { return };
         self.places.know_nodes(self.cluster.members().into_values().map(|peer| peer.address));
@@ -322,7 +314,6 @@ impl RunningNode {
         all.extend(found);
     }
 
-    /// Threads that a step may use now.
     pub fn threads_now(&self) -> usize {
         match &self.parts {
             Some(parts) => parts.pace.threads(self.threads),

@@ -1,7 +1,7 @@
 //! Services: background work that lasts as long as the node runs, and is not claimed under a lease.
 //!
-//! Each service has its own thread, so it may block. Its worker restarts it after a failure or a panic. The crates
-//! above hand in further ones, by [`Supervisor::keep`](crate::supervisor::Supervisor::keep).
+//! Each service has its own thread, so it may block. Its worker restarts it after a failure or a panic. Higher crates
+//! add further ones with [`Supervisor::keep`](crate::supervisor::Supervisor::keep).
 
 pub mod chores;
 mod cleaner;
@@ -23,15 +23,15 @@ pub use self::stop::StopSignal;
 pub use self::threads::ServiceThreads;
 use crate::node::RunningNode;
 
-/// How often actors and polling services look for work, unless the node dozes. Some work falls due by time alone,
-/// without a new entry of the log.
+/// How often actors and polling services look for work, unless the node is idle. Some work falls due by time alone,
+/// without a new log entry.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 
 pub trait Service: Send + Sync + 'static {
     /// Its name in `status --json`.
     fn name(&self) -> &'static str;
 
-    /// Works until `stop` is set. It may block, and it leaves no thread at work when it panics.
+    /// Works until `stop` is set. It may block, and leaves no thread running when it panics.
     fn run(&self, node: &Arc<RunningNode>, stop: &StopSignal) -> Result<(), ZoneError>;
 }
 

@@ -21,7 +21,7 @@ use crate::roles;
 use crate::services::{self, Service, StopSignal, TICK};
 use crate::worker::{self, Wake, Worker, WorkerJob};
 
-/// The shorter tick of a leader while other nodes hold leases, which it ends when they fall silent.
+/// The shorter tick of a leader while other nodes hold leases, which it ends when they stop responding.
 const LEADER_TICK: Duration = Duration::from_millis(100);
 
 /// Dropping it stops all work of the node.
@@ -31,7 +31,7 @@ pub struct Supervisor {
     thread: Option<JoinHandle<()>>,
 }
 
-/// A service that was handed in. Dropping it stops the service and waits for it, while the node still works.
+/// An added service. Dropping it stops the service and waits for it, while the node still works.
 #[must_use]
 pub struct ServiceHandle(Arc<StopSignal>);
 
@@ -51,7 +51,6 @@ impl Supervisor {
         Ok(Self { node, added, thread: Some(std::thread::Builder::new().name("actors".into()).spawn(run)?) })
     }
 
-    /// Runs a further service.
     pub fn keep(&self, service: impl Service) -> ServiceHandle {
         let stop = Arc::new(StopSignal::new(service.name()));
         // This fails only if the node has stopped.
@@ -59,7 +58,6 @@ impl Supervisor {
         ServiceHandle(stop)
     }
 
-    /// Tells all steps and services to stop, and waits for their threads.
     pub fn stop(&mut self) {
         self.node.stop.store(true, SeqCst);
         self.node.cluster.stop_waiting();
@@ -88,7 +86,6 @@ fn join(thread: &'static str, handle: JoinHandle<()>) {
     }
 }
 
-/// One actor under watch.
 struct Watched {
     job: WorkerJob,
     address: Option<Addr<Worker>>,

@@ -34,7 +34,6 @@ pub(crate) struct Wake;
 #[rtype(result = "()")]
 pub(crate) struct End;
 
-/// The work of one actor.
 #[derive(Clone)]
 pub(crate) enum WorkerJob {
     Role(&'static ActorRole),
@@ -142,7 +141,7 @@ impl Worker {
         self.note_state();
         let begun = Instant::now();
         ctx.spawn(reported.into_actor(self).map(move |outcome, me, ctx| {
-            // A service never succeeds. A long run shows that its failures do not come in a row.
+            // A service never succeeds. A long run shows that its failures are not consecutive.
             if matches!(me.job, WorkerJob::Service(..)) && begun.elapsed() > WorkerBackoff::LONGEST {
                 me.backoff = WorkerBackoff::default();
             }

@@ -28,15 +28,12 @@ openraft::declare_raft_types!(
         AsyncRuntime = RaftRuntime,
 );
 
-/// The place of an entry in the log.
+/// The position of an entry in the log.
 pub type LogId = openraft::LogId<NodeId>;
-/// A vote for a leader.
 pub type Vote = openraft::Vote<NodeId>;
-/// One entry of the log.
 pub type LogEntry = openraft::Entry<RaftTypes>;
 /// The members of the zone, and the entry that made them members.
 pub type Membership = openraft::StoredMembership<NodeId, Peer>;
-/// The description of a snapshot.
 pub type SnapshotMeta = openraft::SnapshotMeta<NodeId, Peer>;
 
 /// The address and key of a node. They are part of the membership, so that all nodes agree on them.
@@ -48,7 +45,6 @@ pub struct Peer {
     pub public_key: String,
 }
 
-/// The result of a log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryResult {
     /// Number of the entry: the state's revision just after it.

@@ -36,7 +36,6 @@ pub use migration::LogPosition;
 /// Bytes of page cache. Most pages are read only once, at the start, where fresh memory for each would cost more.
 const CACHE_LEN: usize = 1 << 20;
 
-/// Why a call to the store failed.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -54,7 +53,7 @@ pub enum StoreError {
     Damaged(Text),
     #[error("cannot read the zone's state: check its disk, then try again")]
     Read(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// A failed sync does not tell whether the change is on the disk. That shows when the store is opened again.
+    /// After a failed sync it is unknown whether the change is on disk, until the store is opened again.
     #[error("cannot write the zone's state: free some space or repair its disk, then run the command again")]
     Write(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("the zone's state had an earlier error; open it again")]
@@ -84,7 +83,6 @@ pub enum StoreError {
     Refused(Refusal),
 }
 
-/// The store of one zone on one node.
 pub struct Store {
     pub(crate) ledger: StoreLedger,
     pub(crate) state: Arc<State>,
@@ -146,7 +144,6 @@ impl Store {
         &self.state
     }
 
-    /// The state of this moment.
     pub fn view(&self) -> Arc<State> {
         self.state.clone()
     }
@@ -156,7 +153,6 @@ impl Store {
         self.ledger.head.node
     }
 
-    /// The members of the zone.
     pub fn membership(&self) -> &Membership {
         &self.ledger.head.membership
     }

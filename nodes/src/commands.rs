@@ -56,12 +56,11 @@ pub(crate) fn home(g: &GlobalArgs) -> Result<PathBuf, Failure> {
     g.home.clone().or_else(|| zoneward_ops::process::state_dirs::CallingUser::this().home()).ok_or_else(none)
 }
 
-/// The use that a command makes of the zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ZoneUse {
     /// It may change the zone, and so needs the state directory.
     Change,
-    /// It only looks, or restores. That works in a state directory that cannot be locked or written.
+    /// It only reads, or restores. That works in a state directory that cannot be locked or written.
     Read,
     /// It is `status`. That works beside another command, but must not hide a state directory that cannot be written.
     Report,
@@ -111,7 +110,7 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
             return Ok(Zone::with_authority(home, authority)?);
         }
         match (Zone::open(&dir), daemon) {
-            // A daemon has taken the state directory since the look above.
+            // A daemon has taken the state directory since the check above.
             (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if is_expected(&dir) => {}
             (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if waits_its_turn() => {
                 crate::daemon::restart_wait::blink().map_err(ZoneError::from)?;
@@ -140,7 +139,7 @@ fn open_home(g: &GlobalArgs, purpose: ZoneUse) -> Result<Zone, Failure> {
         }
         opened => {
             let zone = opened.map_err(|e| resync::explain(&dir, e))?;
-            // A change of keys may have been interrupted. Trouble with the kit's disk must not stop the zone's work.
+            // A key change may have been interrupted. A problem with the kit's disk must not stop the zone's work.
             let said = match zoneward_ops::access::kit::file::settle(&zone.home, true) {
                 Ok(None) => None,
                 Ok(Some(PendingKitOutcome::InPlace)) => Some(t!(
@@ -170,7 +169,6 @@ fn with_owner(g: &GlobalArgs, mut zone: Zone) -> Result<Zone, Failure> {
     Ok(zone)
 }
 
-/// The context of this command's operations.
 pub(crate) fn context<'a>(g: &'a GlobalArgs, zone: &'a mut Zone) -> OpContext<'a> {
     OpContext::of_zone(zone, || Some(daemon::status_if_answered(g)?.reports.into()))
 }
@@ -190,7 +188,7 @@ pub(crate) fn operate<T>(
     Ok(value)
 }
 
-/// A node by its name, id, or the beginning of its id.
+/// A node by its name, id, or id prefix.
 pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure> {
     if let Some(n) = state.nodes.values().find(|n| n.name == text) {
         return Ok(n.id);
@@ -203,7 +201,7 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
     }
 }
 
-/// Runs a command; answers the exit code.
+/// Runs a command, and returns the exit code.
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let changed = if settings::may_change(&cli.command) { home(&cli.global).ok() } else { None };
     let repairer = crate::commands::health::damage::may_rewrite(&cli.command).then(|| cli.global.clone());

@@ -1,4 +1,4 @@
-//! A node's daemon: its place in the cluster, its actors, and where the command line and programs talk to it.
+//! A node's daemon: its cluster membership, its actors, and its endpoints for the command line and programs.
 
 mod borrowed_targets;
 pub mod client;
@@ -35,13 +35,12 @@ use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::{StateDir, next_incarnation};
 use zoneward_zone::util::log::dropped;
 
-/// Where nodes talk to each other unless something else is said.
+/// The default address for traffic between nodes.
 pub const LISTEN: &str = "[::]:7441";
 
-/// How long a node that wiped its state directory tries to tell the zone.
+/// How long a node tries to notify the zone of wiping its state directory.
 const LAST_WORD: Duration = Duration::from_secs(30);
 
-/// How a daemon is to run.
 #[derive(Clone, Debug)]
 pub struct DaemonSettings {
     /// Where other nodes reach this one (UDP).
@@ -61,7 +60,7 @@ pub struct Daemon {
     server: Option<server::RunningServer>,
     pub node: Arc<RunningNode>,
     pub console_auth: Arc<ConsoleAuth>,
-    /// Held so that nobody else works here.
+    /// Held to keep other processes out.
     _home: Arc<StateDir>,
 }
 
@@ -80,7 +79,7 @@ impl Drop for Daemon {
 }
 
 impl Daemon {
-    /// Starts the daemon of a state directory. `stop` ends the wait for a state that has to come from another device.
+    /// Starts the daemon of a state directory. `stop` ends the wait for a state that has to come from another node.
     pub fn start(dir: &Path, settings: &DaemonSettings, stop: &AtomicBool) -> Result<Self, Failure> {
         let home = Arc::new(StateDir::open(dir)?);
         let awake = UptimeRecord::open(home.dir(), day::length_ms(day::OF_UPTIME_CLASSES)?);
@@ -127,7 +126,7 @@ impl Daemon {
             if cluster.gives_up_store()? {
                 resync::refuse_while_noted(dir)?;
             }
-            // This wait depends on other devices, and must not hold up the boot of this one.
+            // This wait depends on other nodes, and must not delay the boot of this one.
             announced.call_once(|| notify::ready("waiting for the zone's state from another node"));
             if stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted.into());
@@ -146,18 +145,18 @@ impl Daemon {
         Ok(Self { node, console_auth, _home: home, supervisor, server: Some(server) })
     }
 
-    /// Whether the zone wants this state directory wiped, or a command on this device has begun with that.
+    /// Whether the zone wants this state directory wiped, or a local command has begun to wipe it.
     pub fn is_to_be_wiped(&self) -> bool {
         let state = self.node.cluster.view();
         let me = self.node.id();
         state.must_wipe(me) || (state.awaits_signature(me) && zoneward_zone::home::is_being_wiped(self._home.dir()))
     }
 
-    /// Wipes the state directory, and answers whether the zone heard of it, and what is there besides. Cut anywhere,
-    /// the next start goes on.
+    /// Wipes the state directory. Returns whether the zone was notified, and what else is there. If interrupted, the
+    /// next start resumes.
     pub fn wipe(mut self, dir: &Path) -> Result<(bool, Vec<PathBuf>), Failure> {
         wipe::begin(&self._home)?;
-        // From here on nobody works here who could put something back.
+        // From here on nothing runs that could write files again.
         self.supervisor.stop();
         self.server = None;
         wipe::secrets(dir)?;
@@ -166,7 +165,7 @@ impl Daemon {
         Ok((reported, wipe::finish(dir)?))
     }
 
-    /// Ends by itself when the node can no longer take part; the text says why.
+    /// Why the node can no longer take part, if it cannot.
     pub fn ended(&self) -> Option<Text> {
         self.node.cluster.metrics().stopped.map(Text::plain).or_else(|| self.node.refused())
     }

@@ -1,6 +1,6 @@
-//! A node whose disk is full. A store that could not write has to be opened anew: what it acknowledged is on disk, and
-//! of what it did not, nobody knows until it is read back. So the whole node ends, as it does on every failure of its
-//! disk; the process stays, says why, and starts the node again when there is space, as a person would.
+//! A node whose disk is full. A store that could not write has to be reopened: what it acknowledged is on disk, and the
+//! rest is unknown until it is read back. So the whole node stops, as on every disk failure; the process stays, reports
+//! why, and restarts the node when there is space.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -14,25 +14,24 @@ use tracing::warn;
 
 /// Free bytes below which a disk counts as full.
 const FULL: u64 = 4 << 20;
-/// Free bytes from which on a node starts again: its log and state can grow for a while.
+/// Free bytes at which a node restarts: its log and state can grow for a while.
 const SPACE: u64 = 32 << 20;
-/// How often it is looked.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(500);
 /// Bytes of a request that are read, and how long its sender may take.
 const ASK_LEN: usize = 4096;
 const ASK_TIME: Duration = Duration::from_secs(2);
 
-/// Free bytes for this user where a state directory lies.
+/// Free bytes for this user on a state directory's disk.
 pub(crate) fn room(dir: &Path) -> Option<u64> {
     rustix::fs::statvfs(dir).ok().map(|s| s.f_bavail.saturating_mul(s.f_frsize))
 }
 
-/// Whether the disk under a state directory is full.
 pub fn is_full(dir: &Path) -> bool {
     room(dir).is_some_and(|free| free < FULL)
 }
 
-/// Waits until there is space again, and meanwhile tells programs that ask at this address. False: it was stopped.
+/// Waits until there is space again, and meanwhile informs clients at this address. False: it was stopped.
 pub fn wait(dir: &Path, address: Option<SocketAddr>, stop: &AtomicBool) -> bool {
     let _notice = address.and_then(|address| {
         Notice::start(address)
@@ -50,7 +49,7 @@ pub fn wait(dir: &Path, address: Option<SocketAddr>, stop: &AtomicBool) -> bool 
     }
 }
 
-/// Answers in the place of the API.
+/// Responds in place of the API.
 struct Notice {
     end: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,

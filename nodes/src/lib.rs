@@ -42,7 +42,6 @@ use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::i18n::{self, Lang};
 use zoneward_ops::text::advice;
 
-/// Runs a command line and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let args: Vec<_> = args.into_iter().collect();
     no_core::forbid();

@@ -1,8 +1,8 @@
 //! The log: on standard error, of `up` and `target serve`, and of any command that is asked for one. `docs/dev/log.md`
 //! has the levels and the fields.
 //!
-//! Whoever logs never waits for standard error: a terminal that stands still must not hold up a heartbeat. Lines go
-//! through a queue; where it is full, they are counted and left out.
+//! Logging never blocks on standard error: a stalled terminal must not delay a heartbeat. Lines go through a queue; if
+//! it is full, they are counted and dropped.
 
 pub mod recent;
 
@@ -31,10 +31,9 @@ use crate::output::tell;
 const WAITING_MAX: usize = 8_192;
 /// How long the end of the process waits for the last lines.
 const LAST_LINES: Duration = Duration::from_secs(1);
-/// Changes of the zone that are older than this when the process starts are no news.
+/// Zone changes that are older than this when the process starts are not logged.
 const OLD_MS: u64 = 300_000;
 
-/// How much is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogLevel {
     Off,
@@ -59,23 +58,20 @@ impl From<LogLevel> for LevelFilter {
     }
 }
 
-/// How a line is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
     Text,
     Json,
 }
 
-/// An item in the queue for standard error.
 enum Waiting {
     Line(String),
-    /// All before this is written: somebody waits to hear that.
+    /// Signals a waiter that all before this is written.
     End(SyncSender<()>),
 }
 
 static QUEUE: OnceLock<SyncSender<Waiting>> = OnceLock::new();
 
-/// Begins the log of this process.
 pub fn start(level: LogLevel, format: LogFormat) {
     let (send, waiting) = sync_channel(WAITING_MAX);
     let writer = Writer { send: send.clone(), lost: Arc::default(), format };
@@ -99,7 +95,7 @@ pub fn start(level: LogLevel, format: LogFormat) {
     }
 }
 
-/// Our own code as asked for; others only what is wrong: they may log headers and what they are sent.
+/// Our own code as requested; other crates only problems: they may log headers and received data.
 fn levels(level: LogLevel) -> Targets {
     let own = LevelFilter::from(level);
     // Raft calls each sleeping laptop an error. Our own lines name silent nodes, and a failed store ends the daemon.
@@ -118,7 +114,7 @@ pub fn finish() {
     let Some(queue) = QUEUE.get() else { return };
     let (done, is_done) = sync_channel(1);
     if queue.try_send(Waiting::End(done)).is_ok() {
-        // Where standard error takes no more, the last lines are lost.
+        // If standard error is blocked, the last lines are lost.
         let _ = is_done.recv_timeout(LAST_LINES);
     }
 }
@@ -138,7 +134,6 @@ fn write_all(waiting: &Receiver<Waiting>, lost: &AtomicU64) {
     }
 }
 
-/// Puts lines into the queue.
 #[derive(Clone)]
 struct Writer {
     send: SyncSender<Waiting>,
@@ -190,7 +185,7 @@ fn without_secrets(line: &str) -> Cow<'_, str> {
     out.into()
 }
 
-/// Lets each place in other crates speak once an hour: raft complains with each heartbeat that a node does not take.
+/// Limits each call site in other crates to once an hour: raft complains with each undelivered heartbeat.
 #[derive(Default)]
 struct Others(LogThrottle);
 

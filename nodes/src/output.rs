@@ -1,5 +1,4 @@
-//! Where answers go: the answer to standard output, everything else to standard error. Lines for a person are
-//! translated here.
+//! Output: results go to standard output, everything else to standard error. Lines for a person are translated here.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +9,7 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::i18n::{Lang, local, shown};
 use zoneward_ops::text::escape::{harmless, on_one_line};
 
-/// How this run speaks.
+/// The output mode.
 #[derive(Clone, Copy, Debug)]
 pub struct Out {
     pub json: bool,
@@ -25,7 +24,7 @@ impl Out {
         }
     }
 
-    /// A line of the answer itself: shown even when quiet, not with JSON. It is not translated, because it may be a
+    /// A line of the result itself: shown even when quiet, not with JSON. It is not translated, because it may be a
     /// bare name or a row of a table.
     pub fn answer(&self, line: impl AsRef<str>) {
         if !self.json {
@@ -33,7 +32,7 @@ impl Out {
         }
     }
 
-    /// The head of a table, or a table that is not the answer itself: not shown when quiet, and not translated.
+    /// The head of a table, or a table that is not the result itself: not shown when quiet, and not translated.
     pub fn head(&self, line: impl AsRef<str>) {
         if !self.quiet {
             self.answer(line);
@@ -50,8 +49,8 @@ impl Out {
         self.answer(shown(Lang::En, line));
     }
 
-    /// The answer as JSON, if that was asked for. Every line says what it is in `type`; one that is the whole answer is
-    /// an `answer`.
+    /// The result as JSON, if requested. Every line gives its kind in `type`; one that is the whole result is an
+    /// `answer`.
     pub fn json(&self, value: &serde_json::Value) {
         if !self.json {
             return;
@@ -63,7 +62,7 @@ impl Out {
         put(&value.to_string());
     }
 
-    /// Something a person should know, on standard error: also one who wants to hear of trouble alone.
+    /// A warning on standard error, also for a user who wants to see only problems.
     pub fn warn(&self, line: impl Into<Text>) {
         let line = line.into();
         tell(t!("warning: {}", on_one_line(&line)));
@@ -88,7 +87,7 @@ pub fn warnings() -> Vec<Text> {
     kept().clone().unwrap_or_default()
 }
 
-/// Lines of one kind of warning that a person is shown; the checkpoint keeps more, the count is always whole.
+/// Lines shown per kind of warning; the checkpoint keeps more, and the count is always complete.
 const WARNINGS_SHOWN: usize = 40;
 
 impl Out {
@@ -105,12 +104,12 @@ impl Out {
     }
 }
 
-/// Set once standard output took no more.
+/// Set once standard output has failed.
 static GONE: AtomicBool = AtomicBool::new(false);
 /// Set if that was not because its reader went away.
 static LOST: AtomicBool = AtomicBool::new(false);
 
-/// Writes a line. A reader that went away (as `head` does) hears nothing more, and the command goes on to its end: its
+/// Writes a line. A reader that closed the pipe (as `head` does) gets no more, and the command runs to its end: its
 /// exit code counts.
 pub fn put(line: &str) {
     put_part(&format!("{line}\n"));
@@ -127,7 +126,7 @@ fn put_part(text: &str) {
     }
 }
 
-/// Collects the lines of a long answer, because a write for each would take longer than finding them.
+/// Buffers the lines of a long result, because a write for each would take longer than finding them.
 #[derive(Default)]
 pub struct LongAnswer(String);
 
@@ -150,7 +149,7 @@ impl Drop for LongAnswer {
     }
 }
 
-/// True if a part of the answer is missing that somebody would have read.
+/// True if output is missing that somebody would have read.
 pub fn is_lost() -> bool {
     LOST.load(Ordering::Relaxed)
 }
@@ -163,7 +162,6 @@ pub fn show_failure(failure: &Failure, json: bool) {
     tell(Text::of(failure));
 }
 
-/// Writes a failure as JSON on standard output.
 pub fn put_failure(failure: &Failure) {
     let Failure { code, exit, what, why, help, .. } = failure;
     let v = serde_json::json!({
@@ -178,12 +176,12 @@ pub fn tell(line: impl Into<Text>) {
     report_unchanged(&local(line));
 }
 
-/// A line on standard error that is not translated. Where that cannot be written, there is nobody to tell.
+/// An untranslated line on standard error. A failure to write it cannot be reported.
 pub fn report_unchanged(line: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{}", harmless(line));
 }
 
-/// Text on standard error, as it is, for what a person sees change in its place.
+/// Raw text on standard error, for output that is updated in place.
 pub fn show(text: &str) {
     let mut err = std::io::stderr().lock();
     // A failure of standard error cannot be reported anywhere.

@@ -71,8 +71,8 @@ const TYPED_MAX: usize = 4096;
 const STRONG_LEN_MIN: usize = 12;
 const STRONG_KINDS_MIN: usize = 6;
 
-/// A terminal that shows nothing of what is typed, until this is dropped. It hands every key over, Ctrl-C too: a
-/// process that a signal ends would leave a terminal behind that shows nothing for ever.
+/// Turns terminal echo off until dropped. It passes on every key, Ctrl-C too: a process that a signal ends would leave
+/// echo off for ever.
 struct Silent {
     stdin: std::io::Stdin,
     before: Termios,
@@ -93,7 +93,7 @@ impl Silent {
 
 impl Drop for Silent {
     fn drop(&mut self) {
-        // If this fails the terminal is gone, and there is nothing to put back.
+        // If this fails the terminal is gone, and there is nothing to restore.
         let _ = tcsetattr(&self.stdin, OptionalActions::Now, &self.before);
     }
 }
@@ -104,7 +104,6 @@ fn is_pasted(stdin: &std::io::Stdin) -> bool {
     poll(&mut [PollFd::new(stdin, PollFlags::IN)], Some(&moment)).is_ok_and(|ready| ready > 0)
 }
 
-/// The state of a line after a key press.
 enum Typed {
     More,
     Done,
@@ -114,7 +113,7 @@ enum Typed {
 fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> Typed {
     match key {
         b'\n' | b'\r' => return Typed::Done,
-        // Ctrl-D ends what was typed, or all, as in a shell.
+        // Ctrl-D ends the line, or the input, as in a shell.
         4 => return if line.is_empty() { Typed::Interrupted } else { Typed::Done },
         3 | 28 => return Typed::Interrupted,
         // Backspace takes a whole character.
@@ -127,7 +126,7 @@ fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> Typed {
     Typed::More
 }
 
-/// Reads a line from the terminal without showing it.
+/// Reads a line from the terminal without echo.
 pub fn prompt(question: &Text, variable: &str) -> Result<Zeroizing<String>, Failure> {
     ask(question, variable, false)
 }
@@ -147,7 +146,7 @@ fn ask(question: &Text, variable: &str, takes_words: bool) -> Result<Zeroizing<S
     };
     show(&format!("{}: ", local(question)));
     let silent = Silent::new(stdin).map_err(fail)?;
-    // Space for all of it at once: a line that grows leaves its pieces in memory.
+    // Preallocate: a line that grows leaves its pieces in memory.
     let mut line = Zeroizing::new(Vec::with_capacity(TYPED_MAX));
     let end = loop {
         let mut input = silent.stdin.lock();
@@ -189,7 +188,7 @@ fn not_empty(text: Zeroizing<String>, variable: &str) -> Result<Zeroizing<String
     Ok(text)
 }
 
-/// The option that names a file in a variable's place.
+/// The option that names a file instead of a variable.
 fn option_of(variable: &str) -> &'static str {
     match variable {
         "ZONEWARD_USER_PASSPHRASE" => "--user-passphrase-file",
@@ -198,12 +197,11 @@ fn option_of(variable: &str) -> &'static str {
     }
 }
 
-/// Whether a file or the environment gives a passphrase, so that nobody would be asked.
+/// Whether a file or the environment gives a passphrase, so that no prompt is needed.
 pub fn is_given(file: Option<&Path>, variable: &str) -> bool {
     file.is_some() || std::env::var_os(variable).is_some()
 }
 
-/// The passphrase from a file or the environment, if one was given.
 fn given(file: Option<&Path>, variable: &str, takes_words: bool) -> Result<Option<Zeroizing<String>>, Failure> {
     if zoneward_sectors::planted::is("PassphraseLogged") {
         tracing::info!(variable, value = std::env::var(variable).ok());
@@ -219,7 +217,7 @@ fn given(file: Option<&Path>, variable: &str, takes_words: bool) -> Result<Optio
     not_empty(Zeroizing::new(text), variable).map(Some)
 }
 
-/// The passphrase: file, environment, prompt. The 24 words may stand in its place: who types them is told of a slip at
+/// The passphrase: file, environment, prompt. The 24 words are accepted instead, and a typo in them is reported at
 /// once.
 pub fn get(file: Option<&Path>, variable: &str, question: &Text) -> Result<Zeroizing<String>, Failure> {
     if let Some(text) = given(file, variable, true)? {

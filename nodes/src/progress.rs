@@ -16,26 +16,25 @@ use zoneward_sectors::pack::PackProgress;
 use crate::cli::GlobalArgs;
 use crate::columns::{self, cut};
 
-/// The figures of a progress line.
 #[derive(Debug, Default)]
 pub struct Meter {
     pub done: AtomicU64,
     pub total: AtomicU64,
     pub label: Mutex<String>,
-    /// The file under way, shown in the label's place once there is one.
+    /// The current file, shown instead of the label once there is one.
     pub file: Mutex<String>,
     /// `done` and `total` are bytes, not counts.
     pub bytes: AtomicBool,
 }
 
 impl Meter {
-    /// Sets the label; the file under way was of the one before.
+    /// Sets the label; the current file belonged to the old one.
     pub fn label(&self, text: Text) {
         *self.label.lock() = local(zoneward_ops::text::escape::on_one_line(&text));
         self.file.lock().clear();
     }
 
-    /// Notes the file under way; `path` may be empty.
+    /// Sets the current file; `path` may be empty.
     pub fn file(&self, path: &[u8]) {
         *self.file.lock() = units::show_path(path);
     }
@@ -68,7 +67,7 @@ enum Style {
 }
 
 impl ProgressDisplay {
-    /// Begins to show a meter, if anyone would see it. `refresh` brings its figures up to date.
+    /// Starts showing a meter, if anyone would see it. `refresh` updates its figures.
     pub fn start(g: &GlobalArgs, meter: Arc<Meter>, refresh: impl Fn(&Meter) + Send + 'static) -> Self {
         let stop = Arc::new((Mutex::new(false), Condvar::new()));
         let style = match (g.quiet || g.no_progress, g.json, std::io::stderr().is_terminal()) {
@@ -79,7 +78,7 @@ impl ProgressDisplay {
         let thread = style.and_then(|style| {
             let stop = stop.clone();
             let t = std::thread::Builder::new().name("progress".into());
-            // Without a thread there is no progress to see; the work itself goes on.
+            // Without a thread no progress is shown; the work itself continues.
             t.spawn(move || show(style, &meter, &refresh, &stop)).ok()
         });
         Self { stop, thread, style }

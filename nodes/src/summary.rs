@@ -18,45 +18,42 @@ use zoneward_sources::survey::LeftOut;
 
 use crate::output::Out;
 
-/// The result of one source.
 #[derive(Debug)]
 pub struct SourceSummary {
     pub id: SourceId,
     pub path: String,
-    /// The path, with its device if several have it.
+    /// The path, with its node if several have it.
     pub name: String,
     pub stats: TaskStats,
-    /// In words, each with its path; at most so many are kept, all are counted.
+    /// Messages, each with its path; a limited number is kept, all are counted.
     pub warnings: Vec<Text>,
     /// The entries that each pattern excludes, in a dry run.
     pub left_out: Vec<LeftOut>,
-    /// The line that names what was left out as Zoneward's own.
+    /// The line that names what was skipped as Zoneward's own.
     pub own: Option<Text>,
     /// The notes on folders that were left to stricter sources.
     restricted: Vec<Text>,
 }
 
-/// The result of a backup or a prune.
 #[derive(Debug, Default)]
 pub struct BackupSummary {
     pub dry_run: bool,
     /// The newest checkpoint that was made, if any.
     pub checkpoint: Option<CheckpointId>,
     pub seq: u64,
-    /// The number of a checkpoint that the daemons go on with after the command has ended.
+    /// The number of a checkpoint that the daemons continue after the command has ended.
     pub unfinished: Option<u64>,
     pub resumed: bool,
     pub sources: Vec<SourceSummary>,
-    /// Sources that keep what the checkpoint before holds of them.
+    /// Sources whose previous checkpoint's content is kept.
     pub refused: Vec<Failure>,
-    /// Sources that are backed up when their devices can.
+    /// Sources that are backed up when their nodes can.
     pub waiting: Vec<WaitingSources>,
     pub sectors: u64,
     pub stored_bytes: u64,
     pub copies_made: u64,
     /// Messages about work that could not be done now.
     pub failed: Vec<Text>,
-    /// The result of applying the zone's retention policy.
     pub retention: AppliedRetention,
     /// The figures of a synthetic checkpoint that this process made.
     pub rewritten: Option<RewriteReport>,
@@ -98,7 +95,6 @@ impl BackupSummary {
         self
     }
 
-    /// Summarises a synthetic checkpoint that this process made.
     pub fn of_synthetic(made: SyntheticReport) -> Self {
         Self {
             checkpoint: Some(made.checkpoint),
@@ -158,7 +154,7 @@ impl BackupSummary {
             stored_bytes: first.sum(),
             copies_made: copies,
             failed,
-            // The leader applies the retention rules later.
+            // The leader applies retention later.
             ..Self::default()
         }
     }

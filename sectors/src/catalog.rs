@@ -60,7 +60,6 @@ impl SectorTable {
         number
     }
 
-    /// The sector behind a number.
     pub fn id(&self, number: u32) -> Option<SectorId> {
         self.table.read().ids.get(number as usize).copied()
     }

@@ -100,7 +100,7 @@ pub type ExtractResult = Result<Vec<MissingPropertyWarning>, ExtractError>;
 /// directory with content is never removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Overwrite {
-    /// It stays, and the entry is not made.
+    /// It stays, and the entry is skipped.
     Never,
     /// It stays, unless the entry has the later time.
     IfNewer,
@@ -187,7 +187,6 @@ impl ExtractRoot {
         Ok(Self::at(rustix::fs::open(dest, flags, Mode::empty()).map_err(ExtractError::of(what))?))
     }
 
-    /// Uses a directory that is already open for reading.
     pub fn at(fd: OwnedFd) -> Self {
         let uid = rustix::process::geteuid().as_raw();
         let gid = rustix::process::getegid().as_raw();
@@ -228,12 +227,10 @@ impl ExtractRoot {
         Self { older: Some(older), ..self }
     }
 
-    /// Sets the rule for existing entries.
     pub fn with_overwrite(self, overwrite: Overwrite) -> Self {
         Self { overwrite, ..self }
     }
 
-    /// The rule for existing entries.
     pub fn overwrite(&self) -> Overwrite {
         self.overwrite
     }
@@ -254,7 +251,7 @@ impl ExtractRoot {
         }
     }
 
-    /// Makes everything placed so far durable, on whichever disk it lies.
+    /// Makes everything restored so far durable, on every disk.
     pub fn sync(&self) -> Result<(), ExtractError> {
         gate(FileCall::Sync).map_err(ExtractError::of("sync"))?;
         let disks = self.disks.lock();

@@ -1,11 +1,11 @@
-//! A continuous source changes every few seconds, which is too often for a sector each time. So a device appends its
-//! moments to a journal: a growing file of sealed records (`docs/dev/journal.md`).
+//! A continuous source changes every few seconds, too often for a sector each time. So a node appends its recovery
+//! points to a journal: a growing file of sealed records (`docs/dev/journal.md`).
 //!
 //! A record has a signed note and a body. Each note has the hash of the one before it and of its body, so a changed or
 //! reordered record ends the reading. The last record may be torn by a crash, which must not cost the earlier ones.
 //!
-//! A record's key derives from its content. So a machine that is put back in time, with its memory and its random
-//! numbers, never seals two different texts with one key.
+//! A record's key derives from its content. So a machine that is rolled back, with its memory and its random numbers,
+//! never seals two different texts with one key.
 
 mod raw;
 
@@ -33,23 +33,23 @@ const SALT_LEN: usize = 32;
 const PREFIX_LEN: usize = SALT_LEN + 8 + TAG_LEN;
 const SIGNATURE_LEN: usize = 64;
 
-/// One state of a source: that of the moment before it, with one more layer.
+/// One state of a source: the previous recovery point plus one layer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPoint {
     /// Also the id of its layer.
     pub id: LayerId,
-    /// The id of its run's first moment.
+    /// Its run's first recovery point.
     pub run: LayerId,
     pub base: CheckpointId,
     /// The order among the runs of its base.
     pub rank: u64,
     pub number: u32,
-    /// The moment before it; `None` for the first.
+    /// The previous point; `None` for the first.
     pub after: Option<LayerId>,
     /// The source is covered without a gap from this time up to `at_ms`.
     pub from_ms: u64,
     pub at_ms: u64,
-    /// Sector, offset and length of each part of its layer. A moment without any only says that nothing has changed.
+    /// Sector, offset and length of each part of its layer. A recovery point without any means nothing has changed.
     pub parts: Vec<(SectorId, u64, u64)>,
     /// The number of files whose last change it lacks. `late` has the first of their paths, for display.
     pub late_count: u64,
@@ -66,7 +66,7 @@ pub struct RecordNote {
     pub body: Digest,
     /// Set if the body is a raw sector. Otherwise the body is empty.
     pub sector: Option<Trailer>,
-    /// Set in the last record of a moment.
+    /// Set in a recovery point's last record.
     pub moment: Option<RecoveryPoint>,
 }
 
@@ -74,13 +74,12 @@ fn signed_message(journal: CopyId, json: &[u8]) -> Vec<u8> {
     [b"zoneward/1 journal note", &journal.0[..], json].concat()
 }
 
-/// The hash by which a note names its body.
 pub fn body_hash(body: &[u8]) -> Digest {
     Digest(blake3::hash(body).into())
 }
 
 impl RecordNote {
-    /// Its JSON, followed by the device's signature.
+    /// Its JSON, followed by the node's signature.
     pub fn signed(&self, journal: CopyId, signer: &dyn Signer) -> io::Result<Vec<u8>> {
         let mut bytes = serde_json::to_vec(self)?;
         bytes.extend(signer.sign(&signed_message(journal, &bytes)));
@@ -88,7 +87,6 @@ impl RecordNote {
     }
 }
 
-/// Why a journal cannot be read beyond some record.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
@@ -101,7 +99,7 @@ pub enum RecordError {
     Changed(u32),
 }
 
-/// The place of a record, which is the same in all copies of its journal.
+/// A record's position, which is the same in all copies of its journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordPlace {
     pub number: u32,
@@ -213,7 +211,7 @@ impl JournalKey {
         Ok((record.signed, record.key.read(Piece::Body, input, record.body_at, record.end)?))
     }
 
-    /// The notes that the device with this public key has signed, in order, and why they end before the file does.
+    /// The notes that the node with this public key has signed, in order, and why they end before the file does.
     pub fn notes(
         &self,
         input: &dyn SectorIn,

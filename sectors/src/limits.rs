@@ -25,7 +25,7 @@ pub const CATALOG_LINE_MAX: usize = 4 << 20;
 pub const EXTENTS_PER_LINE: usize = 1024;
 /// Bytes of a path or of a link target.
 pub const PATH_LEN_MAX: usize = 65_535;
-/// Bytes of a source's path with a path inside it. A restore may put the name of a device in front.
+/// Bytes of a source's path with a path inside it. A restore may put a node's name in front.
 pub const WHOLE_PATH_LEN_MAX: usize = 65_000;
 /// Bytes of all extended attributes of one entry, names and values.
 pub const XATTRS_LEN_MAX: usize = 1 << 20;

@@ -95,7 +95,6 @@ pub enum PackError {
     Interrupted,
 }
 
-/// A sector opened for packing.
 pub struct OpenedSector {
     pub facts: SectorFacts,
     pub header: Header,
@@ -122,7 +121,7 @@ pub struct PlacedPart {
 pub trait SectorSupply {
     /// Opens a sector. About `estimate` bytes are still to come; it must take at least `at_least`.
     fn open(&mut self, estimate: u64, at_least: u64) -> Result<OpenedSector, PackError>;
-    /// The number of a layer's next part. It is not 0 for a layer that goes on after an interruption.
+    /// The number of a layer's next part. It is not 0 for a layer that resumes after an interruption.
     fn next_part(&self, _layer: LayerId) -> u32 {
         0
     }
@@ -138,7 +137,6 @@ pub trait SectorSupply {
     fn seal(&mut self, sector: SectorId, done: FinishedSector, parts: Vec<PlacedPart>) -> Result<(), PackError>;
 }
 
-/// One source to pack.
 #[derive(Clone, Debug)]
 pub struct PackTask {
     pub source: SourceId,
@@ -184,7 +182,6 @@ impl PackBounds {
     };
 }
 
-/// How to pack.
 #[derive(Clone, Debug)]
 pub struct PackSettings {
     pub threads: usize,
@@ -205,7 +202,7 @@ pub struct PackSettings {
     /// The folder of block hashes, which has a folder for each source. Without it none are kept.
     pub blocks: Option<PathBuf>,
     pub hashing: HashUse,
-    /// Whether a file's extents may fill several catalog parts. The parts of a moment are read one by one.
+    /// Whether a file's extents may fill several catalog parts. A recovery point's parts are read one by one.
     pub splits_entries: bool,
     pub forms: ProfileMode,
     /// A full backup has no base, so any of its files may have replaced an earlier version.
@@ -258,7 +255,7 @@ impl PackSettings {
         }
     }
 
-    /// The form that is recorded for a file of this name.
+    /// The profile recorded for a file of this name.
     fn form(&self, name: &[u8], describe: impl FnOnce() -> ContentProfile) -> ContentProfile {
         match self.forms {
             ProfileMode::None => ContentProfile::default(),
@@ -275,7 +272,6 @@ impl PackSettings {
     }
 }
 
-/// Live counters of a running pack.
 #[derive(Debug, Default)]
 pub struct PackProgress {
     /// Bytes of files read.
@@ -303,7 +299,6 @@ pub struct CopyBytes {
     pub total: AtomicU64,
 }
 
-/// The result of packing one task.
 #[derive(Debug, Default)]
 pub struct PackReport {
     pub entries: u64,
@@ -364,14 +359,12 @@ impl Buffers {
         }
     }
 
-    /// An empty buffer.
     fn take(&self) -> Vec<u8> {
         let mut buf = self.pop().unwrap_or_default();
         buf.clear();
         buf
     }
 
-    /// Gives a buffer back.
     fn give(&self, buf: Vec<u8>) {
         let mut all = self.spare.lock();
         if buf.capacity() > 0 && all.len() < self.most {
@@ -380,7 +373,6 @@ impl Buffers {
     }
 }
 
-/// State that all packing threads share.
 struct PackContext<'a> {
     settings: &'a PackSettings,
     index: &'a ChunkIndex,
@@ -406,7 +398,6 @@ struct PackContext<'a> {
     moving: Option<ContentMove<'a>>,
 }
 
-/// Describes a move of content out of its sectors.
 #[derive(Clone, Copy)]
 pub struct ContentMove<'a> {
     /// The sectors from which it is read.

@@ -78,13 +78,12 @@ pub trait OpenSectors: Sync {
 pub struct NoReadableCopy {
     /// The problem of each copy.
     pub why: Text,
-    /// A copy's bytes are wrong or gone, rather than out of reach for now.
+    /// A copy's bytes are wrong or gone, not temporarily unreachable.
     pub damage: bool,
     /// Only the owner's key opens one of the copies.
     pub owner_only: bool,
 }
 
-/// An entry to restore.
 #[derive(Clone, Debug)]
 pub struct WantedEntry {
     pub entry: Entry,
@@ -121,7 +120,6 @@ impl WantedEntry {
     }
 }
 
-/// How to restore.
 #[derive(Clone, Debug)]
 pub struct RestoreSettings {
     pub threads: usize,
@@ -132,7 +130,6 @@ pub struct RestoreSettings {
     pub fingerprint_key: [u8; 32],
 }
 
-/// Live figures of a running restore.
 #[derive(Debug, Default)]
 pub struct RestoreProgress {
     pub bytes: AtomicU64,
@@ -146,14 +143,13 @@ pub struct RestoreProgress {
 /// The most paths that each list of a report names. All are counted.
 const REPORT_MAX: usize = 1000;
 
-/// The cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FailureCause {
     /// The destination refused the entry.
     Destination,
     /// Stored bytes are wrong or gone.
     Damage,
-    /// Stored bytes are out of reach.
+    /// Stored bytes are unreachable.
     Unreachable,
 }
 
@@ -186,7 +182,6 @@ impl TornFile {
     }
 }
 
-/// The result of a restore.
 #[derive(Debug, Default)]
 pub struct RestoreReport {
     pub files: u64,
@@ -201,7 +196,7 @@ pub struct RestoreReport {
     pub failed_count: u64,
     /// Failures because stored bytes are damaged or gone.
     pub damage_count: u64,
-    /// Failures because stored bytes could not be read for now: the target is out of reach, or its disk fails.
+    /// Failures because stored bytes could not be read for now: the target is unreachable, or its disk fails.
     pub unreachable_count: u64,
     /// Entries that were restored without some property, such as an owner or an attribute.
     pub warnings: Vec<(Vec<u8>, Text)>,
@@ -224,11 +219,11 @@ pub struct RestoreReport {
     pub kept_by: Vec<Arc<DisplacedFolders>>,
     /// Kept folders of earlier restores that were interrupted before they could report them.
     pub left_by_cut: Vec<Vec<u8>>,
-    /// Homes of zones that were left as they are, though something in them is stored.
+    /// State directories left unchanged, though something in them is stored.
     pub homes: Vec<Vec<u8>>,
     /// Users and groups whose files do not get their name, in words.
     pub owners: BTreeSet<Text>,
-    /// A folder that was made on the way to the files, and that the person behind `sudo` cannot open.
+    /// A parent folder that the restore created, and that the user behind `sudo` cannot open.
     pub roots_only: Option<Vec<u8>>,
     /// Something failed because the disk is full.
     pub no_room: bool,
@@ -272,7 +267,7 @@ impl RestoreReport {
         self.fail(path, why, FailureCause::Destination);
     }
 
-    /// Notes a path whose catalog is damaged, or out of reach.
+    /// Notes a path whose catalog is damaged or unreachable.
     pub fn leave_unread(&mut self, path: &[u8], why: Text, is_damage: bool) {
         self.fail(path, why, FailureCause::of_stored(is_damage));
     }
@@ -327,7 +322,7 @@ impl RestoreReport {
         }
     }
 
-    /// Notes a path that came back, but not as it was.
+    /// Notes a path restored with differences.
     pub fn warn(&mut self, path: &[u8], why: Text) {
         self.flaws_count += 1;
         if self.flaws.len() < REPORT_MAX {
@@ -357,7 +352,6 @@ impl RestoreReport {
     }
 }
 
-/// Why a restore stopped.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -604,5 +598,4 @@ fn finish_dirs(
     }
 }
 
-/// A report shared by threads.
 type SharedReport<'a> = Mutex<&'a mut RestoreReport>;

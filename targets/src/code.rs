@@ -1,4 +1,4 @@
-//! A target as a text that one device shows, as a QR code too, and another takes in: `zwt1-…`.
+//! A target as text that one node shows, also as a QR code, and another reads: `zwt1-…`.
 //! `docs/dev/decisions/targets.md` has its bytes.
 //!
 //! It carries the URL and the server's identity, and credentials only on request. A checksum detects typing errors.
@@ -14,27 +14,26 @@ use crate::limits::{CODE_TEXT_MAX, CREDENTIALS_LEN_MAX, URL_LEN_MAX};
 use crate::url::{Url, UrlError};
 
 const PREFIX: &str = "zwt1-";
-/// How the texts of all releases begin: then a number, then a dash.
+/// The prefix of codes in all releases; a number and a dash follow.
 const FAMILY: &str = "zwt";
 const CHECK_LEN: usize = 8;
 const DOMAIN: &[u8] = b"zoneward target code 1\0";
-/// Credentials that are no secret: by them the right server is known.
+/// Credentials that are not secret: they identify the server.
 const PUBLIC: [&str; 3] = ["ca", "host_key", "pin"];
 /// First byte: what the code carries.
 const PLAIN: u8 = 0;
 const SECRET: u8 = 1;
 
-/// The content of a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetCode {
     pub url: Url,
-    /// Without secrets: what the right server is known by.
+    /// Without secrets: only what identifies the server.
     pub credentials: Credentials,
-    /// It lets its bearer in.
+    /// It grants access.
     pub secret: bool,
 }
 
-/// Why a text is no code of a target. No message repeats what could be a secret.
+/// Why a text is not a target code. No message repeats what could be a secret.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CodeError {
@@ -54,7 +53,7 @@ pub enum CodeError {
     Url(#[from] UrlError),
 }
 
-/// Whether a text means to be a code of a target, of whatever release.
+/// Whether a text looks like a target code of any release.
 pub fn is_code(text: &str) -> bool {
     let text = text.trim_start_matches(is_blank);
     let Some((family, rest)) = text.split_at_checked(FAMILY.len()) else { return false };
@@ -63,18 +62,17 @@ pub fn is_code(text: &str) -> bool {
 }
 
 impl TargetCode {
-    /// Without what lets somebody in.
+    /// Without secret credentials.
     pub fn plain(url: &Url, credentials: Option<&Credentials>) -> Self {
         let known = credentials.map(|c| c.only(&PUBLIC)).unwrap_or_default();
         Self { url: pinned(url, &known), credentials: known, secret: false }
     }
 
-    /// With all of it: whoever has the code can use the target as this zone does.
+    /// With secrets: whoever has the code can use the target as this zone does.
     pub fn with_credentials(url: &Url, credentials: &Credentials) -> Self {
         Self { url: pinned(url, credentials), credentials: credentials.clone(), secret: true }
     }
 
-    /// The text to hand over.
     pub fn to_text(&self) -> Zeroizing<String> {
         let url = self.url.to_string();
         let mut b = Zeroizing::new(Vec::with_capacity(URL_LEN_MAX + CREDENTIALS_LEN_MAX));
@@ -93,7 +91,7 @@ impl TargetCode {
         text
     }
 
-    /// Reads the text. Capitals, blanks and ends of lines do not matter, everything else does.
+    /// Parses the text. Only case, blanks and line breaks are ignored.
     pub fn parse(text: &str) -> Result<Self, CodeError> {
         if text.len() > CODE_TEXT_MAX {
             return Err(CodeError::TooLong);

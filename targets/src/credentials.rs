@@ -21,7 +21,6 @@ use crate::input_file;
 use crate::limits::CREDENTIALS_LEN_MAX;
 use crate::protocol::TOKEN_PREFIX;
 
-/// Names and secrets for one target.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials(BTreeMap<String, Zeroizing<String>>);
 
@@ -59,7 +58,6 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// From names and values.
     pub fn of<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         Self(pairs.into_iter().map(|(k, v)| (k.to_owned(), Zeroizing::new(v.to_owned()))).collect())
     }
@@ -74,12 +72,11 @@ impl Credentials {
         Ok(Self(texts.into_iter().map(|(k, v)| (k, Zeroizing::new(v))).collect()))
     }
 
-    /// Their JSON form.
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
         let texts: BTreeMap<&str, &str> = self.0.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-        // Space for all of it at once: a vector that grows leaves copies behind.
+        // Allocate once: a vector that grows leaves copies behind.
         let mut out = Zeroizing::new(Vec::with_capacity(2 * CREDENTIALS_LEN_MAX));
-        // Texts always become JSON; a vector takes every byte.
+        // Serialising strings into a vector cannot fail.
         let _ = serde_json::to_writer(&mut *out, &texts);
         out
     }
@@ -117,7 +114,6 @@ impl Credentials {
         }
     }
 
-    /// The value of a name.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(|v| v.as_str())
     }
@@ -127,7 +123,7 @@ impl Credentials {
         Self(self.0.iter().filter(|(k, _)| names.contains(&k.as_str())).map(|(k, v)| (k.clone(), v.clone())).collect())
     }
 
-    /// These, and of the others those whose names are not among them.
+    /// These, plus those of the others that have new names.
     pub fn or(mut self, others: &Self) -> Self {
         for (k, v) in &others.0 {
             self.0.entry(k.clone()).or_insert_with(|| v.clone());
@@ -135,7 +131,6 @@ impl Credentials {
         self
     }
 
-    /// The names that have a value.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }

@@ -37,7 +37,7 @@ pub(crate) fn sector_of(name: &str) -> Option<CopyId> {
 pub enum DeletedFilesUnavailable {
     Target(TargetError),
     DeletesAtOnce,
-    /// It keeps them, and has no request that reads them.
+    /// It keeps them, but has no request to read them.
     OlderServer,
 }
 
@@ -185,7 +185,7 @@ impl Target for UndeletedTarget {
 }
 
 impl Versioning for UndeletedTarget {
-    /// Of too many, the oldest count: nobody pushes a key out by putting others.
+    /// If there are too many, the oldest count: new puts cannot push a key out.
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
         let mut files = self.versions_of(alias, name.file_name())?;
         files.retain(|file| file.len <= limit);

@@ -18,7 +18,6 @@ pub(crate) const HOST_KEY: &str = "host_key";
 /// Why a login ends when the server shows another key.
 pub(crate) const OTHER_HOST_KEY: &str = "the server has another host key";
 
-/// The operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
     CreateTarget,
@@ -34,7 +33,7 @@ pub enum Op {
     PutObject,
     GetObject,
     Prove,
-    /// Take back what was removed and is still kept.
+    /// Restore a removed file that is still kept.
     TakeBack,
     /// Ask the target about itself.
     Ask,
@@ -66,9 +65,9 @@ impl fmt::Display for Op {
 /// When the same call may succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetRetry {
-    /// Never: something else must be asked for.
+    /// Never: the request must change.
     Never,
-    /// After a while, without anybody's help.
+    /// After a while, without intervention.
     Later,
     /// After a person did what the message says.
     Operator,
@@ -81,7 +80,7 @@ pub enum TargetError {
     /// The target works, but does not hold this.
     #[error("cannot {op} {what}: it is not on the target")]
     NotFound { op: Op, what: String },
-    /// Bytes beyond the end were asked for; nothing was made up for them.
+    /// The read went past the end; no padding was returned.
     #[error("cannot {op} {wanted} bytes at {offset} of {what}: it ends at byte {have}")]
     Truncated { op: Op, what: String, offset: u64, wanted: u64, have: u64 },
     /// The sector has another length than the caller says. Nothing was changed.
@@ -91,7 +90,7 @@ pub enum TargetError {
     /// Nothing was written.
     #[error("cannot {op} {what}: the target was not found ({reason}). {}, then try again", to_find(what, reason))]
     Unplugged { op: Op, what: String, reason: Text },
-    /// The place is already the target of a zone, under another id.
+    /// The location is already a zone's target, under another id.
     #[error("cannot {op} {what}: it already contains backups (target {found}){}", to_share(what))]
     OtherTarget { op: Op, what: String, found: TargetId },
     /// The marker is there but cannot be understood.
@@ -114,7 +113,7 @@ pub enum TargetError {
          (client_max_body_size in nginx, LimitRequestBody in Apache)"
     )]
     TakesLess { op: Op, what: String },
-    /// Files on the target's disk end before this sector does. It has learnt that, and takes sectors of this class from
+    /// The sector exceeds the disk's file size limit. The target has learnt that, and takes sectors of this class from
     /// now on.
     #[error("cannot {op} {what}: files on this disk cannot reach {} bytes, so smaller files will be written from now on", beyond(*.class_log2))]
     FilesEnd { op: Op, what: String, class_log2: u8 },
@@ -126,7 +125,7 @@ pub enum TargetError {
         #[serde(with = "io_error")]
         source: io::Error,
     },
-    /// Something that Zoneward did not make stands where one of its files belongs. It was not touched or followed.
+    /// Something that Zoneward did not create is where one of its files belongs. It was not touched or followed.
     #[error("cannot {op} {what}: found {reason:t} at that path. Find out who put it there, and remove it")]
     Foreign {
         op: Op,
@@ -134,25 +133,24 @@ pub enum TargetError {
         #[serde(deserialize_with = "foreign_reason")]
         reason: Constant,
     },
-    /// Longer than the limit.
     #[error("cannot {op} {what}: {len} is more than the limit of {limit}")]
     TooLarge { op: Op, what: String, len: u64, limit: u64 },
     /// An earlier write or sync through this handle failed, so what it wrote cannot be trusted to be there.
     #[error("cannot {op} {what}: an earlier write to it failed. Start it again")]
     Poisoned { op: Op, what: String },
-    /// The target does not take the credentials, or needs some that were not given. No secret is in the reason.
+    /// The target rejects the credentials, or needs some that were not given. The reason contains no secret.
     #[error("cannot {op} {what}: the credentials were rejected ({reason}). Provide the correct credentials")]
     Auth { op: Op, what: String, reason: Text },
     /// The time in the signed request differs from the target's clock. The credentials may be right.
     #[error("cannot {op} {what}: the target reports that this node's clock is wrong ({reason}). Set the clock")]
     Clock { op: Op, what: String, reason: Text },
-    /// The target asks to be left alone for a while; it was asked again as often as is fair.
+    /// The target asks to back off; the retries are used up.
     #[error("cannot {op} {what}: the target is receiving too many requests{}", wait_text(*.wait_ms))]
     Throttled { op: Op, what: String, wait_ms: Option<u64> },
-    /// Nobody answers, or the connection does not hold.
+    /// No response, or the connection keeps breaking.
     #[error("cannot {op} {what}: the target does not respond ({reason})")]
     Unreachable { op: Op, what: String, reason: Text },
-    /// The target answers what makes no sense: it is another kind of server, or it lies.
+    /// The response is invalid: it is another kind of server, or a dishonest one.
     #[error("cannot {op} {what}: the target sent an invalid response ({reason}). Check its URL and its server")]
     Protocol { op: Op, what: String, reason: Text },
     /// The target server runs a release that is only read from.
@@ -167,10 +165,10 @@ pub enum TargetError {
     /// The target keeps what was removed until its lock ends.
     #[error("cannot {op} {what}: the target's retention lock protects it for {left_s} more seconds")]
     Locked { op: Op, what: String, left_s: u64 },
-    /// The target takes bytes only at the end of what it holds.
+    /// The target accepts only appends.
     #[error("cannot {op} {what} at {offset}: the target is append-only, and the data ends at byte {end}")]
     NotAtEnd { op: Op, what: String, offset: u64, end: u64 },
-    /// The store keeps it in a class of storage from which nothing is read at once. Its bytes are not lost.
+    /// It is in an archive storage class that cannot be read immediately. Its bytes are not lost.
     #[error(
         "cannot {op} {what}: the storage provider has moved it to archive storage ({reason}). Restore it from the \
          archive at the provider, and remove the archiving rule. Then run: zoneward check"
@@ -213,7 +211,7 @@ fn wait_text(wait_ms: Option<u64>) -> Text {
 }
 
 impl TargetError {
-    /// Sorts an error of the operating system.
+    /// Classifies an OS error.
     pub(crate) fn from_io(op: Op, what: impl fmt::Display, source: io::Error) -> Self {
         let what = what.to_string();
         let Some(errno) = source.raw_os_error().map(Errno::from_raw_os_error) else {
@@ -242,7 +240,7 @@ impl TargetError {
         }
     }
 
-    /// Says at which target it happened, unless it says so already.
+    /// Adds the target's URL to the error, unless it has one.
     pub(crate) fn on(mut self, url: &str) -> Self {
         let what = match &mut self {
             TargetError::NotFound { what, .. }
@@ -277,7 +275,6 @@ impl TargetError {
         self
     }
 
-    /// When the same call may succeed.
     pub fn retry(&self) -> TargetRetry {
         match self {
             TargetError::NotFound { .. }
@@ -311,7 +308,6 @@ impl TargetError {
         }
     }
 
-    /// True if the target answered that it does not hold what was asked for.
     pub fn is_not_found(&self) -> bool {
         matches!(self, TargetError::NotFound { .. })
     }
@@ -322,7 +318,7 @@ fn foreign_reason<'de, D: Deserializer<'de>>(from: D) -> Result<&'static str, D:
     String::deserialize(from).map(|_| "something that Zoneward did not create")
 }
 
-/// An error of the operating system travels as its number and its text.
+/// An OS error is serialised as its number and its text.
 mod io_error {
     use std::io;
 

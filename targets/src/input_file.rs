@@ -1,6 +1,5 @@
-//! A file that a person names on the command line is not always a plain file of their own. A secret manager writes into
-//! a pipe. Docker, Kubernetes and systemd place a file whose mode nobody can change. A slip names a device that never
-//! ends.
+//! A file named on the command line is not always the user's own plain file. A secret manager writes into a pipe.
+//! Docker, Kubernetes and systemd provide a file whose mode nobody can change. A typo names a device that never ends.
 //!
 //! Each option that reads a file does it here, so all take the same input, and none reads or waits without a bound.
 
@@ -20,7 +19,7 @@ use zeroize::Zeroizing;
 const WRITER_WAIT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 /// Bytes that are reserved at once. A buffer that grows leaves copies of a secret behind.
 const RESERVED_LEN: u64 = 64 << 10;
-/// Where Docker, Podman, Kubernetes and systemd put secrets, unless they are told another place.
+/// Where Docker, Podman, Kubernetes and systemd put secrets by default.
 const SECRET_FOLDERS: [&str; 3] = ["/run/secrets", "/var/run/secrets", "/run/credentials"];
 
 /// The device and the inode of a pipe.
@@ -122,7 +121,6 @@ fn is_mounted_alone(file: &Path) -> bool {
     is_read_only(file) && (!is_read_only(folder) || device(file) != device(folder))
 }
 
-/// Whether a path is on a read-only mount.
 pub fn is_read_only(path: &Path) -> bool {
     statvfs(path).is_ok_and(|disk| disk.f_flag.contains(StatVfsMountFlags::RDONLY))
 }

@@ -23,7 +23,6 @@ pub(crate) fn subject(id: CopyId) -> String {
     format!("journal {id}")
 }
 
-/// One file of a journal.
 #[derive(Clone, Copy)]
 pub(crate) struct JournalPiece {
     pub alias: ZoneAlias,
@@ -43,7 +42,6 @@ impl JournalPiece {
         if self.start == 0 { format!("{}.zwj", self.id) } else { format!("{}.{}.zwj", self.id, self.start) }
     }
 
-    /// Its path below the target's folder.
     pub fn path(self) -> String {
         format!("{}/{}", folder(self.alias), self.name())
     }
@@ -64,11 +62,11 @@ pub(crate) trait PieceStore: Sync {
 
     fn read_piece(&self, piece: JournalPiece, at: u64, buf: &mut [u8]) -> Result<(), TargetError>;
 
-    /// Nothing there is fine.
+    /// Succeeds if missing.
     fn remove_piece(&self, piece: JournalPiece) -> Result<(), TargetError>;
 }
 
-/// The lengths of a journal's pieces by their starts, also of those behind a missing one.
+/// The lengths of a journal's pieces by start offset, including those after a gap.
 #[derive(Default)]
 pub(crate) struct JournalPieces(pub BTreeMap<u64, u64>);
 
@@ -166,7 +164,7 @@ impl<S: PieceStore> Journals for S {
         Ok(())
     }
 
-    /// The last piece goes first, so that a cut removal leaves a journal that can be read and removed again.
+    /// The last piece goes first, so an interrupted removal leaves a journal that is readable and removable.
     fn delete(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError> {
         for start in JournalPieces::of(self, alias, id)?.0.into_keys().rev() {
             self.remove_piece(JournalPiece { alias, id, start })?;

@@ -7,7 +7,7 @@ use zoneward_base::limits::{CLASS_LOG2_MAX, SEGMENT_LEN, SEGMENTS_MAX};
 /// Bytes of the largest backup sector: the largest raw sector with its tags, leaves, header and trailer
 /// (`docs/dev/format.md` section 3.2).
 pub const SECTOR_LEN_MAX: u64 = SEGMENTS_MAX * (SEGMENT_LEN as u64 + 48) + 4096 + 4096 + 16;
-/// Largest class on a store whose files end below 4 GiB (FAT), as log2 of bytes.
+/// Largest class on a store with a 4 GiB file limit (FAT), as log2 of bytes.
 pub const FAT_CLASS_LOG2_MAX: u8 = 31;
 /// Bytes of an object that may be put: heads and owner keys are a few KiB, and readers hold them in memory.
 pub const OBJECT_LEN_MAX: u64 = 1 << 20;
@@ -15,9 +15,9 @@ pub const OBJECT_LEN_MAX: u64 = 1 << 20;
 pub const JOURNAL_APPEND_MAX: usize = 4 << 20;
 /// Pieces of a journal that are read at once: most are short, and each costs a round trip.
 pub const JOURNAL_READS_AT_ONCE: usize = 8;
-/// Pieces that were hidden up to so many seconds before the owner's key count as hidden with it.
+/// Pieces hidden up to this many seconds before the owner's key count as hidden with it.
 pub const JOURNAL_HIDDEN_BEFORE_S: u64 = 3600;
-/// Removed pieces that a bucket with versions loses in one round: more than seven devices write in a day.
+/// Removed pieces purged from a versioned bucket in one round: more than seven nodes write in a day.
 pub const JOURNAL_PURGES_MAX: usize = 16 << 10;
 /// Objects of one name that were replaced and are kept: the owner's keys change a few times in all.
 pub const REPLACED_MAX: usize = 256;
@@ -30,17 +30,16 @@ pub const URL_LEN_MAX: usize = 16 << 10;
 pub const PATH_LEN_MAX: usize = 4095;
 /// Bytes of a target's credentials as JSON: a private key and a few certificates fit.
 pub const CREDENTIALS_LEN_MAX: usize = 64 << 10;
-/// Bytes that a directory target keeps so that something can be forgotten when its disk is full: a new head, and the
-/// system data that it leads to. No more than this part of what is free, and nothing on a disk that is too small for
-/// it.
+/// Bytes that a directory target reserves so that deletion works on a full disk: for a new head and the zone metadata
+/// that it points to. No more than this fraction of the free space, and nothing on a disk that is too small for it.
 pub const RESERVE_LEN_MAX: u64 = 16 << 20;
 pub const RESERVE_LEN_MIN: u64 = 256 << 10;
-/// Bytes of it that give way at once: about a segment of a sector.
+/// Bytes of it released at once: about a segment of a sector.
 pub const RESERVE_PIECE: u64 = 1 << 20;
 pub const RESERVE_PART: u64 = 32;
-/// The reserve grows to so many times a zone's system data: two writes, and space for parity and for growth.
+/// The reserve grows to this multiple of the zone metadata: two writes, and space for parity and for growth.
 pub const RESERVE_SYSTEMS: u64 = 4;
-/// Bytes of system data for which space is kept at most: no recovery reads a longer state.
+/// Most bytes reserved for zone metadata: no recovery reads a longer state.
 pub const RESERVED_SYSTEM_LEN_MAX: u64 = 1 << 30;
 /// Characters of the text that names a target: URL and credentials in base32, and blanks among them.
 pub const CODE_TEXT_MAX: usize = 160 << 10;
@@ -48,11 +47,11 @@ const _: () =
     assert!((URL_LEN_MAX + CREDENTIALS_LEN_MAX + 16) * 8 / 5 + 16 < CODE_TEXT_MAX && URL_LEN_MAX <= u16::MAX as usize);
 /// How often a lock is tried again because its file was sealed or discarded between opening and locking it.
 pub const LOCK_TRIES: usize = 16;
-/// Bytes of one piece of a sector on its way over the network, and of one part file: a sector of the largest class has
-/// fewer than the 10,000 parts that S3 allows.
+/// Bytes of one part of a sector in a network upload, and of one part file: a sector of the largest class has fewer
+/// than the 10,000 parts that S3 allows.
 pub const PART_LEN: u64 = 8 << 20;
-/// Parts of one sector on their way at once, on any line and on a quick one. They, and [`PARTS_OPEN_MAX`], are all that
-/// a writer holds in memory.
+/// Parts of one sector in flight at once, on any link and on a fast one. They, and [`PARTS_OPEN_MAX`], are all that a
+/// writer holds in memory.
 pub const PARTS_IN_FLIGHT: usize = 4;
 pub const QUICK_PARTS_IN_FLIGHT: usize = 6;
 /// Parts of one sector that may be partly filled at once: writers go nearly in order.
@@ -62,41 +61,40 @@ pub const SSH_WINDOW: u64 = 2 << 20;
 /// SSH sessions to one target during a large transfer. Hosted storage often allows a user ten, and `ufw limit` refuses
 /// the sixth connection within 30 s.
 pub const SSH_SESSIONS_MAX: usize = 5;
-/// Bytes of an answer that is no content: a page of a listing has about 400 KiB, of a target server's 1 MB.
+/// Bytes of a response other than content: a listing page has about 400 KiB, a target server's 1 MB.
 pub const ANSWER_LEN_MAX: u64 = 4 << 20;
 /// Time for a connection to be made, ms.
 pub const CONNECT_MS: u64 = 10_000;
-/// Silence after which a request that carries nothing is abandoned, ms; [`SLOWEST_BYTES_PER_S`] says what content adds
-/// to it.
+/// Idle timeout of a request without content, ms; [`SLOWEST_BYTES_PER_S`] says what content adds to it.
 pub const REQUEST_MS: u64 = 60_000;
-/// Time for the first answer of a server that has taken the call. The disks of a NAS may have to wake up for it.
+/// Timeout for a server's first response after it accepted the connection. A NAS's disks may have to spin up.
 pub const OPEN_TIME: Duration = Duration::from_secs(30);
 /// Bytes a second that are assumed for content in the buffers of others, whose progress does not show.
 pub const SLOWEST_BYTES_PER_S: u64 = 16 << 10;
 /// Bytes of an answer that count as progress. A server cannot hold a request by sending a byte now and then.
 pub const PROGRESS_LEN: usize = 1 << 10;
-/// How often one request is sent where somebody waits for the answer.
+/// Tries for one request when a caller waits for the response.
 pub const TRIES: u32 = 4;
 /// The first pause between two tries, ms; each later one is four times as long.
 pub const PAUSE_MS: u64 = 200;
-/// The longest pause between two tries of one's own accord, ms.
+/// The longest backoff that the client itself chooses, ms.
 pub const PAUSE_MS_MOST: u64 = 20_000;
-/// The longest pause that a server may ask for where somebody waits for the answer, ms; who asks for more is left to
-/// the caller.
+/// The longest pause that a server may request when a caller waits for the response, ms; a longer one is left to the
+/// caller.
 pub const PAUSE_MS_MAX: u64 = 10_000;
-/// How long "not now" is believed in a transfer that has begun: a router takes two or three minutes to start.
+/// How long a running transfer retries transient errors: a router takes two or three minutes to start.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
 /// A connection over which nothing was acknowledged for so long is dead.
 pub const SILENCE: Duration = Duration::from_secs(120);
-/// How often a server may send a request on to another address.
+/// Maximum redirects of one request.
 pub const HOPS_MAX: usize = 5;
 /// Pages of one listing: a thousand names each.
 pub const PAGES_MAX: usize = NAMES_MAX / 1000 + 1;
 /// Bytes of the largest object that S3 copies at once.
 pub const COPY_LEN_MAX: u64 = 5 << 30;
-/// Objects whose locks are looked at in one round, and removed ones that are looked at again: a request or two each.
+/// Objects whose locks are checked in one round, and removed ones that are checked again: a request or two each.
 pub const PROTECTION_ROUND_MAX: usize = 1024;
-/// Delete markers of one object that are taken away; before more of them, the object is copied.
+/// Maximum delete markers removed from one object; if it has more, it is copied instead.
 pub const MARKS_MAX: usize = 64;
 
 const _: () = assert!(SECTOR_LEN_MAX.div_ceil(PART_LEN) <= 10_000 && PART_LEN >= 5 << 20);
@@ -122,7 +120,7 @@ pub const RANGE_PIECE_LEN: usize = 256 << 10;
 pub const LEAF_LEN: usize = 1 << 20;
 /// Sectors on one page of a target server's listing (about 50 bytes each).
 pub const PAGE_LEN: usize = 20_000;
-/// Bytes of a JSON request, of a challenge foremost.
+/// Bytes of a JSON request, mainly a challenge.
 pub const ASK_LEN_MAX: usize = 256 << 10;
 /// Spans of one challenge: a sector has four. Its windows are bounded by `PART_WINDOWS`.
 pub const PROOF_SPANS_MAX: usize = 8;
@@ -130,8 +128,7 @@ pub const PROOF_SPANS_MAX: usize = 8;
 pub const PROOF_TIME: Duration = Duration::from_secs(120);
 /// Connections of an adapter to its server at a time; further requests wait.
 pub const LINKS_MAX: usize = 8;
-/// How often a request that is safe to repeat is sent, if no answer comes. Between them the adapter waits 0.2 s, 0.4 s,
-/// 0.8 s …
+/// Tries for an idempotent request that gets no response. Between them the adapter waits 0.2 s, 0.4 s, 0.8 s …
 pub const LINK_TRIES: u32 = 5;
 pub const TRY_PAUSE: Duration = Duration::from_millis(200);
 /// Time to connect, and for a request without its bytes.
@@ -141,18 +138,18 @@ pub const REQUEST_TIME: Duration = Duration::from_secs(30);
 pub const SEAL_TIME: Duration = Duration::from_secs(900);
 /// Bytes a second that are assumed for the work of a target server, and for a request in the buffers on its way there.
 pub const RATE_MIN: u64 = 64 << 10;
-/// Bytes a second below which a server ends an append: its writer holds one of few places.
+/// Bytes a second below which a server ends an append: its writer holds one of few slots.
 pub const APPEND_RATE_MIN: u64 = 1 << 10;
-/// Bytes of an append that a server of any release takes on a slow line. Older ones demand [`RATE_MIN`] after a minute.
+/// Bytes of an append that a server of any release takes on a slow link. Older ones demand [`RATE_MIN`] after a minute.
 pub const SLOW_APPEND_LEN: usize = 64 << 10;
 /// How long a server waits for the next bytes of an append.
 pub const APPEND_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// How long a stretch waits for the one before it, which another thread has in hand, while nothing comes: that thread
-/// may wait for its share of a narrow upload limit.
+/// How long a range waits without progress for the previous one, which another thread is writing: that thread may be
+/// waiting for its share of a low upload limit.
 pub const TURN_TIME: Duration = Duration::from_secs(1800);
-/// How long a writer's hold on a sector lasts without a sign of life.
+/// How long a writer's hold on a sector lasts without a keep-alive.
 pub const WRITER_HOLD: Duration = Duration::from_secs(30);
-/// Sectors that may be in writers' hands at once: each is an open file.
+/// Sectors that writers may hold at once: each is an open file.
 pub const UPLOADS_PER_ACCOUNT: usize = 64;
 pub const UPLOADS_MAX: usize = 1024;
 /// Bytes that are read from a TLS connection at once.
@@ -162,9 +159,8 @@ pub const CONNECTIONS_MAX: usize = 256;
 pub const KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// Free bytes that a server leaves on its disk, so that there is space to remove things and to note it.
 pub const DISK_RESERVE: u64 = 64 << 20;
-/// Bytes of a sector of system data that may take this space, and so many of them beyond an account's quota: without
-/// them a zone could not forget anything. A zone with longer system data says so, and gets the rest from within its
-/// quota.
+/// Bytes of a zone metadata sector that may use this space, and how many may exceed an account's quota: without them a
+/// zone could not delete anything. A zone with longer metadata says so, and gets the rest from within its quota.
 pub const SYSTEM_LEN_MAX: u64 = 16 << 20;
 pub const SYSTEM_BEYOND_QUOTA: u64 = 64 << 20;
 /// Zone aliases of an account, unless its operator says otherwise.
@@ -177,9 +173,9 @@ pub const ACCOUNT_NAME_LEN_MAX: usize = 64;
 pub const PEM_LEN_MAX: u64 = 64 << 10;
 /// Bytes of the clock's file.
 pub const CLOCK_FILE_LEN_MAX: u64 = 4096;
-/// How far the wall clock may go astray from the monotonic one between two looks and still be believed.
+/// How far the wall clock may drift from the monotonic one between two checks and still be trusted.
 pub const CLOCK_SLACK: Duration = Duration::from_secs(5);
-/// How often a server looks at its tokens, and how often at its clocks, its locks and its scrub.
+/// How often a server checks its tokens, and how often its clocks, its locks and its scrub.
 pub const TOKENS_EVERY: Duration = Duration::from_secs(1);
 pub const CHORES_EVERY: Duration = Duration::from_secs(60);
 /// Days of trusted time from one scrub to the next, and the bytes a second that it reads.

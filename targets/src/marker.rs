@@ -1,4 +1,4 @@
-//! The marker's content: what makes a place a target, and tells which (`docs/dev/format.md` section 1).
+//! The marker's content, which identifies a location as a target (`docs/dev/format.md` section 1).
 
 use serde::Deserialize;
 use zoneward_base::ids::TargetId;
@@ -6,7 +6,6 @@ use zoneward_base::message::Text;
 
 use crate::errors::{Op, TargetError};
 
-/// Its name in the target's folder.
 pub const NAME: &str = "zoneward-target.json";
 
 /// The way to treat a store that is a target already, under another id.
@@ -28,9 +27,9 @@ struct Marker {
     target: TargetId,
 }
 
-/// The id in a marker, or why it cannot be understood.
+/// The id in a marker, or why it cannot be parsed.
 pub(crate) fn parse(bytes: &[u8]) -> Result<TargetId, Text> {
-    // The format is looked at alone first, so that a later release's marker is called by its name.
+    // The format is parsed first, so that a later release's marker is reported as such.
     let Format { format } = serde_json::from_slice(bytes).map_err(|e| Text::of(&e))?;
     if format != 1 {
         return Err(t!("format {format}: it was created by a newer release"));
@@ -38,12 +37,11 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<TargetId, Text> {
     serde_json::from_slice(bytes).map(|m: Marker| m.target).map_err(|e| Text::of(&e))
 }
 
-/// A marker's bytes.
 pub fn render(id: TargetId) -> String {
     format!("{{\"format\":1,\"target\":\"{id}\"}}\n")
 }
 
-/// Judges the marker that was read back from the place `what`, which was to become the target `id`.
+/// Checks the marker that was read back from `what`, which was to become the target `id`.
 pub(crate) fn created(
     what: String,
     found: Option<TargetId>,
@@ -58,7 +56,7 @@ pub(crate) fn created(
     }
 }
 
-/// The target at a place whose marker says this; with an id, it must be that one.
+/// The target id at a location with this marker; a given id must match it.
 pub(crate) fn opened(what: &str, found: Option<TargetId>, id: Option<TargetId>) -> Result<TargetId, TargetError> {
     let away = |reason| Err(TargetError::Unplugged { op: Op::OpenTarget, what: what.to_owned(), reason });
     match (found, id) {
@@ -68,7 +66,7 @@ pub(crate) fn opened(what: &str, found: Option<TargetId>, id: Option<TargetId>) 
     }
 }
 
-/// The id in the marker of the place `what`, from the result of reading it. `None`: there is no marker.
+/// The id in the marker of `what`, from the result of reading it. `None`: there is no marker.
 pub(crate) fn found(
     op: Op,
     what: &str,

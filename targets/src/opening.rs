@@ -53,9 +53,8 @@ pub fn open_knowing(
     }
 }
 
-/// Makes the place that a URL names a target. Ask the result for its [`Target::id`]: with
-/// [`ExistingTargetPolicy::Adopt`] it may be another than the one offered. A target server has its id already, and is
-/// only ever adopted.
+/// Makes the location at a URL a target. Ask the result for its [`Target::id`]: with [`ExistingTargetPolicy::Adopt`] it
+/// may differ from the one offered. A target server has its id already, and is only ever adopted.
 pub fn create(
     url: &Url,
     id: TargetId,

@@ -1,5 +1,5 @@
-//! The target protocol, version 1: the words that the server and its adapter share. `docs/dev/target-protocol.md` is
-//! the page from which others write either side.
+//! The target protocol, version 1: the definitions that the server and its adapter share. `docs/dev/target-protocol.md`
+//! specifies it for other implementers.
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
@@ -8,7 +8,7 @@ use zoneward_base::message::Text;
 use crate::target::RepairedFile;
 pub use crate::target::{Challenge, OfferedPrice};
 
-/// Version that a capability document tells, and the first part of every path.
+/// The version in a capability document, and the first part of every path.
 pub const VERSION: u32 = 1;
 pub(crate) const ROOT: &str = "/v1";
 /// The beginning of every token.
@@ -23,9 +23,9 @@ pub(crate) const UPLOAD_LIMIT: &str = "upload-limit";
 pub(crate) const PARTIAL_UPLOAD: &str = "application/partial-upload";
 /// 32 hex digits that a writer chose: it alone appends to the sector while its hold lasts.
 pub(crate) const WRITER: &str = "zoneward-writer";
-/// A number that rises with each writer whom the zone gives a sector to: a later one need not wait for an earlier one.
+/// A number that rises each time the zone assigns a sector to a writer: a later one need not wait for an earlier one.
 pub(crate) const TURN: &str = "zoneward-turn";
-/// `?1`: the sector is needed before anything can be forgotten, and may take the space that is kept for such.
+/// `?1`: the sector is needed before anything can be deleted, and may use the reserved space.
 pub(crate) const SYSTEM: &str = "zoneward-system";
 /// In the answer to a begin: appends may overlap. In an append: it waits until the server holds the bytes before it.
 pub const AHEAD: &str = "zoneward-ahead";
@@ -44,9 +44,9 @@ pub struct ServerDocument {
     pub resume: bool,
     /// Kinds of proof that it answers: [`STRIPES`].
     pub proofs: Vec<String>,
-    /// Days, on the server's credited clock, that a removed sector is kept.
+    /// Days of the server's trusted time that a removed sector is kept.
     pub lock_days: u32,
-    /// Seconds that a writer's hold lasts without a sign of life.
+    /// Seconds that a writer's hold lasts without a keep-alive.
     pub writer_hold_s: u64,
     /// Most bytes of one append.
     pub append_len_max: u64,
@@ -72,10 +72,10 @@ pub struct ServerDocument {
     /// It takes journals.
     #[serde(default)]
     pub journals: bool,
-    /// It lists and reads removed files without taking them back.
+    /// It lists and reads removed files without restoring them.
     #[serde(default)]
     pub kept: bool,
-    /// Bytes of system data that this account's zones have announced; none: it takes no such announcement.
+    /// Bytes of zone metadata that this account's zones announced; none: it takes no such announcement.
     #[serde(default)]
     pub system_bytes: Option<u64>,
 }
@@ -84,7 +84,7 @@ pub struct ServerDocument {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TokenRole {
-    /// Begin, append, seal, put objects, take removed sectors back.
+    /// Begin, append, seal, put objects, restore removed sectors.
     Writer,
     /// Read, list, prove.
     Auditor,
@@ -175,7 +175,6 @@ pub(crate) struct KeptPage {
     pub more: bool,
 }
 
-/// An object that another took the place of.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplacedObject {
     /// 16 hex digits: its name in requests.
@@ -196,7 +195,6 @@ pub(crate) struct ProofDigest {
     pub digest: Digest,
 }
 
-/// The result of the last scrub of a zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubReport {
     /// Seconds of trusted time since it ended; none: none has ended yet.
@@ -204,7 +202,7 @@ pub struct ScrubReport {
     pub sectors: u64,
     /// Sealed sectors whose bytes are no longer those that were received.
     pub damaged: Vec<CopyId>,
-    /// Sealed sectors without hashes of their own: put there by other ways than this server.
+    /// Sealed sectors without hashes: not uploaded through this server.
     pub unknown: u64,
     /// Files that parity has repaired since the server started. Release 0.3 does not say.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -229,7 +227,6 @@ pub(crate) struct ServerProblem {
     pub locked_s: Option<u64>,
 }
 
-/// Why a request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ProblemCode {
@@ -240,19 +237,17 @@ pub(crate) enum ProblemCode {
     NotFound,
     /// Another writer holds it, or too many are open.
     Busy,
-    /// The bytes would not stand where the sector ends.
+    /// The offset is not at the sector's end.
     MismatchingOffset,
-    /// The hold ended and what was begun is not this writer's.
+    /// The hold expired, and the upload is not this writer's.
     NotHeld,
     TooLarge,
-    /// The quota is used up.
     Quota,
-    /// The disk is full.
     Full,
     Locked,
-    /// Something that the server did not make stands in its place.
+    /// Something that the server did not create is in its place.
     Foreign,
-    /// The store behind the server is not there.
+    /// The server's store is unavailable.
     Away,
     BadRequest,
     Store,

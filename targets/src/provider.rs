@@ -1,4 +1,4 @@
-//! The rules of hosted providers that their protocols do not tell.
+//! Rules of hosted providers that their protocols do not expose.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::url::Url;
 
 pub struct StorageProvider {
-    /// The end of its host names.
+    /// Its host name suffix.
     domain: &'static str,
     /// Days for which it bills each object, also one that was deleted earlier.
     billed_days: u64,
@@ -42,7 +42,7 @@ const ALL: [StorageProvider; 3] = [
     },
 ];
 
-/// For each host, the time at which its allowance is whole again.
+/// For each host, the time at which its allowance is full again.
 static SPENT: Mutex<BTreeMap<&'static str, Instant>> = Mutex::new(BTreeMap::new());
 
 impl StorageProvider {
@@ -65,7 +65,7 @@ impl StorageProvider {
     }
 
     /// Counts a request of this process, and returns how long that must wait. Half of the allowance may be spent at
-    /// once, and the other half comes back evenly.
+    /// once, and the other half refills evenly.
     pub(crate) fn wait(&self, now: Instant) -> Duration {
         let Some((count, time)) = self.requests else { return Duration::ZERO };
         let mut all = SPENT.lock();

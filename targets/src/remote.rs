@@ -27,7 +27,7 @@ const ENCRYPTION_OPTIONAL: &str = "optional";
 
 type Names = HashSet<Vec<u8>>;
 
-/// A place with files. It logs in with the first call, and again after a broken connection. Once a login has failed,
+/// A remote file tree. It logs in with the first call, and again after a broken connection. Once a login has failed,
 /// every call fails at once.
 pub struct Remote {
     address: RemoteAddress,
@@ -72,14 +72,14 @@ impl Remote {
         let mut slot = self.client.lock();
         slot.take_if(|now| now.as_ref().is_ok_and(|now| broken.is_some_and(|broken| Arc::ptr_eq(now, broken))));
         let connect = || match self.connect() {
-            // What was right a moment ago is no wrong setting.
+            // Settings that worked a moment ago are not wrong.
             Err(RemoteFault::Refused(why)) if broken.is_some() => Err(RemoteFault::Silent(why)),
             connected => connected,
         };
         slot.get_or_insert_with(connect).clone()
     }
 
-    /// Does some work, and once more on a new connection. Only a failed login is [`RemoteFault::Silent`].
+    /// Runs work, with one retry on a new connection. Only a failed login is [`RemoteFault::Silent`].
     fn with<T>(&self, mut work: impl FnMut(&dyn RemoteClient) -> Result<T, RemoteFault>) -> Result<T, RemoteFault> {
         let mut client = self.client(None)?;
         for _ in 0..2 {
@@ -133,7 +133,7 @@ impl Remote {
 
     /// Reads a file that had `size` bytes, or the target of a link. `false`: it changed while it was read.
     ///
-    /// It begins at the bookmark. After a broken connection it goes on, as long as each try brings it further.
+    /// It begins at the bookmark. After a broken connection it resumes, as long as each try makes progress.
     pub fn read(
         &self,
         path: &[u8],

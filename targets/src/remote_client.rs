@@ -10,14 +10,14 @@ use zoneward_base::message::{Text, messages};
 /// Bytes that one piece of a file has at most.
 pub const PIECE_LEN: usize = 2 << 20;
 
-/// Why a folder or a file cannot be had. No text holds a file's name, except in rclone's own words.
+/// Why a folder or a file is unreadable. No text holds a file's name, except in rclone's messages.
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RemoteFault {
     /// The computer is off, asleep or away.
     #[error("it does not respond ({0})")]
     Silent(Text),
-    /// The login or the address is wrong.
+    /// Wrong credentials or address.
     #[error("{0}")]
     Refused(Text),
     #[error("it is not there")]
@@ -45,9 +45,9 @@ pub enum ItemKind {
     Folder,
     Link,
     Fifo,
-    /// A file whose content lies only in a cloud. Opening it would download it, or fail.
+    /// A file whose content is only in a cloud. Opening it would download it, or fail.
     Placeholder,
-    /// A junction or a link of Windows, which may lead in a circle.
+    /// A Windows junction or link, which may form a cycle.
     Junction,
     /// A socket or a device.
     Special,
@@ -56,7 +56,6 @@ pub enum ItemKind {
 /// Seconds since 1970, and nanoseconds.
 pub type RemoteTime = (i64, u32);
 
-/// An entry of a folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteItem {
     /// As the server gives it, so it may be anything.
@@ -81,7 +80,7 @@ pub struct RemoteVersion {
 #[derive(Debug)]
 pub struct RemoteHead {
     pub bytes: Vec<u8>,
-    /// The file's modification time after they were read, if the server has told it.
+    /// The file's modification time after they were read, if the server reported it.
     pub modified: Option<RemoteTime>,
 }
 

@@ -19,7 +19,6 @@ pub mod address;
 mod append;
 mod hashes;
 mod identity;
-mod listen;
 mod maintenance;
 mod range;
 mod refusal;
@@ -32,13 +31,23 @@ mod uploads;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
+use actix_http::error::DispatchError;
+use actix_http::{HttpService, Protocol};
+use actix_service::{IntoServiceFactory, ServiceFactoryExt, fn_service, map_config};
+use actix_web::body::MessageBody;
+use actix_web::dev::{AppConfig, Server, ServiceFactory, ServiceRequest, ServiceResponse};
+use actix_web::{App, Error};
 use parking_lot::{Mutex, RwLock};
+use tokio::io::BufReader;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
@@ -56,7 +65,7 @@ use self::trusted_time::TrustedClock;
 use self::uploads::Uploads;
 use crate::adapters::directory::DirectoryTarget;
 use crate::errors::TargetError;
-use crate::limits::{APPENDS_AT_ONCE, CONNECTIONS_MAX, KEEP_ALIVE, REQUEST_TIME};
+use crate::limits::{APPENDS_AT_ONCE, CONNECT_TIME, CONNECTIONS_MAX, KEEP_ALIVE, READ_AHEAD, REQUEST_TIME};
 use crate::marker::ExistingTargetPolicy;
 use crate::protocol::{OfferedPrice, ProblemCode};
 
@@ -68,7 +77,6 @@ pub fn own_folder(data: &Path) -> PathBuf {
     data.join(OWN)
 }
 
-/// How a server is to serve.
 #[derive(Clone, Debug)]
 pub struct ServerSettings {
     /// Days of trusted time that a removed sector is kept.
@@ -108,11 +116,10 @@ pub enum ServerEvent {
     Mended(ZoneAlias, crate::RepairedFile),
     /// A removed sector's lock ended and it is gone.
     Purged(ZoneAlias, CopyId),
-    /// A chore failed and is tried again.
+    /// A task failed, and is retried.
     Failed(Text),
 }
 
-/// Why a server does not serve.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
@@ -249,7 +256,7 @@ impl TargetServer {
                 let workers = std::thread::available_parallelism().map_or(2, |n| n.get()).min(8);
                 let app = move || routes::app(server.clone()).app_data(alive.clone());
                 let http = match tls {
-                    Some(tls) => listen::over_tls(listener, tls, workers, SHUTDOWN_S, app),
+                    Some(tls) => over_tls(listener, tls, workers, SHUTDOWN_S, app),
                     None => actix_web::HttpServer::new(app)
                         .workers(workers)
                         .max_connections(CONNECTIONS_MAX.div_ceil(workers))
@@ -284,7 +291,7 @@ const SHUTDOWN_S: u64 = 5;
 /// Longest wait for the threads that answer, once they were told to end.
 const END_WAIT: Duration = Duration::from_secs(10);
 
-/// A server that serves. Dropping it ends it; once that is done nothing is answered any more.
+/// A running server. Dropping it stops it; after that, no request is answered.
 pub struct RunningServer {
     pub address: SocketAddr,
     handle: actix_web::dev::ServerHandle,
@@ -306,7 +313,7 @@ impl RunningServer {
         // The order is given when the future is made; awaiting it would need a runtime here.
         drop(self.handle.stop(graceful));
         let _ = thread.join();
-        // That was the thread that takes connections; those that answer end after it, on their own.
+        // That was the accept thread; the workers exit after it, on their own.
         let _ = self.gone.recv_timeout(END_WAIT);
     }
 }
@@ -315,4 +322,58 @@ impl Drop for RunningServer {
     fn drop(&mut self) {
         self.end(false);
     }
+}
+
+// HTTP over TLS on connections with read-ahead.
+//
+// rustls asks its connection for 4 KiB at a time: each record of a sector would cost five system calls. A buffer below
+// it takes what the kernel has at once, and rustls reads from that.
+
+/// Serves what `app` makes, once for each of `workers` threads.
+fn over_tls<F, T, B>(
+    listener: TcpListener,
+    tls: rustls::ServerConfig,
+    workers: usize,
+    shutdown_s: u64,
+    app: F,
+) -> io::Result<Server>
+where
+    F: Fn() -> App<T> + Send + Clone + 'static,
+    T: ServiceFactory<ServiceRequest, Config = (), Response = ServiceResponse<B>, Error = Error, InitError = ()>
+        + 'static,
+    B: MessageBody + 'static,
+{
+    let acceptor = TlsAcceptor::from(Arc::new(tls));
+    let builder = Server::build()
+        .workers(workers)
+        .max_concurrent_connections(CONNECTIONS_MAX.div_ceil(workers))
+        .shutdown_timeout(shutdown_s)
+        .disable_signals();
+    let ending = builder.graceful_shutdown_signal();
+    let server = builder.listen("target-server", listener, move || {
+        let ending = ending.clone();
+        let http = HttpService::build()
+            .secure()
+            .graceful_shutdown_signal(move || {
+                let ending = ending.clone();
+                async move { ending.notified().await }
+            })
+            .keep_alive(KEEP_ALIVE)
+            .client_request_timeout(REQUEST_TIME)
+            .finish(map_config(app().into_factory().map_err(|e| e.error_response()), |_| AppConfig::default()));
+        let acceptor = acceptor.clone();
+        fn_service(move |tcp: TcpStream| {
+            let acceptor = acceptor.clone();
+            async move {
+                let peer = tcp.peer_addr().ok();
+                tcp.set_nodelay(true).map_err(DispatchError::Io)?;
+                let shaken = acceptor.accept(BufReader::with_capacity(READ_AHEAD, tcp));
+                let late = |_| io::Error::from(io::ErrorKind::TimedOut);
+                let stream = tokio::time::timeout(CONNECT_TIME, shaken).await.map_err(late).flatten();
+                Ok((stream.map_err(DispatchError::Io)?, Protocol::Http1, peer))
+            }
+        })
+        .and_then(http)
+    })?;
+    Ok(server.run())
 }

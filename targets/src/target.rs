@@ -21,7 +21,6 @@ pub use self::optional::{
 use crate::errors::{Op, TargetError};
 use crate::limits::OBJECT_LEN_MAX;
 
-/// The current capabilities of a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
     /// Every sector takes the space of its whole class, however little it holds.
@@ -32,11 +31,11 @@ pub struct Capabilities {
     pub resume: bool,
     /// Incoming accepts writes at any offset, from many threads. The conformance suite then checks that.
     pub direct_write: bool,
-    /// The packer may write straight into incoming from many threads that each hold one stretch, if together they leave
-    /// no gap and each takes the first stretch that is left: a stretch waits for those before it. What can be written
-    /// directly can be written so too.
+    /// The packer may write straight into incoming from many threads that each hold one range, if together they leave
+    /// no gap and each takes the first remaining range: a range waits for the earlier ones. A target that supports
+    /// direct writes supports this too.
     pub ordered_write: bool,
-    /// Bytes that can still be written, if the target tells.
+    /// Bytes that can still be written, if reported.
     pub free_bytes: Option<u64>,
     /// It answers challenges ([`Upkeep::prove`]).
     pub proves: bool,
@@ -48,7 +47,7 @@ pub struct Capabilities {
 /// The objects that are beside the sectors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ObjectName {
-    /// The head: where the newest system data lies.
+    /// The head: locates the newest zone metadata.
     Pointer,
     /// The owner's sealed private keys.
     OwnerKey,
@@ -59,14 +58,11 @@ pub enum ObjectName {
 }
 
 impl ObjectName {
-    /// All of them.
     pub const ALL: [ObjectName; 4] =
         [ObjectName::Pointer, ObjectName::OwnerKey, ObjectName::SecondOwnerKey, ObjectName::Addresses];
-    /// Those that hold the owner's sealed keys, in the order in which they are written: of a write that is interrupted,
-    /// one is whole.
+    /// Those that hold the owner's sealed keys, in write order: if a write is interrupted, one stays intact.
     pub const KEYS: [ObjectName; 2] = [ObjectName::SecondOwnerKey, ObjectName::OwnerKey];
 
-    /// Its name in a zone's folder.
     pub fn file_name(self) -> &'static str {
         match self {
             ObjectName::Pointer => "pointer.json",
@@ -96,8 +92,8 @@ pub struct SectorListing {
 pub struct BeginOptions {
     /// The epoch of the writer's lease. A higher one takes the sector over, if the target can tell who holds it.
     pub epoch: Option<u64>,
-    /// The sector is system data, which must be written before anything can be deleted. It may use the space that a
-    /// full target reserves.
+    /// The sector is zone metadata, which must be written before anything can be deleted. It may use a full target's
+    /// reserve.
     pub urgent: bool,
     /// Nobody has begun or sealed this copy before, so the target need not ask its store about it. Without `probe`,
     /// [`Target::list_incoming`] may then name the copy only once the store holds some of it.
@@ -116,15 +112,14 @@ pub trait Target: Send + Sync {
     /// Its URL, without secrets: for people.
     fn describe(&self) -> String;
 
-    /// The target's current capabilities.
     fn capabilities(&self) -> Capabilities;
 
-    /// Begins a sector, or goes on with one that was begun and not sealed. There is one writer of a sector at a time:
-    /// a second one is [`TargetError::Busy`]. A sector that is sealed already may be begun again: sealing it with the
-    /// same length then changes nothing.
+    /// Begins a sector, or resumes an unsealed one. A sector has one writer at a time: a second one is
+    /// [`TargetError::Busy`]. A sector that is sealed already may be begun again: sealing it with the same length then
+    /// changes nothing.
     fn begin(&self, alias: ZoneAlias, copy: CopyId, how: BeginOptions) -> Result<Box<dyn IncomingSector>, TargetError>;
 
-    /// Throws away what was begun and not sealed. Nothing there is fine; a live writer is [`TargetError::Busy`].
+    /// Discards an unsealed sector. Succeeds if there is none; a live writer is [`TargetError::Busy`].
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError>;
 
     /// Lists unsealed sectors, sorted. A live writer may hold some of them.
@@ -139,10 +134,10 @@ pub trait Target: Send + Sync {
     /// The zones that have something here, sorted. A restore that has only a URL and an owner key starts with this.
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError>;
 
-    /// Removes a sealed sector. Nothing there is fine.
+    /// Removes a sealed sector. Succeeds if missing.
     fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError>;
 
-    /// Replaces an object durably and whole: a reader sees the old bytes or the new ones. At most
+    /// Replaces an object durably and atomically: readers see the old or the new bytes. At most
     /// [`crate::limits::OBJECT_LEN_MAX`] bytes.
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError>;
 
@@ -194,14 +189,13 @@ pub trait Target: Send + Sync {
     }
 }
 
-/// A sector that is being written. Dropping it keeps what was written, for a later [`Target::open`] to go on with.
+/// A sector that is being written. Dropping it keeps what was written, for a later [`Target::open`] to resume.
 pub trait IncomingSector: Send + Sync {
     /// Bytes that were held when it was opened. They can be trusted only if they were written in order: who wrote at
     /// many offsets at once and was interrupted discards the sector and begins again.
     fn offset(&self) -> u64;
 
-    /// Promises that nobody goes on with this sector if its writer dies. The target may then store its bytes in any
-    /// order.
+    /// Promises that nobody resumes this sector if its writer dies. The target may then store its bytes in any order.
     fn never_resumed(&self) {}
 
     /// Writes bytes at an offset, from any thread. Not durable before the seal. After a failure the sector cannot be
@@ -209,13 +203,12 @@ pub trait IncomingSector: Send + Sync {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError>;
 
     /// Makes the sector durable and final, if it is exactly `len` bytes long. When this returns `Ok`, the sector
-    /// survives a loss of power. What is already sealed with this length is fine; with another length it is
-    /// [`TargetError::WrongLength`], and the sealed sector stays as it is. If the length is wrong, or the target is
-    /// away, what was written is kept. If the store failed to make it durable, what was written is thrown away:
-    /// nobody can know which of it is there.
+    /// survives a power loss. Succeeds if already sealed with this length; with another length it is
+    /// [`TargetError::WrongLength`], and the sealed sector is unchanged. If the length is wrong, or the target is
+    /// unreachable, what was written is kept. If the store failed to make it durable, it is discarded: nobody can know
+    /// which part was stored.
     fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError>;
 
-    /// Throws away what was written.
     fn abandon(self: Box<Self>) -> Result<(), TargetError>;
 }
 
@@ -224,7 +217,6 @@ pub trait TargetReader: Send + Sync {
     /// Bytes of the sector.
     fn len(&self) -> u64;
 
-    /// True if it has none.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -256,7 +248,7 @@ pub enum ReadAccess {
     Streams,
 }
 
-/// Returns exactly so many of the next bytes of a range.
+/// Returns exactly this many of a range's next bytes.
 pub type RangeStream = Box<dyn FnMut(usize) -> Result<Bytes, TargetError>>;
 
 /// Refuses an object that is longer than targets take.

@@ -27,20 +27,15 @@ use crate::limits::{PATH_LEN_MAX, URL_LEN_MAX};
 /// The end of a message that lists the supported URLs.
 const SUPPORTED: &str = "this release supports file:///path/to/folder, zoneward://host:port/#fingerprint, s3://host/bucket/folder, webdav://host/folder, sftp://host/folder and rclone://remote/folder";
 
-/// Where a target is.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Url {
     /// A directory of this machine, by its absolute path.
     File(PathBuf),
-    /// A bucket of an S3 server.
     S3(S3Url),
-    /// A folder of a WebDAV server.
     WebDav(WebDavUrl),
-    /// A directory behind an SSH server.
     Sftp(SftpUrl),
-    /// A target server.
     Server(ServerUrl),
-    /// A folder of a remote in this device's settings of rclone.
+    /// A folder of a remote in this node's rclone configuration.
     Rclone(RcloneUrl),
 }
 
@@ -144,12 +139,11 @@ impl Url {
         Url::from_path(Path::new(text))
     }
 
-    /// Whether a text begins like a URL.
     pub fn has_scheme(text: &str) -> bool {
         scheme_of(text).is_some()
     }
 
-    /// Refuses a path that was meant as another place, unless it exists as written. A relative one starts at `base`.
+    /// Refuses a path meant as another location, unless it exists as written. A relative one starts at `base`.
     pub fn check_path(text: &str, base: &Path) -> Result<(), UrlError> {
         match no_folder(text) {
             Some(slip) if !base.join(text).exists() => Err(slip),
@@ -166,7 +160,7 @@ impl Url {
                 out.push(part);
                 continue;
             }
-            // Above a link is where it leads to, not where it stands.
+            // The parent of a link is that of its destination.
             out = out.canonicalize().unwrap_or(out);
             out.pop();
         }
@@ -290,7 +284,7 @@ impl FromStr for Url {
     }
 }
 
-/// The text that a percent-encoded one stands for; `None` if it is none.
+/// Decodes a percent-encoded text; `None` if it is invalid.
 pub(crate) fn decode(text: &str) -> Option<String> {
     String::from_utf8(percent_decode(text.as_bytes()).ok()?).ok()
 }

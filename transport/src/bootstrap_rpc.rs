@@ -1,7 +1,7 @@
-//! The door: one question and one answer between nodes that can have no link.
+//! Bootstrap RPC: one request and response between nodes that can have no link.
 //!
-//! A node knocks if the other one does not know it yet, or if it has lost its own state. A knock proves both keys,
-//! makes no link, and replaces none. The [`BootstrapHandler`] decides what a visitor is told.
+//! A node uses it if the other does not know it yet, or if it has lost its own state. It proves both keys, creates no
+//! link, and replaces none. The [`BootstrapHandler`] decides the response.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::limits::{BOOTSTRAP_LEN_MAX, DEADLINE_MS_MAX, HANDSHAKE_MS_MAX, RPC_BO
 use crate::members::close;
 use crate::rpc::{BoxFuture, FrameReadError, read_response, response_bytes};
 
-/// The longest time for a member's knock with its answer.
+/// Timeout of a member's whole bootstrap exchange.
 const KNOCK: Duration = Duration::from_millis(DEADLINE_MS_MAX as u64);
 
-/// Somebody who knocks.
+/// A bootstrap caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BootstrapPeer {
     /// The key that TLS proved.
@@ -29,16 +29,16 @@ pub struct BootstrapPeer {
     pub from: SocketAddr,
 }
 
-/// Answers those who knock.
+/// Serves bootstrap calls.
 pub trait BootstrapHandler: Send + Sync + 'static {
     /// Whether a stranger may finish a handshake now. Members always may.
     fn accepts_unauthenticated(&self) -> bool;
 
-    /// Answers a question of at most [`BOOTSTRAP_LEN_MAX`] bytes. Anybody may have written it.
+    /// Answers a request of at most [`BOOTSTRAP_LEN_MAX`] bytes, which is untrusted input.
     fn answer(&self, visitor: BootstrapPeer, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>>;
 }
 
-/// Serves one knock. A stranger gets no more time for all of it than for a handshake.
+/// Serves one bootstrap request. A non-member gets only the handshake timeout in all.
 pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]) {
     let member = core.members.snapshot().node_of(&key);
     let visitor = BootstrapPeer { key, member, from: plain(connection.remote_address()) };
@@ -59,12 +59,12 @@ async fn answer(door: &dyn BootstrapHandler, connection: &quinn::Connection, vis
     let body = recv.read_to_end(BOOTSTRAP_LEN_MAX).await.ok()?;
     send.write_all(&response_bytes(&door.answer(visitor, body).await)).await.ok()?;
     send.finish().ok()?;
-    // The visitor leaves when it has all of the answer.
+    // The caller closes once it has the whole response.
     connection.closed().await;
     Some(())
 }
 
-/// Asks the question on a connection to the door of `node`, and closes that.
+/// Sends the request on a bootstrap connection to `node`, and closes that.
 pub(crate) async fn knock(connection: &quinn::Connection, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
     widen(connection, LinkSide::Dialing);
     let answer = timeout(KNOCK, ask(connection, node, body)).await;
@@ -87,7 +87,7 @@ async fn ask(connection: &quinn::Connection, node: NodeId, body: &[u8]) -> Resul
 }
 
 impl CallError {
-    /// True if a knock found a release that has no door.
+    /// True if the peer's release has no bootstrap RPC.
     pub fn lacks_door(&self) -> bool {
         // TLS has one alert for every protocol that it does not offer.
         matches!(self.dial(), Some(DialError::Broken(_, LinkFailure::NoJoins)))

@@ -217,7 +217,6 @@ async fn answer(node: NodeId, recv: &mut RecvStream) -> Result<Vec<u8>, CallErro
     }
 }
 
-/// Checks a header before it is sent.
 pub(crate) fn check_open(node: NodeId, open: &BulkOpen) -> Result<(), CallError> {
     open.check().map_err(|e| match e {
         LinkFrameError::TooLarge { .. } => {
@@ -227,7 +226,6 @@ pub(crate) fn check_open(node: NodeId, open: &BulkOpen) -> Result<(), CallError>
     })
 }
 
-/// Opens a stream on a connection.
 pub(crate) async fn open(
     connection: &quinn::Connection,
     node: NodeId,
@@ -294,7 +292,7 @@ async fn receive(
     let mut task = OwnedTask(tokio::spawn(async move { handler.receive(from, open, stream).await }));
     let answer = (&mut task.0).await.unwrap_or_else(|_| Err(failed()));
     Some(match answer {
-        // A sender must never be told that everything is durable if not everything was read.
+        // Never report to a sender that everything is durable unless everything was read.
         Ok(answer) if !complete.load(Ordering::Relaxed) || answer.len() > BULK_ANSWER_MAX => {
             drop(answer);
             Err(failed())

@@ -1,5 +1,5 @@
-//! Links that this node opens: one for each peer. A link is made when it is needed, and again when it is broken, with
-//! growing waits. A dial tries all hints. A link that works is never dropped for another address.
+//! Links that this node opens: one for each peer. A link is opened on demand, and reopened with backoff when it breaks.
+//! A dial tries all hints. A link that works is never dropped for another address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -27,7 +27,6 @@ const DIAL: Duration = Duration::from_millis(DIAL_MS_MAX);
 /// A peer, as it described itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerInfo {
-    /// The node.
     pub node: NodeId,
     /// The protocol version that both sides speak.
     pub version: u16,
@@ -152,7 +151,6 @@ impl DialedPeer {
         self.with(|s| s.link.clone()).filter(|l| l.connection.close_reason().is_none())
     }
 
-    /// Records the result of a dial.
     fn dialed(&self, result: &Result<Arc<Link>, DialError>) {
         self.with(|s| match result {
             Ok(link) => {
@@ -171,7 +169,6 @@ impl DialedPeer {
     }
 }
 
-/// Dials peers.
 pub(crate) struct Dialer {
     core: Arc<EndpointCore>,
     socket: quinn::Endpoint,
@@ -203,7 +200,7 @@ impl Dialer {
         }
     }
 
-    /// A connection to the door of a peer.
+    /// A bootstrap connection to a peer.
     pub async fn door(&self, peer: &Arc<DialedPeer>) -> Result<quinn::Connection, DialError> {
         let key = self.core.members.snapshot().get(peer.node).ok_or(DialError::NoAddress)?.key;
         race(&self.core, &self.socket, peer, ExpectedServer::Door(key)).await
@@ -275,7 +272,7 @@ async fn race(
             Some(shaken) = running.join_next() => match shaken {
                 Ok((_, Ok(connection))) => return Ok(connection),
                 Ok((rank, Err(e))) => drop(failures.insert(rank, e)),
-                // A handshake that panicked has said so itself.
+                // A panicked handshake has already reported it.
                 Err(_) => {}
             },
             () = news => {}

@@ -1,5 +1,5 @@
 //! This node's end of all links: one UDP socket that serves members and dials them on demand. While an invite is open,
-//! new nodes can join through it. Except by TLS and the [`BootstrapHandler`], no byte of a stranger is parsed.
+//! new nodes can join through it. Only TLS and the [`BootstrapHandler`] parse any bytes from non-members.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -34,26 +34,21 @@ use crate::wire::BulkOpen;
 /// Returns the time in seconds since 1970. Only the expiry of invites depends on it.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// The system's clock.
 pub fn system_clock() -> Clock {
     Arc::new(|| SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs()))
 }
 
-/// The parts of an endpoint.
 pub struct EndpointConfig {
-    /// This node's key and certificate.
     pub identity: Arc<NodeIdentity>,
     /// The members that may connect.
     pub members: MemberView,
     /// The number of this start. It grows with each start, and is durable before a peer sees it.
     pub incarnation: u64,
-    /// The services for peers.
     pub services: RpcServices,
     /// The clock by which invites expire.
     pub clock: Clock,
 }
 
-/// Why an endpoint could not be opened.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
@@ -122,7 +117,6 @@ impl Endpoint {
         Ok(Self(Arc::new(Inner { core, socket, local, dialer })))
     }
 
-    /// The address on which it listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.0.local
     }
@@ -155,7 +149,7 @@ impl Endpoint {
         }
     }
 
-    /// Goes on at another address without a word to the peers, as after a new lease.
+    /// Moves to another address without notifying the peers, as after a new lease.
     #[cfg(test)]
     pub(crate) fn move_to(&self, socket: UdpSocket) {
         self.0.socket.rebind(socket).unwrap();
@@ -206,12 +200,12 @@ impl Endpoint {
         bulk::open(&link.connection, node, open, slot).await
     }
 
-    /// Lets `door` answer all knocks from now on. Only the first one counts.
+    /// Lets `door` answer all bootstrap requests. Only the first one counts.
     pub fn set_bootstrap_handler(&self, door: Arc<dyn BootstrapHandler>) {
         self.0.core.door.get_or_init(|| door);
     }
 
-    /// Asks one question at the door of `node`, on a connection of its own. It needs no link, and makes none.
+    /// Sends one bootstrap request to `node`, on its own connection. It needs no link, and creates none.
     pub async fn knock(&self, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
         let peer = self.0.dialer.peer(node)?;
         let connection = self.0.dialer.door(&peer).await.map_err(|source| CallError::Unreachable { node, source })?;
@@ -223,12 +217,11 @@ impl Endpoint {
         self.0.core.desk.open(invite, host, (self.0.core.clock)())
     }
 
-    /// Closes an invite.
     pub fn close_invite(&self, token: &TokenHash) {
         self.0.core.desk.close(token, (self.0.core.clock)());
     }
 
-    /// Number of unfinished handshakes with strangers.
+    /// Unfinished handshakes with non-members.
     #[cfg(test)]
     pub(crate) fn strangers(&self) -> usize {
         self.0.core.gate.strangers()
@@ -294,7 +287,7 @@ pub(crate) enum LinkSide {
     Serving,
 }
 
-/// Flow control, time-outs and packet sizes. Each peer begins with the small windows of a stranger; see [`widen`].
+/// Flow control, time-outs and packet sizes. Each peer begins with a non-member's small windows; see [`widen`].
 pub(crate) fn transport(side: LinkSide) -> Arc<TransportConfig> {
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(UDP_PAYLOAD_MAX);

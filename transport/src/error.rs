@@ -18,7 +18,6 @@ use crate::wire::{CallRetry, CallStatus, LinkFrameError};
 pub struct CallRefusal {
     /// The reason as one word.
     pub status: CallStatus,
-    /// Whether trying again helps.
     pub retry: CallRetry,
     /// The text for a person: what failed, why, and what to do. It is cut at [`TEXT_LEN_MAX`] bytes, and holds no
     /// secrets.
@@ -26,7 +25,6 @@ pub struct CallRefusal {
 }
 
 impl CallRefusal {
-    /// A service's refusal.
     pub fn new(retry: CallRetry, text: impl Into<Text>) -> Self {
         Self::with(CallStatus::Refused, retry, text)
     }
@@ -48,7 +46,6 @@ impl From<LinkFrameError> for CallRefusal {
     }
 }
 
-/// Why a link broke.
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFailure {
@@ -135,7 +132,6 @@ impl From<TlsError> for DialError {
     }
 }
 
-/// Why a call or a bulk stream failed.
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
@@ -166,7 +162,6 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether trying again helps.
     pub fn retry(&self) -> CallRetry {
         match self {
             Self::Unreachable { source, .. } => source.retry(),
@@ -182,7 +177,6 @@ impl CallError {
         }
     }
 
-    /// True if the peer does not accept this node as a member.
     pub fn key_refused(&self) -> bool {
         matches!(self, Self::Broken { source: LinkFailure::KeyRefused, .. })
             || self.dial().is_some_and(DialError::key_refused)
@@ -209,7 +203,6 @@ impl CallError {
 }
 
 impl DialError {
-    /// True if the peer does not accept this node as a member.
     pub fn key_refused(&self) -> bool {
         matches!(self, Self::Broken(_, LinkFailure::KeyRefused))
     }

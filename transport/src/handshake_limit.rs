@@ -1,5 +1,5 @@
-//! Limits handshakes. Strangers share a small number of places, of which one address gets only a part. Members have
-//! places of their own, so that no crowd of strangers can keep a member out.
+//! Limits handshakes. Non-members share a few slots, of which one address gets only a part. Members have their own
+//! slots, so that no flood of non-members can keep a member out.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
@@ -14,7 +14,7 @@ use crate::limits::{
 
 #[derive(Default)]
 struct Room {
-    /// Addresses at which members were met, the newest last.
+    /// Addresses at which members were seen, newest last.
     known: VecDeque<IpAddr>,
     members: usize,
     strangers: usize,
@@ -41,7 +41,7 @@ pub(crate) struct GatePass {
 }
 
 impl HandshakeGate {
-    /// Records that a member was met at this address.
+    /// Records a member seen at this address.
     pub fn met(&self, ip: IpAddr) {
         let mut space = self.lock();
         space.known.retain(|k| *k != ip);

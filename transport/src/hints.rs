@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use super::limits::{ADDRESSES_MAX, MET_ADDRESSES_MAX};
 
-/// The origin of a hint, the likeliest first. Each has its own places, so that none can push out the others.
+/// The origin of a hint, the likeliest first. Each has its own slots, so that none can push out the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HintOrigin {
     /// The peer called from there, or answered there.
@@ -22,7 +22,6 @@ pub enum HintOrigin {
     Introduction,
 }
 
-/// The hints for one peer.
 #[derive(Default)]
 pub(crate) struct Hints(BTreeMap<HintOrigin, SettingValue>);
 

@@ -29,7 +29,6 @@ const SEED_AT: usize = 8;
 const CERT_AT: usize = 40;
 const FILE_LEN: usize = CERT_AT + CERT_LEN;
 
-/// Why an identity could not be made or read.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
@@ -127,12 +126,10 @@ impl NodeIdentity {
         Ok(Self { key, certificate })
     }
 
-    /// The node.
     pub fn node(&self) -> NodeId {
         self.certificate.node
     }
 
-    /// The owner's certificate for this node's key.
     pub fn certificate(&self) -> &NodeCertificate {
         &self.certificate
     }
@@ -153,14 +150,12 @@ impl std::fmt::Debug for NewNode {
 }
 
 impl NewNode {
-    /// Makes a new key for `node`.
     pub fn random(node: NodeId) -> Self {
         let seed = Secret32::random();
         let key = SigningKey::from_seed(&seed);
         Self { node, seed, key }
     }
 
-    /// The node.
     pub fn node(&self) -> NodeId {
         self.node
     }
@@ -248,7 +243,6 @@ fn read_private(path: &Path) -> Result<Zeroizing<[u8; FILE_LEN]>, IdentityError>
     Ok(bytes)
 }
 
-/// The path, quoted for a shell.
 fn shell_quote(path: &Path) -> String {
     let text = path.to_string_lossy();
     let plain = |c: char| c.is_alphanumeric() || "/._-+@:,".contains(c);

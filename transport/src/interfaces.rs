@@ -1,11 +1,11 @@
-//! This machine's addresses, and which of them other nodes should be told.
+//! This machine's addresses, and which to advertise to other nodes.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-/// Beginnings of the names of tunnels. Most tunnels are also marked as point-to-point.
+/// Name prefixes of tunnels. Most tunnels are also marked as point-to-point.
 const TUNNELS: [&str; 7] = ["tun", "tap", "wg", "tailscale", "zt", "ppp", "vpn"];
-/// Beginnings of the names of bridges that lead only to this machine's containers and virtual machines.
+/// Name prefixes of bridges that lead only to this machine's containers and virtual machines.
 const INNER: [&str; 8] = ["docker", "br-", "virbr", "lxcbr", "lxdbr", "podman", "cni", "vboxnet"];
 
 /// Where an interface leads, the most useful first.
@@ -41,7 +41,7 @@ impl Own {
     }
 }
 
-/// This machine's addresses at one moment, the most useful first.
+/// A snapshot of this machine's addresses, the most useful first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Interfaces(Vec<Own>);
 
@@ -69,7 +69,7 @@ impl Interfaces {
         self.0.iter().filter(|own| own.leads != Leads::Nowhere).map(|own| own.ip).filter(serves).collect()
     }
 
-    /// Those of [`Self::serving`] that are worth telling: one of each IPv6 network, and none that needs a scope.
+    /// Those of [`Self::serving`] worth advertising: one of each IPv6 network, and none that needs a scope.
     pub fn to_report(&self, listen: IpAddr) -> Vec<IpAddr> {
         let mut all = Vec::new();
         for ip in self.serving(listen) {

@@ -1,5 +1,5 @@
-//! Invites. With one, a new device finds the zone, checks that it is the right one, and proves that the owner invited
-//! it. An invite is a text `zw1-…` that fits into a QR code; `docs/dev/transport.md` has its bytes.
+//! Invites. With one, a new node finds the zone, checks that it is the right one, and proves that the owner invited it.
+//! An invite is a text `zw1-…` that fits into a QR code; `docs/dev/transport.md` has its bytes.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -17,13 +17,12 @@ const CHECK_LEN: usize = 4;
 const V4: u8 = 4;
 const V6: u8 = 6;
 
-/// The kind of node that joins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum InviteRole {
-    /// A node with data and a vote.
+    /// A voting node with data.
     Full = 1,
-    /// A node with a vote and no data.
+    /// A voting node without data.
     Witness = 2,
 }
 
@@ -33,7 +32,6 @@ pub type TokenHash = Digest;
 /// An invite. Everybody who reads it can join once. Until it is used or expires, it is as secret as a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct InviteCode {
-    /// The zone.
     pub zone: ZoneId,
     /// [`zone_fingerprint`] of the owner's signing key, by which the new node recognises the zone.
     pub fingerprint: Digest,
@@ -41,7 +39,6 @@ pub struct InviteCode {
     pub addresses: Vec<SocketAddr>,
     /// When the invite expires, in seconds since 1970, by the clock of the member that is asked.
     pub expires_unix: u64,
-    /// The kind of node that may join.
     pub role: InviteRole,
     pub(crate) secret: Zeroizing<[u8; SECRET_LEN]>,
 }
@@ -52,7 +49,6 @@ impl std::fmt::Debug for InviteCode {
     }
 }
 
-/// Why a text is not an invite.
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InviteError {

@@ -69,7 +69,7 @@ pub struct Joiner {
     pub level: u32,
 }
 
-/// Speaks for the zone to nodes that have proved themselves.
+/// Represents the zone to authenticated joining nodes.
 pub trait JoinHost: Send + Sync + 'static {
     /// Uses up the invite, with a committed command. Succeeds once, and again only for the same key, so that a node
     /// whose connection broke can come back. After an error the node is refused.
@@ -84,7 +84,6 @@ pub trait JoinHost: Send + Sync + 'static {
     fn payload(&self, joiner: Joiner) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>>;
 }
 
-/// Too many invites are open.
 #[messages]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{INVITES_MAX} invites are open on this node: close one first")]
@@ -114,7 +113,6 @@ impl Open {
     }
 }
 
-/// The invites that are open on this node.
 pub(crate) struct OpenInvites {
     open: Mutex<BTreeMap<TokenHash, Open>>,
     room: Semaphore,
@@ -255,8 +253,8 @@ pub(crate) fn exported(connection: &quinn::Connection) -> Option<[u8; 32]> {
     Some(out)
 }
 
-/// Serves one node that joins, within the time and places for joins. Until it has proved something, it gets only the
-/// time of a handshake.
+/// Serves one joining node, within the time and slot limits for joins. Until it has proved something, it gets only the
+/// handshake timeout.
 pub(crate) async fn host(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]) {
     if let Ok(_space) = core.desk.room.try_acquire() {
         let proof_by = Duration::from_millis(HANDSHAKE_MS_MAX);
@@ -407,18 +405,15 @@ async fn admit(
     Ok([accepted.proof, payload].concat())
 }
 
-/// The result of joining.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Joined {
     /// The member that admitted this node, certified by the owner.
     pub host: NodeCertificate,
-    /// The address of that member.
     pub addr: SocketAddr,
     /// The data that it sent.
     pub payload: Vec<u8>,
 }
 
-/// Why joining failed.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {

@@ -1,11 +1,11 @@
 //! Links between nodes: the identity of this node, and encrypted calls to the other members of its zone.
 //!
 //! This crate never decides who is a member: that is replicated state, of which [`members`] has a view. It never has an
-//! owner's key. And it serves nobody without a member's key, except a new node that joins with an invite, and
-//! one that knocks at its [`BootstrapHandler`].
+//! owner's key. And it serves nobody without a member's key, except a new node that joins with an invite, and one that
+//! calls its [`BootstrapHandler`].
 //!
-//! Start at [`endpoint::Endpoint`]. `docs/dev/transport.md` has the frames, to the byte. [`memory`] is a network in
-//! memory with the same calls, for tests.
+//! Start at [`endpoint::Endpoint`]. `docs/dev/transport.md` has the frames, to the byte. [`memory`] is an in-memory
+//! network with the same calls, for tests.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[macro_use]

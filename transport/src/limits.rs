@@ -4,7 +4,7 @@
 pub const MEMBERS_MAX: usize = 32;
 /// Addresses that are kept for one node from one origin: a few networks, with two IP versions each.
 pub const ADDRESSES_MAX: usize = 8;
-/// Addresses that are kept because one node was met there: at home, at work, and in a tunnel.
+/// Addresses that are kept because a node was seen there: at home, at work, and in a tunnel.
 pub const MET_ADDRESSES_MAX: usize = 3;
 /// Look-ups of one node's names that are under way at once. Each takes a thread.
 pub const LOOKUPS_MAX: usize = 4;
@@ -24,8 +24,8 @@ pub const UDP_PAYLOAD_MIN: u16 = 1_200;
 /// A connection without any packet for this long is dead, ms. QUIC has repeated a lost keep-alive several times by
 /// then.
 pub const IDLE_MS_MAX: u32 = 10_000;
-/// Time between two keep-alives of an idle connection, ms. They reveal dead peers and keep firewalls open.
-/// The heartbeats of a resting leader come a little sooner, so its links need none.
+/// Time between two keep-alives of an idle connection, ms. They reveal dead peers and keep firewalls open. The
+/// heartbeats of an idle leader come a little sooner, so its links need none.
 pub const KEEP_ALIVE_MS: u64 = 4_500;
 
 /// Bytes in flight towards this node on one stream: enough for 100 MB/s at 20 ms. A slow reader holds no more than
@@ -47,7 +47,7 @@ pub const RPC_BODY_MAX: usize = 4 << 20;
 pub const RPC_BYTES_PER_PEER_MAX: usize = 16 << 20;
 /// Calls of one peer that are served at once, without those of the consensus. More have to wait.
 pub const RPC_PER_PEER_MAX: usize = 32;
-/// Calls of one peer's consensus that are served at once. They have their own places, so that slow services never delay
+/// Calls of one peer's consensus that are served at once. They have their own slots, so that slow services never delay
 /// a heartbeat.
 pub const RAFT_PER_PEER_MAX: usize = 8;
 /// Bytes of request bodies of one peer's consensus in memory at once.
@@ -71,13 +71,13 @@ pub const BULK_IDLE_MS_MAX: u64 = 60_000;
 /// ms. A slow disk may sync for minutes.
 pub const BULK_STALL_MS_MAX: u64 = 600_000;
 
-/// Unfinished handshakes from addresses at which no member was met.
+/// Unfinished handshakes from addresses where no member was seen.
 pub const STRANGER_HANDSHAKES_MAX: usize = 32;
 /// Unfinished handshakes from one such address.
 pub const STRANGER_HANDSHAKES_PER_IP_MAX: usize = 8;
 /// With more unfinished handshakes than this, a sender must first prove that its address is its own.
 pub const STRANGER_HANDSHAKES_CHEAP: usize = 8;
-/// Unfinished handshakes from addresses at which a member was met.
+/// Unfinished handshakes from addresses where a member was seen.
 pub const MEMBER_HANDSHAKES_MAX: usize = 32;
 /// Addresses of members that are remembered. A new one replaces the oldest.
 pub const MEMBER_IPS_MAX: usize = MEMBERS_MAX * ADDRESSES_MAX;
@@ -103,12 +103,12 @@ pub const BACKOFF_MS_MAX: u64 = 1_000;
 /// Longest wait until a refusal has reached the peer, before its connection is closed, ms.
 pub const LAST_WORD_MS_MAX: u64 = 1_000;
 
-/// Bytes of a question at the door. A roster of seven nodes needs about 1,400.
+/// Bytes of a bootstrap request. A roster of seven nodes needs about 1,400.
 pub const BOOTSTRAP_LEN_MAX: usize = 4 << 10;
 
 /// Open invites on one node.
 pub const INVITES_MAX: usize = 16;
-/// For so long after its end, the holder of an invite is told that it has expired, or who used it. Seconds.
+/// Seconds after an invite's end during which its holder learns that it has expired, or who used it.
 pub const INVITE_REMEMBERED_S: u64 = 3600;
 /// Characters of an invite: twice as many as all addresses need, and few enough for a QR code.
 pub const INVITE_TEXT_MAX: usize = 512;
@@ -117,8 +117,8 @@ pub const INVITE_ADDRESSES_MAX: usize = 4;
 /// Wrong proofs after which an invite is closed. Whoever names an invite without being able to prove it is attacking
 /// it.
 pub const JOIN_FAILED_MAX: u32 = 5;
-/// Nodes that can join at the same time. They also count as handshakes of strangers, so one address cannot take all
-/// places.
+/// Nodes that can join at the same time. They also count as non-member handshakes, so one address cannot take all
+/// slots.
 pub const JOINS_MAX: usize = 16;
 /// Longest time for each step of a join in which no person acts, ms. One of them includes a commit of the zone.
 pub const JOIN_MS_MAX: u64 = 30_000;
@@ -127,7 +127,7 @@ pub const JOIN_CONFIRM_MS_MAX: u64 = 300_000;
 /// Bytes of the data that a new node gets.
 pub const JOIN_PAYLOAD_MAX: usize = 1 << 20;
 
-/// Messages under way in the in-memory network.
+/// Messages in flight in the in-memory network.
 pub const MEMORY_IN_FLIGHT_MAX: usize = 4_096;
 
 const _: () = assert!(UDP_PAYLOAD_MAX as usize * 10 <= 65_507);

@@ -12,7 +12,6 @@ use crate::limits::NEARBY_ANSWERS_MAX;
 
 const SERVICE: &str = "_zoneward._udp.local.";
 
-/// Why mDNS does not work.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]

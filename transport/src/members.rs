@@ -13,7 +13,6 @@ use zoneward_base::message::messages;
 
 use crate::limits::MEMBERS_MAX;
 
-/// One member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkMember {
     /// The member's Ed25519 key.
@@ -30,7 +29,6 @@ pub struct LinkMembers {
     nodes: BTreeMap<NodeId, LinkMember>,
 }
 
-/// Why a membership is refused.
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
@@ -68,28 +66,23 @@ impl LinkMembers {
         Ok(Self { zone, revision, nodes })
     }
 
-    /// The zone.
     pub fn zone(&self) -> ZoneId {
         self.zone
     }
 
-    /// The revision.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// A member.
     pub fn get(&self, node: NodeId) -> Option<&LinkMember> {
         self.nodes.get(&node)
     }
 
-    /// The node with this key.
     pub fn node_of(&self, key: &[u8; 32]) -> Option<NodeId> {
         self.nodes.iter().find(|(_, m)| m.key == *key).map(|(n, _)| *n)
     }
 }
 
-/// Why a connection is not admitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NotAdmitted {
     NotMember,
@@ -140,13 +133,11 @@ impl std::fmt::Debug for MemberView {
 }
 
 impl MemberView {
-    /// A view that begins with `members`.
     pub fn new(members: LinkMembers) -> Self {
         let state = MemberViewState { now: Arc::new(members), shown: BTreeMap::new(), live: HashMap::new(), next: 0 };
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// The membership now.
     pub fn snapshot(&self) -> Arc<LinkMembers> {
         self.lock().now.clone()
     }
@@ -178,7 +169,6 @@ impl MemberView {
         Ok(())
     }
 
-    /// True if the node with this key is a member.
     pub(crate) fn is_member(&self, node: NodeId, key: &[u8; 32]) -> bool {
         self.lock().now.get(node).is_some_and(|m| m.key == *key)
     }
@@ -231,7 +221,6 @@ impl MemberView {
     }
 }
 
-/// The entry of a live connection.
 pub(crate) struct ConnectionEntry {
     view: MemberView,
     id: u64,

@@ -20,11 +20,9 @@ use crate::wire::{CallRetry, CallStatus};
 /// Faults of the network, the same in both directions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Faults {
-    /// Shortest delay of a message.
     pub delay_min: Duration,
     /// Longest delay of a message. If it differs from the shortest, messages can overtake each other.
     pub delay_max: Duration,
-    /// Lost messages of each thousand.
     pub lost_per_mille: u16,
     /// Calls of each thousand that reach the handler twice.
     pub doubled_per_mille: u16,
@@ -65,17 +63,16 @@ impl MemoryNet {
         MemoryLink { net: self.clone(), node }
     }
 
-    /// Disconnects a node. It hears nothing, and its own messages are lost.
+    /// Disconnects a node. It receives nothing, and its messages are lost.
     pub fn leave(&self, node: NodeId) {
         self.lock().nodes.remove(&node);
     }
 
-    /// Sets the faults from now on.
     pub fn set_faults(&self, faults: Faults) {
         self.lock().faults = faults;
     }
 
-    /// Cuts the direction from `from` to `to`. Messages under way are lost too. The other direction stays open.
+    /// Cuts the direction from `from` to `to`. Messages in flight are lost too. The other direction stays open.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.lock().cut.insert((from, to));
     }
@@ -152,7 +149,6 @@ impl Drop for UnderWay {
     }
 }
 
-/// One node's way to call others.
 #[derive(Clone)]
 pub struct MemoryLink {
     net: MemoryNet,

@@ -48,21 +48,20 @@ pub mod kind {
     pub const OWNER_KEY: u16 = 8;
     /// A signature of the zone's newest head.
     pub const HEAD: u16 = 9;
-    /// The use of a target that the asked node has at hand.
+    /// The use of a target available on the called node.
     pub const TARGET: u16 = 10;
-    /// The channels for notifications and what they were told; for a node that keeps data.
+    /// The notification channels and what was sent to them; for a node that keeps data.
     pub const NOTICES: u16 = 11;
     /// The asked node is to propose its mandate for some voters.
     pub const MANDATE: u16 = 12;
     /// The asked node is to make durable what its part of the zone's store has taken so far.
     pub const STORE_SYNC: u16 = 13;
-    /// The asked node is to put stored files back in their place, or to tell how far that is.
+    /// The called node is to restore files in place, or to report its progress.
     pub const PUT_BACK: u16 = 14;
-    /// The records of devices, both ways; for a node that keeps data.
+    /// The node records, both ways; for a node that keeps data.
     pub const DEVICE_RECORDS: u16 = 15;
 }
 
-/// A boxed future, as the traits here return it.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Serves one kind of call.
@@ -72,7 +71,6 @@ pub trait RpcHandler: Send + Sync + 'static {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, CallRefusal>>;
 }
 
-/// Makes calls.
 pub trait RpcCaller: Send + Sync + 'static {
     /// Sends `body` to the service `kind` of the member `to`. Waits for the answer until `deadline` has passed.
     fn send(
@@ -95,17 +93,14 @@ struct Table {
 }
 
 impl RpcServices {
-    /// An empty table.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// From now on, `handler` serves calls of `kind`.
     pub fn serve(&self, kind: u16, handler: Arc<dyn RpcHandler>) {
         self.0.write().calls.insert(kind, handler);
     }
 
-    /// From now on, `handler` receives bulk streams of `purpose`.
     pub fn receive(&self, purpose: u16, handler: Arc<dyn BulkHandler>) {
         self.0.write().bulk.insert(purpose, handler);
     }
@@ -126,7 +121,7 @@ fn unknown(what: &'static str, number: u16) -> CallRefusal {
     CallRefusal::with(CallStatus::UnknownKind, CallRetry::Later, text)
 }
 
-/// Places for some kinds of calls.
+/// Slots for some kinds of calls.
 pub(crate) struct CallLane {
     pub calls: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
@@ -210,14 +205,12 @@ pub(crate) fn broken(node: NodeId, e: quinn::ConnectionError) -> CallError {
     CallError::Broken { node, source: LinkFailure::from(e) }
 }
 
-/// Reads exactly `N` bytes of a frame.
 pub(crate) async fn read_array<const N: usize>(recv: &mut RecvStream) -> Result<[u8; N], FrameReadError> {
     let mut b = [0u8; N];
     recv.read_exact(&mut b).await?;
     Ok(b)
 }
 
-/// Why a frame could not be read.
 #[derive(Debug)]
 pub(crate) enum FrameReadError {
     Frame(LinkFrameError),
@@ -287,7 +280,6 @@ fn response(answer: Result<Vec<u8>, CallRefusal>) -> ([u8; RESPONSE_LEN], Vec<u8
     (ResponseHeader { status, retry, body_len }.to_bytes(), body)
 }
 
-/// The bytes of a short answer.
 pub(crate) fn response_bytes(answer: &Result<Vec<u8>, CallRefusal>) -> Vec<u8> {
     let (header, body) = response(answer.clone());
     [&header[..], &body].concat()
@@ -448,7 +440,6 @@ impl<T> Drop for OwnedTask<T> {
     }
 }
 
-/// Checks a call before it is sent.
 pub(crate) fn check_call(node: NodeId, len: usize, deadline: Duration) -> Result<(), CallError> {
     if deadline.is_zero() || deadline.as_millis() > u128::from(DEADLINE_MS_MAX) {
         return Err(CallError::BadDeadline(deadline));

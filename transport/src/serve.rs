@@ -25,7 +25,7 @@ use crate::wire::{
     BULK_OPEN, CallRetry, CallStatus, HELLO, HELLO_LEN, Hello, LinkFrameError, MAGIC_LEN, REQUEST, VERSION, VERSION_MIN,
 };
 
-/// The TLS settings for peers: for members only, for strangers that knock too, and for those that join too.
+/// The TLS settings for peers: for members only, for bootstrap callers too, and for joining nodes too.
 pub(crate) struct ServerConfigs {
     pub members: quinn::ServerConfig,
     pub knocks: quinn::ServerConfig,
@@ -118,7 +118,7 @@ pub(crate) async fn accept(
 
 /// Reads the peer's hello and answers it. `None` means that the connection was closed and the peer knows why.
 async fn meet(core: &EndpointCore, connection: &quinn::Connection, key: [u8; 32]) -> Option<(NodeId, ConnectionEntry)> {
-    // While an invite or the door is open, TLS admits strangers. No byte of theirs is read here.
+    // While an invite or bootstrap is open, TLS admits non-members. No byte of theirs is read.
     if core.members.snapshot().node_of(&key).is_none() {
         debug!(ip = %connection.remote_address().ip(), "a stranger was refused");
         connection.close(close::NOT_MEMBER.into(), b"not a member");

@@ -27,7 +27,7 @@ use crate::members::MemberView;
 pub(crate) const ALPN: &[u8] = b"zoneward/1";
 /// The protocol of a node that wants to become a member.
 pub(crate) const ALPN_JOIN: &[u8] = b"zoneward-join/1";
-/// The protocol of a node that knocks, because it can get no link.
+/// The bootstrap protocol, for a node that can get no link.
 pub(crate) const ALPN_BOOTSTRAP: &[u8] = b"zoneward-door/1";
 /// TLS requires a server name. This one is not sent and has no meaning.
 pub(crate) const SERVER_NAME: &str = "zoneward.invalid";
@@ -57,13 +57,12 @@ fn provider() -> Arc<CryptoProvider> {
 pub(crate) enum ExpectedServer {
     /// Only the node with this key.
     Key([u8; 32]),
-    /// Only the door of the node with this key.
+    /// Only bootstrap, to this key's node.
     Door([u8; 32]),
     /// Any server at first. A new node knows no member's key, and asks for the owner's certificate next.
     AnyoneYet,
 }
 
-/// TLS settings for dialing.
 pub(crate) fn client(key: &NodeKey, expect: ExpectedServer) -> Result<Arc<QuicClientConfig>, TlsError> {
     let failed = |e: &dyn std::fmt::Display| TlsError(Text::of(e));
     let mut tls = rustls::ClientConfig::builder_with_provider(provider())
@@ -83,7 +82,7 @@ pub(crate) fn client(key: &NodeKey, expect: ExpectedServer) -> Result<Arc<QuicCl
     Ok(Arc::new(QuicClientConfig::try_from(tls).map_err(|e| failed(&e))?))
 }
 
-/// The purposes for which a node hears strangers.
+/// The purposes for which non-members are let in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UnauthenticatedUses {
     None,
@@ -91,8 +90,8 @@ pub(crate) enum UnauthenticatedUses {
     KnockOrJoin,
 }
 
-/// TLS settings for being dialed. Strangers that are heard complete the handshake of any protocol, because TLS judges
-/// the key before it knows the protocol. So the caller must check [`peer`] before it reads a byte.
+/// TLS settings for being dialed. Accepted non-members complete the handshake of any protocol, because TLS checks the
+/// key before it knows the protocol. So the caller must check [`peer`] before it reads a byte.
 pub(crate) fn server(
     key: &NodeKey,
     members: &MemberView,

@@ -7,9 +7,7 @@ use zoneward_base::message::messages;
 
 use crate::limits::{BULK_LEN_MAX, DEADLINE_MS_MAX, RPC_BODY_MAX, TEXT_LEN_MAX};
 
-/// The newest protocol version that this program speaks.
 pub const VERSION: u16 = 1;
-/// The oldest protocol version that this program speaks.
 pub const VERSION_MIN: u16 = 1;
 
 pub(crate) const HELLO_LEN: usize = 72;
@@ -25,7 +23,6 @@ pub(crate) const BULK_OPEN: [u8; MAGIC_LEN] = *b"zwbo";
 /// Comes after the last byte of a bulk stream, to mark its end.
 pub(crate) const BULK_END: [u8; MAGIC_LEN] = *b"zwbe";
 
-/// Why bytes from a peer are not a frame.
 #[messages]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkFrameError {
@@ -41,7 +38,6 @@ pub enum LinkFrameError {
     Cut,
 }
 
-/// The status at the beginning of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u16)]
 pub enum CallStatus {
@@ -51,27 +47,22 @@ pub enum CallStatus {
     WrongVersion = 1,
     /// The bytes are no complete frame.
     BadFrame = 2,
-    /// The body is longer than the limit.
     TooLarge = 3,
     /// No service has this kind of call or this purpose of stream.
     UnknownKind = 4,
     /// Not finished in time. It may still have happened.
     Deadline = 5,
-    /// All places are taken now.
+    /// All slots are taken now.
     Busy = 6,
-    /// The service refused.
     Refused = 7,
-    /// The peer belongs to another zone.
     WrongZone = 8,
     /// The peer's key does not belong to the node that it claims to be, or the peer wanted another node.
     WrongNode = 9,
     /// The peer shows an earlier start than before, so it runs on an old copy of its disk.
     StaleIncarnation = 10,
-    /// The service failed.
     Failed = 11,
     /// No such invite is open here. It belongs to another zone, was used, or was closed.
     InviteUnknown = 12,
-    /// The invite has expired.
     InviteExpired = 13,
     /// The proof was not made with the invite's secret.
     InviteProof = 14,
@@ -104,7 +95,6 @@ impl CallStatus {
     }
 }
 
-/// Whether trying again can help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u16)]
 pub enum CallRetry {
@@ -251,7 +241,7 @@ pub struct BulkOpen {
     pub id: [u8; 16],
     /// A second id, or zero.
     pub id2: [u8; 16],
-    /// The place of the first byte in that subject.
+    /// The first byte's offset in that subject.
     pub offset: u64,
     /// Number of bytes that follow.
     pub length: u64,
@@ -316,7 +306,7 @@ fn u16_at(b: &[u8], at: usize) -> u16 {
     u16::from_le_bytes(array_at(b, at))
 }
 
-/// `N` bytes from `at`. Callers use places inside frames of a fixed length.
+/// `N` bytes from `at`. Callers use offsets inside fixed-length frames.
 fn array_at<const N: usize>(b: &[u8], at: usize) -> [u8; N] {
     let mut out = [0u8; N];
     out.copy_from_slice(&b[at..at + N]);

@@ -20,8 +20,8 @@ use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::format::header::Header;
 use zoneward_sectors::keys::owner::OwnerKeys;
 
-/// How many random segments an audit reads of a copy that it does not read whole. With the copy's tables, that is some
-/// 20 MiB a week. The occasional full read covers the rest.
+/// How many random segments an audit reads of a copy that it does not read in full. With the copy's tables, that is
+/// some 20 MiB a week. The occasional full read covers the rest.
 pub const SAMPLES: u64 = zoneward_model::health::audits::SAMPLES;
 
 /// The data key in a header, if the owner's key opens it.

@@ -1,8 +1,8 @@
-//! A continuous source must be saved within seconds of each change. This module turns those changes into the moments of
-//! a [journal](crate::journal). Folders and databases each have a [`SourceFollower`], which the daemon calls again and
-//! again. Each such *look* finds what is new, and hands it to a [`MomentRecorder`].
+//! A continuous source must be saved within seconds of each change. This module turns those changes into recovery
+//! points in a [journal](crate::journal). Folders and databases each have a [`SourceFollower`], which the daemon polls.
+//! Each poll (a *look*) finds new changes and passes them to a [`MomentRecorder`].
 //!
-//! A follower only writes to the journal. If it needs a backup, it says so by a [`BackupNeed`].
+//! A follower only writes to the journal. If it needs a backup, it returns a [`BackupNeed`].
 
 mod database;
 mod folder;
@@ -19,7 +19,7 @@ use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::follow_status::FollowStatus;
 
-/// The backup that a follower asks for after a look, from the least urgent to the most.
+/// The backup that a follower requests after a poll, from least to most urgent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupNeed {
     #[default]
@@ -31,8 +31,8 @@ pub enum BackupNeed {
 }
 
 pub trait SourceFollower {
-    /// Records the news. A follower that fails is dropped, and a new one begins a new run after a pause. One that can
-    /// go on by itself names its problem in `told` instead, which keeps its values between looks.
+    /// Records new changes. A follower that fails is dropped, and a new one begins a new run after a pause. One that
+    /// can continue reports its problem in `told` instead, which keeps its values between polls.
     fn look(
         &mut self,
         zone: &Zone,
@@ -42,7 +42,7 @@ pub trait SourceFollower {
     ) -> Result<BackupNeed, ZoneError>;
 }
 
-/// Begins to follow a source, if this device may read it.
+/// Begins to follow a source, if this node may read it.
 pub fn follower(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Box<dyn SourceFollower>, ZoneError> {
     zoneward_sources::admit(ReadingDevice::of(zone), source)?;
     if source.is_database() { database::follower(zone, source, stop) } else { folder::follower(zone, source, stop) }

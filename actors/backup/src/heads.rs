@@ -1,9 +1,10 @@
-//! After the loss of all devices, one target and the owner's key must be enough to get the zone back.
+//! After the loss of all nodes, one target and the owner's key must be enough to recover the zone.
 //!
 //! So each backup also stores the zone's state in a *system sector*, and then writes a *head* to each target: a small
 //! signed file that names that sector. [`system`] writes both, and [`headchain`] verifies heads. [`freshness`] compares
-//! a target's head with the record of it before anything is replaced or deleted there, and [`lineage`] tells the zone's
-//! own heads from those of another history. Backups that were made without the zone come in through [`offline_import`].
+//! a target's head with the record of it before anything is replaced or deleted there, and [`lineage`] distinguishes
+//! the zone's own heads from those of another history. Backups that were made without the zone come in through
+//! [`offline_import`].
 
 pub mod base;
 pub mod forced_start;

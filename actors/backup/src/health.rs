@@ -1,9 +1,9 @@
-//! Stored data rots, and nobody notices until a restore needs it. These modules find that out earlier, while other
-//! copies can still replace a bad one.
+//! Stored data rots, and nobody notices until a restore needs it. These modules detect that earlier, while other copies
+//! can still replace a bad one.
 //!
 //! Daemons [`audit`] copies in the background, [`check`] reads everything on request, and [`suspects`] follows up
-//! damage that a reader met. A [`drill`] proves that the backup of a database or a machine starts. [`parity_repair`]
-//! and [`smart`] warn of failing disks. Throughout, a target that does not answer is not the same as a damaged copy.
+//! damage that a reader found. A [`drill`] proves that the backup of a database or a machine starts. [`parity_repair`]
+//! and [`smart`] warn of failing disks. Throughout, an unresponsive target is not the same as a damaged copy.
 
 pub mod audit;
 pub mod automatic_drill;

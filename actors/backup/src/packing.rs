@@ -54,7 +54,6 @@ use crate::packing::unread::{LackingSource, UnreadPaths};
 pub use source_report::SourceReport;
 use source_report::{recount, report_of};
 
-/// The result of packing.
 #[derive(Debug, Default)]
 pub struct PackOutcome {
     pub sources: Vec<SourceReport>,
@@ -64,7 +63,7 @@ pub struct PackOutcome {
     pub stored_bytes: u64,
 }
 
-/// News for a display of progress.
+/// An event for a progress display.
 #[derive(Debug)]
 pub enum PackEvent<'a> {
     Scanning(&'a std::path::Path),
@@ -78,12 +77,11 @@ pub enum PackEvent<'a> {
     PartStored {
         rest_bytes: u64,
     },
-    /// Other work than packing, in words.
+    /// A description of work other than packing.
     Doing(Text),
 }
 
 impl PackEvent<'_> {
-    /// The label of the work that follows the packing.
     pub const FINISHING: &'static str = "copies and zone metadata";
 
     /// The new label of a progress display, if the event changes it.
@@ -117,7 +115,7 @@ pub(crate) fn pack_sources(
     answers: &dyn Fn(&[NodeId]) -> bool,
     tell: &mut dyn FnMut(PackEvent<'_>),
 ) -> Result<PackOutcome, ZoneError> {
-    // A fold numbers thousands of records, which a daemon must not remember.
+    // A compaction numbers thousands of records, which a daemon must not retain.
     if surveyed.is_empty() && zone.state().has_moments() {
         zone.renumber(None);
     }
@@ -153,7 +151,7 @@ pub(crate) fn pack_sources(
     Ok(packed)
 }
 
-/// The command for a source that this node cannot read. Another node may try if one answers. Each node passes a source
+/// The command for a source that this node cannot read. Another node may try if one responds. Each node passes a source
 /// on only once, so that the checkpoint ends.
 fn has_problem(
     zone: &Zone,
@@ -258,12 +256,12 @@ fn pack_all(
     Ok(packed)
 }
 
-/// Completes the figures and findings by which the zone raises alarms. No failure in here is worth the backup.
+/// Completes the figures and findings by which the zone raises alarms. No failure in here may fail the backup.
 fn examine_changes(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceReport, is_resumed: bool) {
     if is_resumed {
         match recount(zone, checkpoint, report.source) {
             Ok(whole) => report.whole = Some(whole),
-            // The old catalog may be closed or out of reach.
+            // The old catalog may be write-only or unreachable.
             failed => dropped("count the changes of a resumed backup", failed),
         }
     }
@@ -279,7 +277,7 @@ fn examine_changes(zone: &Zone, checkpoint: CheckpointId, report: &mut SourceRep
     }
 }
 
-/// Sources of very different size share no sector, or tonight's letters would reach a slow target only with the films.
+/// Sources of very different size share no sector, or small documents would reach a slow target only with large videos.
 /// The classes begin at 8 MiB, 128 MiB, 2 GiB and so on.
 fn size_class(zone: &Zone, planned: &PlannedSource) -> u32 {
     let state = zone.state();
@@ -347,7 +345,7 @@ fn pack_group(
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
     let time = SectorTime::of(zone, &placement.targets)?;
     let live = PackSettings::of_live(request.threads, zstd_level, started, crate::ransomware::form_use(zone.state()));
-    // A source that has no space to leave the absent targets may as well share their content.
+    // A source that lacks the space to move off the offline targets may as well share their content.
     let far = group.iter().map(|p| p.reach.far.clone()).min_by_key(|far| far.len()).unwrap_or_default();
     let mut meagre = placement.apart(zone);
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));

@@ -1,9 +1,10 @@
 //! Ransomware encrypts, empties or renames files over hours or weeks, so no single backup need have all of them intact.
 //! This module finds those *corrupted* files, and the newest good version of each (decision 0390).
 //!
-//! The packer notes the [form](zoneward_sectors::ransomware::content_profile) of each file in its catalog, so no stored
-//! content is read here. [`in_changes`] is cheap, and judges each backup and moment. [`in_history`] reads all catalogs
-//! of a stretch of time. Alarms and the undo both rest on it, so it must not take a person's own work for corruption.
+//! The packer notes the [profile](zoneward_sectors::ransomware::content_profile) of each file in its catalog, so no
+//! stored content is read here. [`in_changes`] is cheap, and checks each backup and recovery point. [`in_history`]
+//! reads all catalogs of a period. Alarms and the undo both rely on it, so it must not mistake a user's own work for
+//! corruption.
 
 mod classification;
 
@@ -25,7 +26,7 @@ pub use self::classification::{CorruptedFile, FileHarm, HistoryPoint, Ransomware
 use self::classification::{FILES_MIN, RansomwareInquiry};
 use crate::journal::changes::{TimelineSectors, of_catalog};
 
-/// The feature level from which catalogs have complete forms.
+/// The feature level from which catalogs have complete profiles.
 const PROFILES_LEVEL: u32 = 6;
 
 /// A source in one backup.
@@ -46,7 +47,7 @@ pub fn alarm_threshold(files: u64) -> u64 {
     (files / 20).clamp(FILES_MIN, 50)
 }
 
-/// The number of files that moments have corrupted since their base, or 0 if that would raise no alarm.
+/// The number of files corrupted in recovery points since their base, or 0 if that would raise no alarm.
 pub fn in_moments(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLine]) -> Result<u64, ZoneError> {
     Ok(alarming(zone, source, base, lines)?.evidence().count() as u64)
 }
@@ -62,18 +63,18 @@ fn alarming(zone: &Zone, source: &Source, base: &Task, lines: &[CatalogLine]) ->
     Ok(if ruin.evidence().count() as u64 >= threshold { ruin } else { RansomwareDamage::default() })
 }
 
-/// Ruin that came after a source's newest backup, and so has no alarm yet.
+/// Ransomware damage after a source's newest backup, which has no alarm yet.
 #[derive(Clone, Copy, Debug)]
 pub struct CorruptedMoments {
     pub source: SourceId,
     pub files: u64,
-    /// The first moment with one of those files.
+    /// The first recovery point with such a file.
     pub since_ms: u64,
     pub good: LastGood,
 }
 
-/// Judges the newest moment of a source, and reads no content for that. `None` also if an alarm tells of corruption
-/// already.
+/// Checks a source's newest recovery point, without reading content. `None` also if an alarm already reports
+/// corruption.
 pub fn in_newest_moment(
     zone: &Zone,
     moments: &TimelineSectors,
@@ -99,7 +100,7 @@ pub fn in_newest_moment(
         }
         last.insert(line.path().to_vec(), line);
     });
-    // A restore ends at the same moment, and says why.
+    // A restore ends at the same recovery point, and says why.
     dropped("compare two catalogs", read);
     let Some((checkpoint, base, _)) = state.bases(source.id).into_iter().find(|(_, _, base)| base.id == run.base.id)
     else {
@@ -194,7 +195,7 @@ fn see_backup(
     Ok(())
 }
 
-/// The number of the newest backup that is at least so old, by the clock that nobody can set forward. 0 if none is.
+/// The number of the newest backup that is at least this old, by trusted time. 0 if none is.
 pub fn seq_before(state: &State, age_ms: u64) -> u64 {
     let now_ms = state.zone.as_ref().map_or(0, |zone| zone.credit_ms);
     state.history().rfind(|c| now_ms.saturating_sub(c.credit_ms) >= age_ms).map_or(0, |c| c.seq)
@@ -213,9 +214,8 @@ pub fn backups_since<'a>(state: &'a State, source: &Source, seq: u64) -> Vec<Sto
     all
 }
 
-/// Whether two entries have the same content, whatever their times.
 pub fn has_same_content(a: &Entry, b: &Entry) -> bool {
     let is_alike = (a.meta.kind, a.meta.size, &a.link) == (b.meta.kind, b.meta.size, &b.link);
-    // A full backup cuts a patched file at other places.
+    // A full backup chunks a patched file at other offsets.
     is_alike && (a.extents.has_content_of(&b.extents) || (is_large(a) && a.meta == b.meta))
 }

@@ -15,10 +15,9 @@ pub mod prune_yield;
 pub mod readers;
 pub mod rewrite;
 mod runs;
-mod shadowed;
 pub mod small;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use zoneward_model::planning::offline_backup::held_chains;
@@ -28,9 +27,10 @@ use zoneward_model::retention::retention_policy;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_sectors::pack::Overlaps;
+use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_targets::limits::RESERVE_LEN_MIN;
 use zoneward_zone::Zone;
-use zoneward_zone::catalogs::Catalogs;
+use zoneward_zone::catalogs::{Catalogs, CatalogsError};
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::home::StateDir;
 use zoneward_zone::storage::copy_reader::SectorOpener;
@@ -40,7 +40,7 @@ use self::choice::choose_sectors;
 use self::runs::{LayerRun, LayerRuns};
 use crate::copies::first_target::lacks_target;
 
-/// Percent of the kept bytes that a prune leaves dead, unless a person says otherwise.
+/// Percent of the kept bytes that a prune leaves dead, by default.
 pub const MAX_WASTE: u8 = 10;
 
 /// The highest limit at which a prune still merges small sectors.
@@ -50,7 +50,7 @@ fn prunes_by_itself(state: &State) -> bool {
     state.policy.auto_prune || state.sources.values().any(|source| source.continuous)
 }
 
-/// The limit of a prune that the zone begins by itself. Unless it was told to prune, its aim is only to merge.
+/// The limit of an automatic prune. Unless the zone is configured to prune, it only merges.
 pub fn own_max_waste(state: &State) -> u8 {
     if prunes_by_itself(state) { MAX_WASTE } else { MERGE_WASTE }
 }
@@ -58,7 +58,6 @@ pub fn own_max_waste(state: &State) -> u8 {
 /// The overhead of every sector, in tar bytes: its index and its end.
 const CLOSING: u64 = 8 << 10;
 
-/// The size of a sector, and how much of it is dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SectorUsage {
     pub sector: SectorId,
@@ -83,7 +82,6 @@ impl SectorUsage {
     }
 }
 
-/// The preview of a prune.
 #[derive(Clone, Debug, Default)]
 pub struct PrunePreview {
     /// Data sectors that something needs, the deadest first.
@@ -101,14 +99,14 @@ pub struct PrunePreview {
     pub over: usize,
     /// Sources whose catalogs and content only the owner can read: they stay as they are.
     pub closed: BTreeSet<SourceId>,
-    /// The targets that keep a prune from doing more, because they cannot take new sectors now.
+    /// The targets that limit a prune, because they cannot accept new sectors now.
     pub blocked_by: BTreeSet<TargetId>,
     /// The further bytes that a prune would free with them.
     pub blocked_bytes: u64,
     unavailable: UnavailableTargets,
     /// Bytes of content that can be moved before anything is deleted; `None` if no limit is known.
     room: Option<u64>,
-    /// The absent devices whose newest backups stay as they are, and the bytes of those sectors.
+    /// The offline nodes whose newest backups stay unchanged, and the bytes of those sectors.
     pub held: BTreeMap<NodeId, u64>,
     /// The byte ranges in leaving sectors that several extents share.
     overlaps: Overlaps,
@@ -127,17 +125,15 @@ impl PrunePreview {
         self.sectors.iter().filter(|s| self.leave.contains(&s.sector)).map(figure).sum()
     }
 
-    /// Bytes that go.
     pub fn freed(&self) -> u64 {
         self.of_leaving(|s| s.dead) + self.unneeded_bytes
     }
 
-    /// Bytes that are written again elsewhere.
     pub fn moved(&self) -> u64 {
         self.of_leaving(SectorUsage::live)
     }
 
-    /// Whether so much goes that it takes the owner's consent. Unneeded data was judged when it was forgotten.
+    /// Whether so much is dropped that it needs the owner's consent. Unneeded data was judged when it was forgotten.
     pub fn is_much(&self) -> bool {
         self.of_leaving(|s| s.dead) > self.dead_max()
     }
@@ -185,7 +181,6 @@ impl PrunePreview {
         is_short
     }
 
-    /// True if a prune has nothing to do.
     pub fn is_empty(&self) -> bool {
         self.leave.is_empty() && self.unneeded.is_empty() && self.over == 0
     }
@@ -202,14 +197,14 @@ struct RepackView {
     home: Arc<StateDir>,
     state: State,
     opener: SectorOpener,
-    /// The targets that are not at hand.
+    /// The unavailable targets.
     absent: BTreeSet<TargetId>,
     unavailable: UnavailableTargets,
-    /// The free bytes of each usable target at hand, if it tells them.
+    /// The free bytes of each usable, available target, if it reports them.
     free: BTreeMap<TargetId, Option<u64>>,
     /// The sources whose chosen targets cannot be written to.
     unwritable: BTreeSet<SourceId>,
-    /// The chains on which absent devices may be building.
+    /// The chains on which offline nodes may be building.
     held: Vec<(NodeId, Vec<LayerId>)>,
     /// Merging frees nothing, so it may fill no target: half of the least free space.
     merge_space: u64,
@@ -283,7 +278,7 @@ impl RepackView {
         Some(limits.into_iter().flatten().min()? / 4 * 3 + RESERVE_LEN_MIN / 2)
     }
 
-    /// The sources with a sector that only the owner's key opens. There are none while that key is at hand.
+    /// The sources with a sector that only the owner's key opens. Empty while that key is available.
     fn closed(&self, runs: &LayerRuns) -> BTreeSet<SourceId> {
         let keyless = self.state.keyless();
         if self.opener.has_owner() {
@@ -303,7 +298,7 @@ impl RepackView {
     ) -> Result<impl Iterator<Item = Result<CatalogLine, CatalogError>> + Send + 'static, ZoneError> {
         let catalogs = Catalogs { home: &self.home, state: &self.state, opener: &self.opener };
         let is_full = run.full;
-        let shadowed = shadowed::ShadowedPaths::of(catalogs, run)?;
+        let shadowed = ShadowedPaths::of(catalogs, run)?;
         Ok(catalogs.entries(&run.layers)?.lines().filter(move |line| match line {
             // A full layer needs no lines for deleted paths.
             Ok(CatalogLine::Gone(_)) => !is_full,
@@ -322,7 +317,7 @@ fn needs_any(state: &State, layers: &[LayerId], sectors: &BTreeSet<SectorId>) ->
     !needed.is_disjoint(sectors)
 }
 
-/// True if the last prune was abandoned while it made its copies. A target that does not tell its space may be full.
+/// True if the last prune was abandoned while it made its copies. A target that does not report its space may be full.
 pub fn was_last_prune_refused(state: &State) -> bool {
     let ended = state.checkpoints.values().filter(|c| c.is_prune() && !c.is_running());
     let Some(last) = ended.max_by_key(|c| c.seq) else { return false };
@@ -368,6 +363,52 @@ pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Res
     view.state.checkpoints.retain(|id, c| c.forgotten.is_none() && !gone.contains(id));
     view.state.drop_baseless_compactions(&[]);
     choose(&view, &LayerRuns::of(staying(&view.state)), max_waste)
+}
+
+// Merged layers and differential backups make chains fork. The run before a fork cannot be merged with any branch, so
+// it still lists files that every branch has replaced or deleted. No kept checkpoint shows them, but their content
+// would count as alive.
+//
+// This module finds those files, and a prune leaves their lines out. A file is hidden only if *every* branch has a
+// line for its path.
+
+/// Two sets of this many paths take 68 MiB. Further files count as alive until the fork is gone.
+const PATHS_MAX: usize = 1_800_000;
+
+/// Hashes of the paths for which every branch has a line.
+struct ShadowedPaths(HashSet<[u8; 16]>);
+
+fn key(path: &[u8]) -> [u8; 16] {
+    let hash = blake3::hash(path);
+    std::array::from_fn(|at| hash.as_bytes()[at])
+}
+
+impl ShadowedPaths {
+    /// Reads one branch at a time, since there may be hundreds.
+    pub fn of(catalogs: Catalogs<'_>, run: &LayerRun) -> Result<Self, CatalogsError> {
+        let mut common = HashSet::new();
+        for (at, branch) in run.branches.iter().enumerate() {
+            let earlier = std::mem::take(&mut common);
+            for line in catalogs.entries(branch)?.lines() {
+                let key = key(line?.path());
+                let is_in_all_so_far = at == 0 || earlier.contains(&key);
+                if is_in_all_so_far && common.len() < PATHS_MAX {
+                    common.insert(key);
+                }
+            }
+            if common.is_empty() {
+                break;
+            }
+        }
+        Ok(Self(common))
+    }
+
+    /// Folders and the root stay, so that a first layer is still a tree: a differential backup builds on it.
+    pub fn hides(&self, line: &CatalogLine) -> bool {
+        let CatalogLine::Entry(entry) = line else { return false };
+        let is_file = matches!(entry.meta.kind, EntryKind::File | EntryKind::HardLink) && !entry.path.is_empty();
+        is_file && !self.0.is_empty() && self.0.contains(&key(&entry.path))
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
-//! Backups pile up, and the owner's retention rules ("the last 5, and one a day for 30 days") say which ones to keep.
-//! This module applies the rules: it gives each checkpoint its reasons to stay, and one without any is due to be
-//! forgotten. Judging depends only on the state, and on the time zone that defines a day. Only [`apply`] changes
-//! anything.
+//! Backups pile up, and the owner's retention policy ("the last 5, and one a day for 30 days") says which to keep. This
+//! module applies it: it gives each checkpoint its reasons to stay, and one without any is due to be forgotten. Judging
+//! depends only on the state, and on the time zone that defines a day. Only [`apply`] changes anything.
 //!
 //! A wrong clock or a forged date must not push good backups out. So order comes from the zone's log, and an hour, day
 //! or week uses up one of its rule's slots only if trusted time passed with it. A checkpoint whose date was corrected
@@ -25,7 +24,6 @@ use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
 
-/// A checkpoint and the reasons to keep it. Without any, it is forgotten.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JudgedCheckpoint {
     pub id: CheckpointId,
@@ -47,7 +45,7 @@ struct PeriodRule {
     of: fn(&Zoned) -> PeriodId,
 }
 
-/// The reason of a checkpoint that stays only because the owner has not confirmed shorter policy.
+/// The reason of a checkpoint that stays only because the owner has not confirmed a shorter policy.
 pub const FORMER: &str = "former rules";
 /// The reason of an imported backup under the zone's own policy.
 pub const IMPORTED: &str = "imported";
@@ -86,9 +84,9 @@ fn local(ms: u64, zone: &TimeZone) -> Zoned {
 
 /// Judges every checkpoint that is not forgotten yet, newest first.
 ///
-/// The rules count once over all checkpoints, and once for each source over those that read it. So the backups of other
-/// sources never push out those of a source that was removed, or whose device is away. Nor does a checkpoint that the
-/// zone made for its own upkeep push out any.
+/// The policy applies once to all checkpoints, and once for each source to those that read it. So the backups of other
+/// sources never push out those of a source that was removed, or whose node is offline. Nor does a checkpoint that the
+/// zone made for its own maintenance push out any.
 pub fn judge(state: &State, rules: &RetentionPolicy, zone: &TimeZone) -> Vec<JudgedCheckpoint> {
     let all: Vec<&Checkpoint> = state.complete().into_iter().rev().filter(|c| c.forgotten.is_none()).collect();
     let mut out: Vec<JudgedCheckpoint> =
@@ -114,7 +112,7 @@ pub fn judge(state: &State, rules: &RetentionPolicy, zone: &TimeZone) -> Vec<Jud
 }
 
 /// Like [`judge`], for the zone's own retention policy. That never deletes an imported backup: the user has just asked
-/// to keep it, and may delete the original next. Rules that are given to `forget` apply to imports too.
+/// to keep it, and may delete the original next. A policy given to `forget` applies to imports too.
 pub fn judge_by_policy(state: &State, rules: &RetentionPolicy, zone: &TimeZone) -> Vec<JudgedCheckpoint> {
     let mut out = judge(state, rules, zone);
     for judged in &mut out {
@@ -125,7 +123,6 @@ pub fn judge_by_policy(state: &State, rules: &RetentionPolicy, zone: &TimeZone) 
     out
 }
 
-/// Adds a reason to the checkpoint at this position.
 fn keep(out: &mut [JudgedCheckpoint], at: usize, why: &'static str) {
     if let Some(judged) = out.get_mut(at)
         && !judged.reasons.contains(&why)
@@ -171,15 +168,15 @@ fn keep_protected(state: &State, rules: &RetentionPolicy, all: &[&Checkpoint], o
     }
 }
 
-/// The series of checkpoints over which the rules count, as positions in `all`. Each comes with whether it belongs to a
-/// removed source.
+/// The series of checkpoints to which the policy applies, as positions in `all`. Each comes with whether it belongs to
+/// a removed source.
 ///
 /// The set has equal series once, as for sources that are always read together. It sorts those of removed sources last,
 /// so the caller sees which checkpoints only they keep.
 fn series_to_count(state: &State, all: &[&Checkpoint]) -> BTreeSet<(bool, Vec<usize>)> {
     let mut of_zone = Vec::new();
     let mut reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
-    // A part, or a backup that a sleep has cut, must not push out a whole one. So whole ones also count alone.
+    // A part, or a backup interrupted by sleep, must not push out a complete one. So complete ones also count alone.
     let mut whole_reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
     let mut repairs_and_compactions = BTreeSet::new();
     for (at, checkpoint) in all.iter().enumerate() {
@@ -205,8 +202,8 @@ fn series_to_count(state: &State, all: &[&Checkpoint]) -> BTreeSet<(bool, Vec<us
         let is_removed = !state.sources.contains_key(&source);
         all_series.insert((is_removed, series));
     }
-    // A repair or a fold must not push out a backup, but it may be the only one of its day. So each series counts both
-    // with and without them.
+    // A repair or a compaction must not push out a backup, but it may be the only one of its day. So each series counts
+    // both with and without them.
     for (is_removed, mut series) in all_series.clone() {
         series.retain(|at| !repairs_and_compactions.contains(at));
         all_series.insert((is_removed, series));
@@ -214,8 +211,8 @@ fn series_to_count(state: &State, all: &[&Checkpoint]) -> BTreeSet<(bool, Vec<us
     all_series
 }
 
-/// Keeps the last content of each removed source, whatever the rules say. The checkpoint that read it may be forgotten
-/// already; then one that carried it stays. The newest checkpoint does the same for all other sources.
+/// Keeps the last content of each removed source, regardless of the policy. The checkpoint that read it may be
+/// forgotten already; then one that carried it stays. The newest checkpoint does the same for all other sources.
 fn keep_last_content(state: &State, all: &[&Checkpoint], out: &mut [JudgedCheckpoint]) {
     let mut holders: BTreeMap<SourceId, Vec<(usize, &Task)>> = BTreeMap::new();
     for (at, checkpoint) in all.iter().enumerate() {
@@ -235,14 +232,14 @@ fn keep_last_content(state: &State, all: &[&Checkpoint], out: &mut [JudgedCheckp
     }
 }
 
-/// A checkpoint's trusted time, which nobody can set forward. None passes between imports, so for them the date counts
-/// that a person gave.
+/// A checkpoint's trusted time, which nobody can set forward. None passes between imports, so they use the date that
+/// the user gave.
 fn passed_ms(c: &Checkpoint) -> u64 {
     c.taken_ms.unwrap_or(c.credit_ms)
 }
 
-/// Applies the rules that go by count or age to one series. It has the newest checkpoint first, each with the position
-/// that `keep` is told.
+/// Applies the count and age rules to one series. It has the newest checkpoint first, each with the position to pass to
+/// `keep`.
 fn judge_series(
     series: &[(usize, &Checkpoint)],
     rules: &RetentionPolicy,
@@ -317,7 +314,7 @@ fn keep_one_per_period(
     }
 }
 
-/// The zone's own rules, with the tag that keeps an undeleted checkpoint.
+/// The zone's own policy, with the tag that keeps an undeleted checkpoint.
 pub fn own_rules(state: &State) -> Option<RetentionPolicy> {
     state.policy.retention.as_ref().map(as_applied)
 }
@@ -328,8 +325,8 @@ fn as_applied(rules: &RetentionPolicy) -> RetentionPolicy {
     rules
 }
 
-/// Checkpoints that a zone with these rules does not keep, newest first. Without rules, old folds are thinned to one a
-/// day, and nothing else goes.
+/// Checkpoints that this policy does not keep, newest first. Without a policy, old compactions are thinned to one a
+/// day, and nothing else expires.
 fn due_by(state: &State, rules: Option<&RetentionPolicy>) -> Vec<CheckpointId> {
     let is_only_a_compaction = |c: &Checkpoint| c.tags.iter().eq([FOLD]);
     let may_go = |c: &Checkpoint| rules.is_some() || is_only_a_compaction(c);
@@ -352,7 +349,7 @@ fn due_by(state: &State, rules: Option<&RetentionPolicy>) -> Vec<CheckpointId> {
     due
 }
 
-/// Checkpoints that neither the zone's own rules keep, nor former ones that still count. The newest is first.
+/// Checkpoints kept neither by the zone's policy nor by former ones that still apply. Newest first.
 pub fn due(state: &State) -> Vec<CheckpointId> {
     let mut due = due_by(state, state.policy.retention.as_ref());
     due.retain(|id| !state.policy.former.untagged.contains_key(id));
@@ -363,7 +360,7 @@ pub fn due(state: &State) -> Vec<CheckpointId> {
     due
 }
 
-/// Checkpoints that only former rules keep, newest first.
+/// Checkpoints that only former policies keep, newest first.
 pub fn kept_by_former(state: &State) -> Vec<CheckpointId> {
     if state.policy.former.is_empty() {
         return Vec::new();
@@ -374,7 +371,7 @@ pub fn kept_by_former(state: &State) -> Vec<CheckpointId> {
     kept
 }
 
-/// The forgotten checkpoints among `ids` that the rules would keep if they were undeleted, oldest first.
+/// The forgotten checkpoints among `ids` that the policy would keep if they were undeleted, oldest first.
 pub fn would_keep(state: &State, rules: &RetentionPolicy, ids: &[CheckpointId]) -> Vec<CheckpointId> {
     let ids = BTreeSet::from_iter(ids.iter().copied());
     let mut undeleted = state.clone();
@@ -385,17 +382,18 @@ pub fn would_keep(state: &State, rules: &RetentionPolicy, ids: &[CheckpointId]) 
     kept.map(|j| j.id).filter(|id| ids.contains(id)).collect()
 }
 
-/// Checkpoints that the zone's rules no longer keep.
+/// Checkpoints that the zone's policy no longer keeps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExpiredCheckpoints {
     /// Any node may forget these.
     pub goes: Vec<CheckpointId>,
-    /// How many wait for a person, and why.
+    /// How many wait for the user, and why.
     pub waits: Option<(usize, RetentionHold)>,
 }
 
 /// Divides the [`due`] checkpoints into those that go now and those that wait for the owner. If forgetting all of them
-/// takes the owner, all wait. But a zone that prunes by itself, or only thins its folds, goes as far as any node may.
+/// needs the owner, all wait. But a zone that prunes automatically, or only thins its compactions, goes as far as any
+/// node may.
 pub fn unkept(state: &State) -> ExpiredCheckpoints {
     let mut due = due(state);
     due.reverse();
@@ -420,7 +418,7 @@ fn within_limits(due: &[CheckpointId], hold: &dyn Fn(&[CheckpointId]) -> Option<
         let free_count = Vec::from_iter(1..=rest.len()).partition_point(|count| hold_with(*count).is_none());
         if free_count < rest.len() && reason.is_none() {
             reason = match hold_with(free_count + 1) {
-                // The last checkpoint that was found whole simply stays. Nobody has to be asked about it.
+                // The last checkpoint that was verified as intact simply stays, without asking anybody.
                 Some(RetentionHold::LastVerified(_)) => None,
                 other => other,
             };
@@ -431,13 +429,12 @@ fn within_limits(due: &[CheckpointId], hold: &dyn Fn(&[CheckpointId]) -> Option<
     ExpiredCheckpoints { waits: reason.map(|why| (due.len() - goes.len(), why)), goes }
 }
 
-/// The result of the zone's own rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppliedRetention {
     pub forgotten: usize,
 }
 
-/// Forgets the checkpoints that the zone's rules no longer keep.
+/// Forgets the checkpoints that the zone's policy no longer keeps.
 pub fn apply(authority: &dyn Authority) -> Result<AppliedRetention, ZoneError> {
     let checkpoints = unkept(&authority.view()).goes;
     let mut forgotten = 0;

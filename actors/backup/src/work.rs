@@ -42,16 +42,15 @@ use crate::packing::{PackEvent, PackOutcome, pack_sources};
 use crate::repack::rewrite::{self, RewriteReport};
 use crate::repack::{awaited_copies, plan, readers};
 
-/// The timeout for reading the targets' heads in a daemon's backup. One that hangs must not hold up the others.
+/// The timeout for reading the targets' heads in a daemon's backup. One that hangs must not block the others.
 const HEADS_WAIT: Duration = Duration::from_secs(10);
 
-/// The help that a step gets from a running node.
 pub trait NodeSupport {
-    /// Whether one of these nodes answers now.
+    /// Whether one of these nodes responds now.
     fn answers(&self, nodes: &[NodeId]) -> bool;
-    /// Whether any device reads stored data by an older state. This asks them.
+    /// Whether any node reads stored data by an older state. This queries them.
     fn has_readers(&self) -> bool;
-    /// Notes that a target kept silent.
+    /// Notes that a target did not respond.
     fn doubt(&self, target: TargetId);
     /// The zone's time, by which the work was chosen.
     fn now_ms(&self) -> u64;
@@ -59,7 +58,6 @@ pub trait NodeSupport {
     fn stage(&self, zone: &mut Zone, sector: SectorId) -> Result<(), ZoneError>;
 }
 
-/// Everything that a step needs besides the zone.
 pub struct StepContext<'a> {
     pub threads: usize,
     pub pack: &'a Arc<PackProgress>,
@@ -79,7 +77,6 @@ pub struct StepFigures {
     pub rewritten: RewriteReport,
     pub copied_bytes: u64,
     pub heads_published: u64,
-    /// Messages about targets that were found rolled back.
     pub warnings: Vec<Text>,
 }
 
@@ -159,7 +156,7 @@ fn dispatch(zone: &mut Zone, work: &[Work], cx: StepContext<'_>) -> Result<StepF
             done.warnings.extend(publication.warning);
         }
         Work::RemoveCopy { .. } => done.warnings = remove_copies(zone, work, &cx)?,
-        // These are single commands of whoever leads. The zone grants no lease for them.
+        // These are single commands of the leader. The zone grants no lease for them.
         Work::ResumeCheckpoint { .. } | Work::StoreCheckpoint { .. } | Work::FinishCheckpoint { .. } => {}
     }
     Ok(done)
@@ -208,7 +205,7 @@ fn pack(
         return Ok(StepFigures { rewritten, ..StepFigures::default() });
     }
     if !zone.is_offline() && zone.state().pruning().is_none() {
-        // A prune may have been abandoned, or finished by another device.
+        // A prune may have been abandoned, or finished by another node.
         plan::discard(&zone.home);
     }
     // Without a daemon, this was done before the survey.

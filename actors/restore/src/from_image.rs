@@ -28,7 +28,6 @@ use super::tree::join;
 use super::{below, date};
 use crate::safeguards::parent_access::ParentAccess;
 
-/// The deepest nesting of folders.
 const DEPTH_MAX: usize = 256;
 
 /// A folder's content goes into `to`, and anything else goes there under its name. Special rights are left out.

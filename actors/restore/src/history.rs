@@ -1,11 +1,11 @@
-//! Answers questions about stored files: what a folder held, where a name occurs, which versions a file has.
+//! Answers queries about stored files: what a folder held, where a name occurs, which versions a file has.
 //!
 //! Reading whole catalogs of many checkpoints for that is too slow. So each catalog part gets an index, after a long
-//! backup or at the first question (decision 0069). The index is only a cache: each answer must equal that of
-//! [`crate::tree`] over the whole catalogs. Answers know only backups, unless the history is made
+//! backup or at the first query (decision 0069). The index is only a cache: each answer must equal that of
+//! [`crate::tree`] over the whole catalogs. Answers cover only backups, unless the history is made
 //! [`History::with_moments`].
 //!
-//! A *name* is a path as this device shows it, with another device's label where one is needed.
+//! A *name* is a path as this node shows it, with another node's label where one is needed.
 
 mod background_index;
 mod chain;
@@ -60,7 +60,6 @@ use self::walk::BranchWalk;
 use crate::tree::{Branch, BranchEntry, PlacedSource, below, branches, tree_of};
 use crate::{HeldSource, held_by};
 
-/// A file, folder or link in a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryItem {
     pub name: Vec<u8>,
@@ -122,16 +121,16 @@ pub enum SourceOrder {
     ByPath,
 }
 
-/// Lets another thread follow a question that takes long, and end it.
+/// Lets another thread monitor a long query, and cancel it.
 #[derive(Debug, Default)]
 pub struct QueryProgress {
     pub stop: Arc<AtomicBool>,
-    /// Parts of catalogs that a search or the indexing has read, and has to read. Other questions leave both at 0.
+    /// Catalog parts that a search or the indexing has read, and has to read. Other queries leave both at 0.
     pub done: AtomicUsize,
     pub total: AtomicUsize,
 }
 
-/// The checkpoints of a zone, as of the moment when this was made. Threads may share it.
+/// The checkpoints of a zone, as of when this was created. Threads may share it.
 pub struct History {
     parts: Arc<IndexedParts>,
     me: NodeId,
@@ -141,8 +140,8 @@ pub struct History {
     lost: Arc<Mutex<BTreeSet<u64>>>,
 }
 
-/// The sources of the checkpoint that was asked last. Each row of a page needs them, and a branch of nested sources
-/// costs a pass over all checkpoints.
+/// The sources of the last queried checkpoint. Each row of a page needs them, and a branch of nested sources costs a
+/// pass over all checkpoints.
 struct Sources {
     checkpoint: CheckpointId,
     held: Vec<HeldSource>,
@@ -156,7 +155,7 @@ impl History {
         Self::watched(zone, Arc::default())
     }
 
-    /// For a question that another thread follows.
+    /// For a query that another thread monitors.
     pub fn watched(zone: &Zone, watch: Arc<QueryProgress>) -> Self {
         let home = zone.home.clone();
         let table = zone.table().clone();
@@ -165,9 +164,9 @@ impl History {
         Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default(), moments: None, lost: Arc::default() }
     }
 
-    /// Builds the indexes that the first question about a checkpoint would wait for. It begins with the last part, so a
-    /// search that begins meanwhile meets it half way. An unreadable source is left to that search, which names the
-    /// fault. So is a source of another device, whose catalog would have to be fetched.
+    /// Builds the indexes that the first query on a checkpoint would wait for. It begins with the last part, so a
+    /// search that begins meanwhile meets it halfway. An unreadable source is left to that search, which reports the
+    /// error. So is another node's source, whose catalog would have to be fetched.
     pub fn prepare(&self, checkpoint: CheckpointId) {
         'sources: for held in held_by(self.state(), self.me, checkpoint).into_iter().rev() {
             let is_own = self.state().source_ever(held.source).is_some_and(|source| source.is_on(self.me));
@@ -249,7 +248,7 @@ impl History {
         Ok(!is_hidden && self.list_open(checkpoint, &[name.to_vec()]).next().transpose()?.is_none())
     }
 
-    /// The names of a path on all devices that have sources in the checkpoint.
+    /// The names of a path on all nodes that have sources in the checkpoint.
     pub fn on_each_device(&self, checkpoint: CheckpointId, path: &[u8]) -> Vec<Vec<u8>> {
         let held = held_by(self.state(), self.me, checkpoint);
         let mut all: Vec<_> = held.iter().map(|h| labelled(split(&h.name).map(|(label, _)| label), path)).collect();
@@ -302,7 +301,7 @@ impl History {
         Ok(self.locate(checkpoint, name)?.map(|(_, entry)| HistoryItem::new(name.to_vec(), None, entry)))
     }
 
-    /// Like [`Self::item`], with the extents that say where the content lies. Reads one part of a catalog.
+    /// Like [`Self::item`], with the extents that locate the content. Reads one part of a catalog.
     pub fn entry(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<Option<Entry>, ZoneError> {
         let Some((held, _)) = self.locate(checkpoint, name)? else { return Ok(None) };
         let chain = self.chain(&held)?;

@@ -87,7 +87,6 @@ use work::RestoreRun;
 /// Decides by its name, and by whether it is a directory, if an entry is wanted.
 pub type EntryFilter<'a> = &'a (dyn Fn(&[u8], bool) -> bool + Sync);
 
-/// The selection and options of a restore.
 pub struct RestoreRequest<'a> {
     pub checkpoint: CheckpointId,
     /// Below this directory; `None` restores in place.
@@ -105,13 +104,12 @@ pub struct RestoreRequest<'a> {
 pub struct RestoreOptions {
     /// In place, files of a disk that is missing may go to the system's disk.
     pub other_disk: bool,
-    /// The rule for existing files.
     pub overwrite: Overwrite,
     /// A replaced file is put aside even if a checkpoint holds it.
     pub keep_replaced: bool,
     /// Puts aside the files in the requested directories that the checkpoint does not hold.
     pub delete: bool,
-    /// Files of other devices keep their special rights too, and files from closed folders keep their modes.
+    /// Files of other nodes keep their special rights too, and files from closed folders keep their modes.
     pub as_stored: bool,
     pub owners: OwnerMapping,
     pub verify: bool,
@@ -127,7 +125,7 @@ impl RestoreRequest<'_> {
         Subtrees::new(inside.map(|name| tree::below(name, &held.name).to_vec()))
     }
 
-    /// The place in the checkpoint's tree that the destination stands for.
+    /// The location in the checkpoint's tree that the destination stands for.
     fn base_place(&self) -> Vec<u8> {
         match self.base {
             Some(base) if self.to.is_some() => names::inside(base),
@@ -147,7 +145,7 @@ impl std::fmt::Debug for RestoreRequest<'_> {
 pub struct HeldSource {
     pub source: SourceId,
     pub path: Vec<u8>,
-    /// The path as this device shows it: `laptop:/home/ann` if it could be taken for another device's.
+    /// The path as this node shows it: `laptop:/home/ann` if it could be mistaken for another node's.
     pub name: Vec<u8>,
     pub layers: Vec<LayerId>,
     pub priority: i32,
@@ -180,7 +178,7 @@ pub fn parts_among(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> 
     parts
 }
 
-/// Like [`sources_of`], for any state, with the names that device `me` shows.
+/// Like [`sources_of`], for any state, with the names that node `me` shows.
 pub fn held_by(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<HeldSource> {
     let Some(record) = state.checkpoints.get(&checkpoint) else { return Vec::new() };
     let mut all = Vec::new();
@@ -212,7 +210,6 @@ pub fn restore_checkpoint(
     restore_by_source(zone, request, progress, each, &mut |_, _| {})
 }
 
-/// The progress of a group of sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupStage {
     Begun,
@@ -222,7 +219,7 @@ pub enum GroupStage {
     },
 }
 
-/// Like [`restore_checkpoint`]. `reached` hears of each group of sources when it begins and ends.
+/// Like [`restore_checkpoint`]. `reached` is called when each group of sources begins and ends.
 pub fn restore_by_source(
     zone: &Zone,
     request: &RestoreRequest<'_>,
@@ -233,7 +230,7 @@ pub fn restore_by_source(
     restore_over_corruption(zone, request, &[], progress, each, reached)
 }
 
-/// Like [`restore_by_source`]. In an undo of one source, the remains of its `ruined` files are put aside outside of it.
+/// Like [`restore_by_source`]. In an undo of one source, the leftovers of its `ruined` files are moved outside of it.
 fn restore_over_corruption(
     zone: &Zone,
     request: &RestoreRequest<'_>,
@@ -308,7 +305,7 @@ fn restore_over_corruption(
             Err(e) => return Err(e),
         }
     }
-    // A later way may begin in a folder of an earlier one, which has to be the user's by then.
+    // A later path may begin in a folder of an earlier one, which must belong to the user by then.
     for way in &ways {
         if let Some(folder) = ParentAccess::hand_over(way) {
             tell(RestoreReport { roots_only: Some(folder.into_os_string().into_vec()), ..RestoreReport::default() });
@@ -317,7 +314,7 @@ fn restore_over_corruption(
     if let Some(e) = first_catalog_error {
         return Err(e);
     }
-    // The target of a followed link must stay, in whichever source it lies. Only now are all such links known.
+    // The target of a followed link must stay, whichever source it is in. Only now are all such links known.
     for (branch, place, intact) in &to_clear_of_strays {
         let mut report = RestoreReport::default();
         let done = run.put_strays_aside(branch, place, intact, &mut report);
@@ -327,7 +324,7 @@ fn restore_over_corruption(
     Ok(())
 }
 
-/// A moment in local time, for the name of a folder: `2026-12-18_0115`.
+/// A local time, for the name of a folder: `2026-12-18_0115`.
 fn date(ms: u64) -> String {
     match jiff::Timestamp::from_millisecond(ms as i64) {
         Ok(t) => t.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d_%H%M").to_string(),
@@ -339,7 +336,7 @@ fn below(dir: &Path, path: &[u8]) -> Vec<u8> {
     absolute(dir.as_os_str().as_bytes(), path)
 }
 
-/// A source's place, relative to the root of the restore.
+/// A source's location, relative to the restore's root.
 fn place_of(zone: &Zone, request: &RestoreRequest<'_>, held: &HeldSource) -> Result<Vec<u8>, ZoneError> {
     match request.to {
         Some(_) => Ok(names::inside(&held.name)),

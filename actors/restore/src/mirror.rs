@@ -91,7 +91,6 @@ fn failed<E: Into<io::Error>>(what: &'static str, path: &Path) -> impl FnOnce(E)
     move |e| MirrorError::Io { what, path, source: e.into() }
 }
 
-/// Which older versions stay.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct VersionRetention {
     /// So many of the newest versions stay.
@@ -134,7 +133,7 @@ pub struct MirrorUpdate {
     pub is_focused: bool,
 }
 
-/// The trees of one source on this device, locked.
+/// The trees of one source on this node, locked.
 #[derive(Debug)]
 pub struct MirrorTrees {
     source: SourceId,
@@ -184,7 +183,7 @@ impl MirrorTrees {
         Ok(self.save()?)
     }
 
-    /// Notes that only a person may take over in this turn.
+    /// Notes that only a manual takeover is allowed in this turn.
     pub fn wait_for_person(&mut self, turn: u64) -> Result<(), HomeError> {
         self.intent_log.waits_in_turn = Some(turn);
         self.save()
@@ -498,7 +497,7 @@ impl MirrorTrees {
                     TreeAction::Deleted
                 };
                 let inode = tree.inode()?;
-                // A tree that is deleted is compared whole.
+                // A tree that is deleted is compared in full.
                 if matches!(planned_action, TreeAction::Deleted) {
                     trail.apart.remove(&inode);
                 }

@@ -1,8 +1,9 @@
 //! Shows sources as they were at a point in time, so that they can be restored, listed or mounted.
 //!
-//! A continuous source has moments between its backups, but all readers know only checkpoints. So the moments are
-//! replayed onto their base, and the result becomes a checkpoint in a private copy of the state. The zone itself does
-//! not change. A time that no moment covers must fail: an older state must never pass for the wanted one.
+//! A continuous source has recovery points between its backups, but all readers know only checkpoints. So the points
+//! are replayed onto their base, and the result becomes a checkpoint in a private copy of the state. The zone itself
+//! does not change. A time that no recovery point covers must fail: an older state must never pass for the requested
+//! one.
 
 pub(crate) mod private;
 
@@ -34,19 +35,19 @@ pub struct TakenState {
     pub source: SourceId,
     /// The time of the content. A database with a log is replayed up to it.
     pub at_ms: u64,
-    /// The number of the backup that was taken, or that the moment builds on.
+    /// The number of the backup that was taken, or of the recovery point's base.
     pub seq: u64,
     /// False if it is that backup as it was made.
     pub is_moment: bool,
-    /// Nine in ten files of that backup are gone in the moment.
+    /// Nine in ten files of that backup are gone in the recovery point.
     pub is_emptied: bool,
-    /// The files of that backup that look corrupted in the moment, if they are enough for an alarm.
+    /// The files of that backup that look corrupted in the recovery point, if enough for an alarm.
     #[serde(default)]
     pub ruined: u64,
-    /// The source had moved to another device by then. The moment is of the folder that stayed behind.
+    /// The source had moved to another node by then. The recovery point is of the folder that stayed behind.
     #[serde(default)]
     pub is_stray: bool,
-    /// Files whose last change the moment lacks, and the first of them, as paths inside the source.
+    /// Files whose last change the recovery point lacks, and the first of them, as paths inside the source.
     pub late_count: u64,
     pub late: Vec<String>,
 }
@@ -58,7 +59,7 @@ pub struct ZoneAtTime {
     pub zone: Zone,
     pub checkpoint: CheckpointId,
     pub taken: Vec<TakenState>,
-    /// Why later moments may exist that cannot be read.
+    /// Why later, unreadable recovery points may exist.
     pub doubts: Vec<NoReadableCopy>,
 }
 
@@ -76,21 +77,21 @@ impl ZoneAtTime {
         Self { zone: self.zone.showing(state), checkpoint: id, taken: self.taken, doubts: self.doubts }
     }
 
-    /// The time of its newest moment; `None` if it has only backups as they were made.
+    /// The time of its newest recovery point; `None` if it has only plain backups.
     pub fn moment_ms(&self) -> Option<u64> {
         self.taken.iter().filter(|taken| taken.is_moment).map(|taken| taken.at_ms).max()
     }
 }
 
-/// The backup from which a source is taken, and the run of moments to replay onto it.
+/// The backup from which a source is taken, and the run of recovery points to replay onto it.
 struct Choice<'a> {
     checkpoint: &'a Checkpoint,
     task: &'a Task,
     run: Option<(&'a MomentRun, TimeSpan)>,
 }
 
-/// These sources at a time. A continuous one gives that very moment or fails; any other gives its last backup before
-/// it. Sources that had no backup by then are left out, unless none had. The view holds no other source.
+/// These sources at a time. A continuous one gives that exact time or fails; any other gives its last backup before it.
+/// Sources that had no backup by then are left out, unless none had. The view holds no other source.
 pub fn at(zone: &Zone, sources: &[SourceId], at_ms: u64, stop: &Arc<AtomicBool>) -> Result<ZoneAtTime, ZoneError> {
     wait_until_confirmed(zone, sources, at_ms, stop);
     view_beside_compactions(zone, |zone, changes| view_at(zone, changes, sources, at_ms, stop))
@@ -148,7 +149,7 @@ fn wait_until_confirmed(zone: &Zone, sources: &[SourceId], at_ms: u64, stop: &At
     }
 }
 
-/// The newest checkpoint, with the newest moment of each of these sources. `None` if none of them has moments.
+/// The newest checkpoint, with the newest recovery point of each of these sources. `None` if none of them has any.
 pub fn newest(zone: &Zone, sources: &[SourceId], stop: &Arc<AtomicBool>) -> Result<Option<ZoneAtTime>, ZoneError> {
     let is_followed = |task: &Task| task.base.is_some() && sources.contains(&task.source);
     let Some(last_backup) = zone.state().newest() else { return Ok(None) };
@@ -176,8 +177,8 @@ fn newest_moment<'a>(state: &'a State, timeline: &'a Timeline, task: &Task) -> O
     of_run(state, run, *run.whole.spans.last()?)
 }
 
-/// A handle of the zone with its own table of sector numbers, and the moments that it can read. Its state is newer than
-/// that of `zone` if a backup has taken over moments meanwhile.
+/// A handle of the zone with its own table of sector numbers, and the recovery points that it can read. Its state is
+/// newer than that of `zone` if a backup has compacted points meanwhile.
 pub(crate) fn open(zone: &Zone) -> Result<(Zone, TimelineSectors), ZoneError> {
     let mut timeline = Timeline::read(zone);
     timeline.catch_up(zone);
@@ -187,8 +188,8 @@ pub(crate) fn open(zone: &Zone) -> Result<(Zone, TimelineSectors), ZoneError> {
     Ok((own, changes))
 }
 
-/// Builds a view. Long records are fetched only now, so a fold may have had their journal deleted since it was opened.
-/// The view is then built once more, from that fold.
+/// Builds a view. Long records are fetched only now, so a compaction may have had their journal deleted since it was
+/// opened. The view is then rebuilt from that compaction.
 fn view_beside_compactions(
     zone: &Zone,
     build: impl Fn(&Zone, &TimelineSectors) -> Result<ZoneAtTime, ZoneError>,
@@ -237,7 +238,7 @@ fn not_covered(timeline: &Timeline, source: &Source, at_ms: u64, seq: Option<u64
     ZoneError::NotCovered { path: source_path(source), at_ms, before_ms, after_ms, seq, doubts }
 }
 
-/// Finds the point at which the replay of a run ends. It is asked about each moment in order.
+/// Finds where the replay of a run ends. It is asked about each recovery point in order.
 struct Cutoff {
     /// The wanted time. `None`: the whole run is wanted.
     wanted_ms: Option<u64>,
@@ -253,20 +254,20 @@ impl Cutoff {
         Self { wanted_ms, span_from_ms, has_log, has_reached_span: false, is_past: false }
     }
 
-    /// Whether the next moment is replayed. It was recorded at `at_ms`, in the span that starts at `from_ms`.
+    /// Whether the next recovery point is replayed. It was recorded at `at_ms`, in the span that starts at `from_ms`.
     fn admits(&mut self, from_ms: u64, at_ms: u64) -> bool {
         let Some(wanted_ms) = self.wanted_ms else { return true };
         let was_past = self.is_past;
         let is_in_span = from_ms == self.span_from_ms;
         self.has_reached_span |= is_in_span;
         self.is_past = self.has_reached_span && (!is_in_span || at_ms > wanted_ms);
-        // A folder ends before the first later moment. A database needs that one too, because it has the log.
+        // A folder ends before the first later recovery point. A database needs that one too, for its log.
         if self.has_log { !was_past } else { !self.is_past }
     }
 }
 
-/// Builds the private checkpoint of these choices. With a time, an unreadable moment is an error. Without one, the
-/// last readable moment is taken, and the failure becomes a doubt.
+/// Builds the private checkpoint of these choices. With a time, an unreadable recovery point is an error. Without one,
+/// the last readable point is taken, and the failure becomes a doubt.
 fn view(
     zone: &Zone,
     changes: &TimelineSectors,
@@ -344,7 +345,8 @@ fn view(
     Ok(ZoneAtTime { zone, checkpoint: newest.id, taken, doubts })
 }
 
-/// Marks the files whose last change the moment lacks as unread. Otherwise `--delete` would take them for strays.
+/// Marks the files whose last change the recovery point lacks as unread. Otherwise `--delete` would treat them as
+/// extra.
 fn count_as_unread(task: &mut Task, late_count: u64, late: &[String]) {
     task.warnings = late.iter().map(|path| t!("{path}: ")).chain(task.warnings.iter().cloned()).collect();
     task.stats.unread = task.stats.unread.saturating_add(late_count);

@@ -37,7 +37,6 @@ const TREE_BITS: u32 = 40;
 /// The inode number of the mount's root.
 pub const ROOT_INO: u64 = 1;
 
-/// Why something cannot be shown.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum MountFault {
@@ -45,12 +44,11 @@ pub enum MountFault {
     Missing,
     #[error("it is not a directory")]
     NotDir,
-    /// Stored bytes are damaged or out of reach. The text names the path.
+    /// Stored bytes are damaged or unreachable. The text names the path.
     #[error("{0}")]
     Unreadable(Text),
 }
 
-/// The metadata of one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MountAttributes {
     pub ino: u64,
@@ -81,11 +79,10 @@ pub struct MountEntry {
 pub struct MountedCheckpoint {
     pub checkpoint: CheckpointId,
     pub name: Vec<u8>,
-    /// When it was made.
     pub made: Stamp,
 }
 
-/// An entry of a made-up directory, by its position in `MountView::made` or `MountView::trees`.
+/// An entry of a synthetic directory, by its position in `MountView::made` or `MountView::trees`.
 #[derive(Clone, Copy, Debug)]
 enum Child {
     Made(usize),
@@ -137,7 +134,7 @@ impl std::fmt::Debug for MountView {
 
 impl MountView {
     /// Shows these checkpoints, oldest first, each in its folder. With `alone`, the only one is the mount's root.
-    /// Made-up directories belong to `owner`.
+    /// Synthetic directories belong to `owner`.
     pub fn new(
         still: FrozenZone,
         shown: &[MountedCheckpoint],
@@ -303,7 +300,7 @@ impl MountView {
         }
     }
 
-    /// A path as a person types it below the mount's root.
+    /// A path as the user types it below the mount's root.
     fn path(&self, tree: usize, place: &[u8]) -> String {
         show_path(&join(&self.trees[tree].checkpoint, place))
     }
@@ -437,7 +434,6 @@ impl MountView {
         Ok(MountEntry { name, node: MountAttributes { ino: self.ino(tree, ROOT), ..self.made_node(0)? }, sure: false })
     }
 
-    /// Where a symbolic link leads.
     pub fn link(&self, ino: u64) -> Result<Vec<u8>, MountFault> {
         match self.split(ino) {
             Spot::Made(i) => match self.made.get(i).map(|m| &m.content) {

@@ -20,7 +20,7 @@ use crate::safeguards::torn::TornFiles;
 
 pub(crate) type ChunkRequest = Result<WantedEntry, CatalogError>;
 
-/// The parts of a stream of entries that lose their special rights, because another device or zone stored them.
+/// The parts of a stream of entries that lose their special rights, because another node or zone stored them.
 pub(crate) struct ForeignParts {
     pub tops: Vec<Vec<u8>>,
     /// Reports name the entries below this path.
@@ -90,7 +90,6 @@ impl Safeguards<'_> {
         self.torn.report(report);
     }
 
-    /// Writes the entries.
     pub fn restore(
         mut self,
         wishes: impl Iterator<Item = ChunkRequest>,

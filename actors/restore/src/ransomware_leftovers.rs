@@ -1,7 +1,7 @@
-//! Ransomware often leaves a corrupted file under a new name. These *remains* would stay beside the good version that
+//! Ransomware often leaves a corrupted file under a new name. These *leftovers* would stay beside the good version that
 //! an undo restores, so they are put aside.
 //!
-//! That must wait until the good version is on the disk: before, the remains are all that is left of the file there.
+//! That must wait until the good version is on the disk: until then, they are all that is left of the file there.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -45,7 +45,7 @@ impl OldName {
     }
 }
 
-/// Puts the remains aside that have another name than their good version. `top` is the source's place below `/`.
+/// Puts aside the leftovers whose name differs from their good version's. `top` is the source's location below `/`.
 pub(crate) fn move_leftovers_aside(
     place: &ExtractRoot,
     top: &[u8],

@@ -45,7 +45,6 @@ pub use search_result::{FoundState, SearchNote, StaleStateReason};
 pub(crate) use state_trust::EXPORT_NAME;
 pub use zones::{ZoneOn, is_owners, replaced_keys, zones_on};
 
-/// Why a recovery failed.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {

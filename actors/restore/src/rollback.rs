@@ -1,8 +1,8 @@
-//! Puts this node's sources back to a checkpoint, in place. A restore over live files would leave a mix of two states
+//! Rolls this node's sources back to a checkpoint, in place. A restore over live files would leave a mix of two states
 //! after a failure, and could not be undone.
 //!
 //! So the checkpoint is first restored completely into `new`, on the same file system as the current files. Then those
-//! are renamed to `old`, and the restored ones take their place. `old` allows an undo until a person releases it. The
+//! are renamed to `old`, and the restored ones take their place. `old` allows an undo until the user releases it. The
 //! node is in maintenance, and none of its sources is backed up, until all are consistent again.
 //!
 //! The intent log (`rollback/intent_log.rs`) must be durable before each step. After a crash, the next run reads it and
@@ -36,7 +36,6 @@ pub use crate::rollback::intent_log::{RollbackLog, RollbackPhase, Swap, SwapStep
 pub use plan::{PlannedSwap, RollbackPreview, SkipCause, SkippedSource, outlook};
 pub use space::{SpaceAndEntries, SpaceShortage};
 
-/// Why a rollback stopped.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RollbackError {
@@ -67,17 +66,14 @@ impl From<HomeError> for RollbackError {
 }
 
 impl RollbackError {
-    /// Whether somebody asked for the stop.
     pub fn is_interrupt(&self) -> bool {
         use zoneward_sectors::restore::RestoreError;
         matches!(self, Self::Zone(ZoneError::Interrupted | ZoneError::Restore(RestoreError::Interrupted)))
     }
 }
 
-/// The result of a rollback, or of undoing one.
 #[derive(Debug, Default)]
 pub struct RollbackReport {
-    /// The report of this run's restore.
     pub restored: RestoreReport,
     /// Warnings for the user.
     pub told: Vec<Text>,
@@ -86,7 +82,7 @@ pub struct RollbackReport {
 }
 
 impl RollbackReport {
-    /// Whether everything came back that this file system and this user's rights allow.
+    /// Whether everything was restored that this file system and this user's rights allow.
     pub fn is_fine(&self) -> bool {
         self.told.len() == self.natural && self.restored.flaws_count == 0
     }
@@ -98,7 +94,6 @@ pub struct RollbackLock {
     _file: fsx::LockedFile,
 }
 
-/// Takes the state directory's rollback lock.
 pub fn lock(home: &StateDir) -> Result<RollbackLock, RollbackError> {
     Ok(RollbackLock { _file: home.lock_rollback()? })
 }
@@ -127,8 +122,8 @@ pub fn settle(zone: &mut Zone) -> Result<(), RollbackError> {
     }
 }
 
-/// Begins a rollback. From here on this device is not backed up. An interrupted backup is abandoned, because it could
-/// not resume on other files.
+/// Begins a rollback. From here on this node is not backed up. An interrupted backup is abandoned, because it could not
+/// resume on other files.
 pub fn begin(zone: &mut Zone, outlook: RollbackPreview) -> Result<RollbackLog, RollbackError> {
     let running: Vec<(CheckpointId, u64)> = zone.state().running_on(zone.node()).map(|c| (c.id, c.seq)).collect();
     for (checkpoint, seq) in running {
@@ -218,7 +213,7 @@ pub fn undo(zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<Option<Roll
     Ok(Some(done))
 }
 
-/// Fails if a release would delete paths that backups leave out.
+/// Fails if a release would delete paths that backups skip.
 pub fn refuse_release(zone: &Zone, intent_log: &RollbackLog) -> Result<(), RollbackError> {
     let mut paths = Vec::new();
     for swap in &intent_log.swaps {
@@ -227,7 +222,7 @@ pub fn refuse_release(zone: &Zone, intent_log: &RollbackLog) -> Result<(), Rollb
     if paths.is_empty() { Ok(()) } else { Err(RollbackError::NotBackedUp(paths)) }
 }
 
-/// Deletes the kept files, for good.
+/// Permanently deletes the kept files.
 pub fn release(zone: &mut Zone, intent_log: &mut RollbackLog) -> Result<(), RollbackError> {
     if intent_log.phase.is_under_way() {
         return Err(RollbackError::WrongStep);

@@ -1,11 +1,11 @@
-//! The last resort, when catalogs or system data are destroyed and a restore cannot find the files (decision 0341).
-//! Sectors hold tar streams, so each file that lies whole in one can still be extracted by its member's name.
+//! The last resort, when catalogs or zone metadata are destroyed and a restore cannot find the files (decision 0341).
+//! Sectors hold tar streams, so each file that is entirely in one can still be extracted by its member's name.
 //!
 //! Sectors are read newest first, and the first version of a path wins. Those whose time is destroyed come last. A
 //! damaged segment is a gap, after which the reader looks for the next member.
 //!
 //! A member of doubtful age or origin never replaces a file: it is written beside it. Member names are not trusted, so
-//! no link is followed, and `..` is refused. A file gets its name only when it is whole.
+//! no link is followed, and `..` is refused. A file gets its name only when it is complete.
 
 mod unknown;
 
@@ -38,14 +38,14 @@ use zoneward_zone::util::paths::is_within;
 use self::unknown::{OpenedCopy, SortedCopies};
 use crate::recover::system::OpenTarget;
 
-/// A file has this name until it is whole.
+/// A file has this name until it is complete.
 const UNFINISHED: &str = ".zoneward-salvage";
 /// The suffix for an uncertain member, which must not replace an existing file.
 const BESIDE: &[u8] = b".uncertain";
 /// The most paths in each list of [`SalvageReport`].
 const SAMPLES_MAX: usize = 1000;
 
-/// A source whose newest backup could not be restored whole.
+/// A source whose newest backup could not be fully restored.
 #[derive(Debug)]
 pub struct SourceToSalvage {
     pub source: SourceId,
@@ -56,12 +56,11 @@ pub struct SourceToSalvage {
     pub has_gaps: bool,
 }
 
-/// The result of a salvage.
 #[derive(Debug, Default)]
 pub struct SalvageReport {
     pub files: u64,
     pub bytes: u64,
-    /// Some files that a gap has cut, or that could not be written, and why.
+    /// Some files that a gap truncated, or that could not be written, and why.
     pub failed: Vec<(Vec<u8>, Text)>,
     pub failed_count: u64,
     /// Some files that are older than the restored backup, because that lacked them.
@@ -72,14 +71,14 @@ pub struct SalvageReport {
     pub uncertain_count: u64,
     /// Sectors of a backup whose record is destroyed.
     pub newer_sectors: u64,
-    /// Segments that no copy has right, and sectors of which no copy can be opened.
+    /// Segments that are damaged in every copy, and sectors of which no copy can be opened.
     pub gaps: u64,
     /// Some files from sectors whose time is destroyed. They may be newer or older than others.
     pub undated: Vec<Vec<u8>>,
     pub undated_count: u64,
     /// Files on the targets that no state knows, and whose header is destroyed.
     pub unopened: Vec<CopyId>,
-    /// The folders that keep the files of several devices apart.
+    /// The folders that keep the files of several nodes apart.
     pub device_folders: BTreeSet<String>,
 }
 
@@ -141,7 +140,7 @@ fn write_file(dir: &File, name: &[u8], member: &TarMember, reader: &mut TarReade
     Ok(fs::renameat(dir, UNFINISHED, dir, name)?)
 }
 
-/// The sectors on the targets that the zone's state does not know. If the newest system data is destroyed, they hold
+/// The sectors on the targets that the zone's state does not know. If the newest zone metadata is destroyed, they hold
 /// the newest backup.
 #[derive(Debug, Default)]
 pub struct UnknownSectors {
@@ -163,7 +162,7 @@ impl UnknownSectors {
     }
 }
 
-/// The folder above a source's files, such as `laptop:`. It is empty unless another device has the same path.
+/// The folder above a source's files, such as `laptop:`. It is empty unless another node has the same path.
 fn label_of(zone: &Zone, source: &Source) -> Vec<u8> {
     let name = zone.state().name_on(zone.node(), source);
     if name == source.path {
@@ -178,7 +177,7 @@ fn is_in(path: &[u8], source: &[u8]) -> bool {
     top.is_empty() || is_within(path, &top)
 }
 
-/// The sectors that were packed for a source. `None` if no other device has a source of the same path: then any sector
+/// The sectors that were packed for a source. `None` if no other node has a source of the same path: then any sector
 /// may serve.
 fn own_sectors(state: &State, source: &Source) -> Option<BTreeSet<SectorId>> {
     if !state.sources_ever().any(|other| source.clashes(other)) {
@@ -187,7 +186,7 @@ fn own_sectors(state: &State, source: &Source) -> Option<BTreeSet<SectorId>> {
     let mut all = BTreeSet::new();
     for layer in state.layers.values().filter(|layer| layer.source == source.id) {
         all.extend(layer.parts.iter().map(|part| part.sector));
-        // Older sectors may be another device's, which had the same content.
+        // Older sectors may be another node's, which had the same content.
         let is_new = |id: &&SectorId| state.sectors.get(id).is_some_and(|sector| sector.checkpoint == layer.checkpoint);
         all.extend(layer.refs.iter().flatten().filter(is_new));
     }
@@ -199,7 +198,6 @@ fn segment_of(copy: &SectorRecords, i: u64) -> Option<Vec<u8>> {
     copy.segment(i, &mut Vec::new(), &mut plain).ok().map(|()| plain)
 }
 
-/// The output folder, and the paths that were written into it.
 struct Output<'a> {
     to: &'a Path,
     root: File,
@@ -219,7 +217,7 @@ enum Age {
     Unknown(CopyId),
 }
 
-/// The fate of the member with a path: its age, and the folder above it. `None`: it is not wanted.
+/// The action for the member with a path: its age, and the folder above it. `None`: it is skipped.
 type SalvageOutcome<'a> = &'a dyn Fn(&[u8]) -> Option<(Age, Vec<u8>)>;
 
 /// The suffix that a member's file gets. It is empty if the file may take or replace its own name. `None`: the existing
@@ -311,8 +309,8 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// Takes all files of the dated sectors, which only the owner's keys open: the newest first, and each path once.
-    /// `folder_of` gives the folder above a device's path.
+    /// Extracts all files of the dated sectors, which only the owner's keys open: the newest first, and each path once.
+    /// `folder_of` gives the folder above a node's path.
     fn take_dated(
         &mut self,
         sorted: &SortedCopies<'_>,
@@ -356,7 +354,7 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// Takes the files of one sector that have a fate. Returns whether it had any.
+    /// Extracts the selected files of one sector. Returns whether it had any.
     fn take(
         &mut self,
         (count, segment): (u64, &dyn Fn(u64) -> Option<Vec<u8>>),
@@ -409,7 +407,7 @@ impl<'a> Output<'a> {
     }
 }
 
-/// Writes the newest whole version of each file of these sources below `to`. With the owner's keys, it also writes all
+/// Writes the newest intact version of each file of these sources below `to`. With the owner's keys, it also writes all
 /// files of the `unknown` sectors that are newer.
 pub fn salvage(
     zone: &Zone,
@@ -434,7 +432,7 @@ pub fn salvage(
     let folder_of = |device: NodeId, path: &[u8]| {
         let around = Vec::from_iter(state.sources_ever().filter(|source| is_in(path, &source.path)));
         let of_device = around.iter().find(|source| source.is_on(device));
-        // A recovery has given the sources of the device that it replaced to this one.
+        // A recovery has moved the sources of the replaced node to this one.
         let of_this_node = around.iter().find(|source| source.is_on(zone.node()));
         match of_device.or(of_this_node).or(around.first()) {
             Some(source) => label_of(zone, source),
@@ -447,7 +445,7 @@ pub fn salvage(
     output.close()
 }
 
-/// A wanted source, with the facts that tell its members from others.
+/// A requested source, with the facts that identify its members.
 struct SoughtSource<'a> {
     wanted: &'a SourceToSalvage,
     label: Vec<u8>,
@@ -460,7 +458,7 @@ impl SoughtSource<'_> {
     }
 }
 
-/// Takes the wanted files from the sectors that the state knows, the newest first.
+/// Extracts the requested files from the sectors that the state knows, the newest first.
 fn take_known(output: &mut Output<'_>, zone: &Zone, wanted: &[SourceToSalvage]) -> Result<(), ZoneError> {
     let state = zone.state();
     let opener = zone.opener();
@@ -504,7 +502,7 @@ fn take_known(output: &mut Output<'_>, zone: &Zone, wanted: &[SourceToSalvage]) 
     Ok(())
 }
 
-/// Like [`salvage`], for a target whose system data is all destroyed.
+/// Like [`salvage`], for a target whose zone metadata is all destroyed.
 pub fn without_state(
     target: &Arc<dyn Target>,
     alias: ZoneAlias,

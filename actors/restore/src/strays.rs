@@ -1,8 +1,8 @@
-//! Finds the strays that `--delete` puts aside: files under the requested paths that the checkpoint does not hold.
+//! Finds the strays that `--delete` moves aside: files under the requested paths that the checkpoint does not hold.
 //!
 //! A file may be absent from a checkpoint though it existed then. So these are never strays: paths that the backup
-//! excluded or could not read, the places of sources that are not restored, and Zoneward's own homes, targets and
-//! recovery kits.
+//! excluded or could not read, the locations of sources that are not restored, and Zoneward's own state directories,
+//! targets and recovery kits.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -39,7 +39,7 @@ pub(super) fn in_use(zone: &Zone) -> Vec<PathBuf> {
     let mut away = Vec::new();
     for target in zone.state().targets.values() {
         let Ok(Url::File(folder)) = target.url.parse() else { continue };
-        // A target that is away may be on a share that hangs, so its path is not resolved.
+        // An unreachable target may be on a share that hangs, so its path is not resolved.
         let is_away = zone.unavailable_targets().any(|u| u.target == target.id);
         if is_away { away.push(folder) } else { all.push(folder) }
     }
@@ -80,13 +80,13 @@ impl Own {
     }
 }
 
-/// Whether `place` is in one of the `unknown` places, or is a folder that holds one.
+/// Whether `place` is in one of the `unknown` locations, or is a folder that holds one.
 fn touches_unknown(unknown: &[Vec<u8>], place: &[u8], is_dir: bool) -> bool {
     unknown.iter().any(|top| is_at_or_below(place, top) || (is_dir && is_at_or_below(top, place)))
 }
 
-/// Calls `each` for the strays in the requested part of a branch. Nothing at the `unknown` places is one. Returns the
-/// directories that this user cannot enter.
+/// Calls `each` for the strays in the requested part of a branch. Nothing at the `unknown` locations is one. Returns
+/// the directories that this user cannot enter.
 pub(super) fn strays_of(
     zone: &Zone,
     catalogs: Catalogs<'_>,

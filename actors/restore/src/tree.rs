@@ -1,11 +1,11 @@
 //! Sources may be nested, and each is read at its own time. So one checkpoint can hold several versions of a path, or
-//! hold a file that a later reading found deleted. This module merges the sources into the one tree that every command
+//! hold a file that a later scan found deleted. This module merges the sources into the one tree that every command
 //! shows and restores. A group of nested sources is a [`Branch`].
 //!
-//! The source that looked at a path last *speaks for* it: it decides the content, or that the path is gone
-//! ([`speaks_for`]). A source did not look at a path that it excludes. For an unreadable path it holds its earlier
-//! version. Catalogs do not record their patterns: a path in a catalog was looked at, and today's rules count for the
-//! rest. In doubt, the older file is shown rather than none (decision 0043).
+//! The source that scanned a path last is *authoritative* for it: it decides the content, or that the path is gone
+//! ([`speaks_for`]). A source did not scan a path that it excludes. For an unreadable path it holds its earlier
+//! version. Catalogs do not record their patterns: a path in a catalog was scanned, and the current patterns apply to
+//! the rest. In doubt, the older file is shown rather than none (decision 0043).
 
 pub(crate) mod dates;
 mod entries;
@@ -46,14 +46,14 @@ pub(crate) use seek::{OpenBranch, Subtrees, ancestors, context_in, run_of};
 pub enum PathVerdict {
     /// Its catalog has the path.
     Holds,
-    /// It looked, and there was nothing.
+    /// It scanned the path, and found nothing.
     Gone,
-    /// It did not look, or nobody can tell.
+    /// It did not scan the path, or that is unknown.
     Silent,
 }
 
-/// The index of the source that speaks for a path. `verdicts` begins with the source that looked last. The first holder
-/// wins, unless a source that looked later, on `one_disk` with it, found the path gone.
+/// The index of the authoritative source for a path. `verdicts` begins with the source scanned last. The first holder
+/// wins, unless a source scanned later, on `one_disk` with it, found the path gone.
 pub fn speaks_for(verdicts: &[PathVerdict], one_disk: impl Fn(usize, usize) -> bool) -> Option<usize> {
     for (holder, verdict) in verdicts.iter().enumerate() {
         if *verdict != PathVerdict::Holds {
@@ -67,7 +67,6 @@ pub fn speaks_for(verdicts: &[PathVerdict], one_disk: impl Fn(usize, usize) -> b
     None
 }
 
-/// A source, and where it is in the tree.
 #[derive(Clone, Debug)]
 pub struct PlacedSource {
     pub held: HeldSource,
@@ -84,7 +83,6 @@ impl PlacedSource {
     }
 }
 
-/// One source of a branch.
 struct Speaker {
     held: HeldSource,
     at: Vec<u8>,
@@ -102,7 +100,7 @@ impl Speaker {
         !is_in_excluded_folder && !is_excluded(path, is_dir)
     }
 
-    /// The source with the highest rank looked at a path last. If two looked in one checkpoint, the deeper one wins.
+    /// The source with the highest rank scanned a path last. If two did in one checkpoint, the deeper one wins.
     fn rank(&self, saw: Option<ScanTime>) -> (Option<ScanTime>, usize, i32, SourceId) {
         (saw, self.at.len(), self.held.priority, self.held.source)
     }
@@ -110,12 +108,12 @@ impl Speaker {
 
 /// A group of nested sources, as one tree.
 pub struct Branch {
-    /// Where the outermost lies.
+    /// The location of the outermost source.
     pub top: Vec<u8>,
     /// The folder of the whole tree from which `top` counts. Empty unless the branch is [`rebased`].
     base: Vec<u8>,
     checkpoint: CheckpointId,
-    /// The one that looked last comes first.
+    /// The one scanned last comes first.
     speakers: Arc<Vec<Speaker>>,
 }
 
@@ -125,7 +123,6 @@ impl std::fmt::Debug for Branch {
     }
 }
 
-/// The path relative to `top`.
 pub fn below<'p>(path: &'p [u8], top: &[u8]) -> &'p [u8] {
     let rest = path.get(top.len()..).unwrap_or_default();
     rest.strip_prefix(b"/").unwrap_or(rest)
@@ -173,22 +170,22 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<PlacedSour
     all
 }
 
-/// All that a checkpoint holds, by the names that its sources have on device `me`.
+/// All that a checkpoint holds, by the names that its sources have on node `me`.
 pub fn tree_of(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<Branch> {
     branches(state, checkpoint, held_by(state, me, checkpoint).into_iter().map(PlacedSource::by_name).collect())
 }
 
-/// Whether one of two paths is the other one, or is in it.
 fn overlap(a: &[u8], b: &[u8]) -> bool {
     is_at_or_below(a, b) || is_at_or_below(b, a)
 }
 
-/// A place as seen from the folder `base`. One around that folder becomes the root; `None` if the two are apart.
+/// A location relative to the folder `base`. An ancestor of that folder becomes the root; `None` if the two are
+/// disjoint.
 pub(crate) fn from_base(place: &[u8], base: &[u8]) -> Option<Vec<u8>> {
     if overlap(place, base) { Some(below(place, base).to_vec()) } else { None }
 }
 
-/// The parts of these branches that are in the folder `base`, with that folder as the root of their places.
+/// The parts of these branches that are in the folder `base`, with that folder as their root.
 pub(crate) fn rebased(branches: Vec<Branch>, base: &[u8]) -> Vec<Branch> {
     let part = |b: Branch| Some(Branch { top: from_base(&b.top, base)?, base: base.to_vec(), ..b });
     branches.into_iter().filter_map(part).collect()
@@ -197,7 +194,7 @@ pub(crate) fn rebased(branches: Vec<Branch>, base: &[u8]) -> Vec<Branch> {
 /// The entries of a part of the tree.
 pub type Region<'a> = std::iter::Flatten<std::vec::IntoIter<SelectedEntries<'a>>>;
 
-/// The checkpoint's content at and below a source's place, whichever source read it last. Paths are relative to the
+/// The checkpoint's content at and below a source's location, whichever source read it last. Paths are relative to the
 /// source. Other sources count only if this node has their keys.
 pub fn region_of(
     zone: &Zone,
@@ -208,8 +205,8 @@ pub fn region_of(
     region(zone, opener, checkpoint, source, |held| Some(names::inside(&held.path)), |_| true)
 }
 
-/// Like [`region_of`], with the given places of the sources. Other sources without a place do not count. The
-/// caller drops the files that are not `wanted`.
+/// Like [`region_of`], with the given source locations. Other sources without a location do not count. The caller drops
+/// the files that are not `wanted`.
 pub(crate) fn region<'a>(
     zone: &Zone,
     opener: &SectorOpener,
@@ -241,9 +238,9 @@ pub(crate) fn region<'a>(
     Ok(all.into_iter().flatten())
 }
 
-/// False if the files of `other` belong to another device than those of `source`, whatever their paths are.
+/// False if the files of `other` belong to another node than those of `source`, whatever their paths are.
 fn may_share_tree(state: &State, source: &HeldSource, other: &HeldSource) -> bool {
-    // A shared source takes in no files that are shown under another device's name.
+    // A shared source includes no files that are shown under another node's name.
     if source.name == source.path && other.name != other.path {
         return false;
     }
@@ -253,28 +250,26 @@ fn may_share_tree(state: &State, source: &HeldSource, other: &HeldSource) -> boo
 }
 
 impl Branch {
-    /// Turns a path relative to the branch's top into a place in the whole tree.
+    /// Turns a path relative to the branch's top into a path in the whole tree.
     pub(crate) fn in_tree(&self, path: &[u8]) -> Vec<u8> {
         let place = join(&self.top, path);
         if self.base.is_empty() { place } else { join(&self.base, &place) }
     }
 
-    /// The sources in it, the one that was looked at last first.
+    /// Its sources, the most recently scanned first.
     pub fn sources(&self) -> impl Iterator<Item = &HeldSource> {
         self.speakers.iter().map(|speaker| &speaker.held)
     }
 
-    /// The outermost source.
     pub fn outermost(&self) -> Option<&HeldSource> {
         self.speakers.iter().find(|speaker| speaker.at == self.top).map(|speaker| &speaker.held)
     }
 
-    /// Whether a place can be in it.
+    /// Whether a path can be in it.
     pub fn holds(&self, at: &[u8]) -> bool {
         is_at_or_below(at, &self.top)
     }
 
-    /// Whether all its sources are mute.
     pub fn is_mute(&self) -> bool {
         self.speakers.iter().all(|speaker| speaker.mute)
     }
@@ -303,13 +298,13 @@ impl Branch {
         Ok(entries)
     }
 
-    /// A path relative to the branch's top, as a person knows it: under the name of the source with index `by`.
+    /// A path relative to the branch's top, as the user knows it: under the name of the source with index `by`.
     pub fn shown(&self, by: usize, path: &[u8]) -> Vec<u8> {
         let Some(speaker) = self.speakers.get(by) else { return Vec::new() };
         absolute(&speaker.held.name, below(&self.in_tree(path), &speaker.at))
     }
 
-    /// A path relative to the branch's top, under the name of the source that looked at it last.
+    /// A path relative to the branch's top, under the name of the source that scanned it last.
     pub fn name(&self, path: &[u8]) -> Vec<u8> {
         self.names(&join(&self.top, path)).next().unwrap_or_default()
     }
@@ -319,7 +314,7 @@ impl Branch {
         overlap(&self.top, &other.top)
     }
 
-    /// Whether no source looked at a path, so that its absence from the checkpoint proves nothing. The path is relative
+    /// Whether no source scanned a path, so that its absence from the checkpoint proves nothing. The path is relative
     /// to the branch's top, and is in a stored folder. `in_cache` tells whether that folder is marked as a cache.
     pub fn leaves_out(&self, path: &[u8], is_dir: bool, in_cache: &dyn Fn() -> bool) -> bool {
         let path = self.in_tree(path);
@@ -340,7 +335,7 @@ impl Branch {
         true
     }
 
-    /// Whether a place of the whole tree is in one of the sources, and that one's patterns let it in.
+    /// Whether a path of the whole tree is in one of the sources, and that one's patterns include it.
     pub(crate) fn covers(&self, at: &[u8], is_dir: bool) -> bool {
         self.speakers
             .iter()
@@ -352,13 +347,13 @@ impl Branch {
         self.speakers.iter().map(|speaker| speaker.at.clone()).collect()
     }
 
-    /// A place of the whole tree, relative to the branch's top. One around the top is empty; `None` if the two are
-    /// apart.
+    /// A path of the whole tree, relative to the branch's top. An ancestor of the top is empty; `None` if the two are
+    /// disjoint.
     pub(crate) fn relative(&self, at: &[u8]) -> Option<Vec<u8>> {
         from_base(at, &self.in_tree(b""))
     }
 
-    /// The names of a place in the tree. It has two where a source with a dfs name is restored inside another one.
+    /// The names of a location in the tree. It has two where a source with a dfs name is restored inside another one.
     pub fn names<'a>(&'a self, path: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
         let path = if self.base.is_empty() { Cow::Borrowed(path) } else { Cow::Owned(join(&self.base, path)) };
         self.speakers.iter().filter_map(move |speaker| {

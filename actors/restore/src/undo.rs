@@ -1,10 +1,10 @@
-//! Ransomware corrupts files over hours or days, while people go on working on others. A rollback to one backup would
+//! Ransomware corrupts files over hours or days, while people keep working on others. A rollback to one backup would
 //! lose that work. An undo gives each corrupted file its newest good version, and leaves all other files alone
 //! (decision 0390).
 //!
-//! The attack goes on after the last backup, so a folder of this device is judged as it is now. The good versions
-//! become a private checkpoint, which the usual restore reads. The *remains* of a file, often under a new name, are put
-//! aside only once its good version is there. So an interrupted undo can be repeated.
+//! The attack continues after the last backup, so a folder of this node is examined as it is now. The good versions
+//! become a private checkpoint, which the usual restore reads. The *leftover* of a file, often under a new name, is
+//! moved aside only once its good version is there. So an interrupted undo can be repeated.
 
 mod changed;
 mod earlier;
@@ -41,15 +41,15 @@ use crate::{RestoreOptions, RestoreRequest, restore_over_corruption};
 /// The corrupted files of one source. Nothing is changed until [`Self::run`].
 pub struct Undo {
     pub source: Source,
-    /// The source's name as this device shows it.
+    /// The source's name as this node shows it.
     pub name: Vec<u8>,
     /// Its files are in the order of their old paths.
     pub ruin: RansomwareDamage,
     /// Files that were deleted since the last good backup. They stay so.
     pub gone: Vec<Vec<u8>>,
     pub other_change: Option<OtherChange>,
-    /// The folder on this device was judged, and can be repaired in place. Otherwise the newest stored state was
-    /// judged.
+    /// The folder on this node was examined, and can be repaired in place. Otherwise the newest stored state was
+    /// examined.
     pub is_live: bool,
     /// The number of the zone's newest backup.
     pub until_seq: u64,
@@ -79,7 +79,7 @@ fn first_seq(state: &State, source: &Source) -> u64 {
     first.max(signed)
 }
 
-/// The source's folder on this device. `None` if it is no folder, is removed or another device's, or is missing.
+/// The source's folder on this node. `None` if it is no folder, is removed or another node's, or is missing.
 fn live_folder(state: &State, me: NodeId, source: &Source) -> Option<PathBuf> {
     let is_own = state.is_folder(source) && state.sources.contains_key(&source.id) && source.is_on(me);
     if !is_own {
@@ -89,9 +89,8 @@ fn live_folder(state: &State, me: NodeId, source: &Source) -> Option<PathBuf> {
 }
 
 impl Undo {
-    /// Finds the corrupted files of a source, and their good versions.
     pub fn examine(own: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
-        // An infected device is taken off the network, and its newest good versions may be in offline backups.
+        // An infected node is taken off the network, and its newest good versions may be in offline backups.
         let with_offline = own.with_private(own.state().clone(), Default::default())?.with_offline_backups()?;
         let (zone, moments) = moment::open(if with_offline.is_offline() { &with_offline } else { own })?;
         let state = zone.shared_state();
@@ -149,7 +148,7 @@ impl Undo {
         })
     }
 
-    /// A backup or a moment that has a file's good version.
+    /// A backup or a recovery point that has a file's good version.
     pub fn origin(&self, file: &CorruptedFile) -> LastGood {
         let backup = self.backups[file.good_at.backup];
         match file.good_at.moment_ms {
@@ -158,7 +157,7 @@ impl Undo {
         }
     }
 
-    /// Whether offline backups were judged, which the zone does not know yet.
+    /// Whether offline backups were examined, which the zone does not know yet.
     pub fn is_offline(&self) -> bool {
         self.zone.is_offline()
     }

@@ -1,9 +1,8 @@
 //! Finds the sectors on the targets that nothing refers to, so that the owner can free them.
 //!
 //! A file that the state does not know may still be needed. A head on any target may lead to it, also the head of
-//! another history. So may the record of an offline backup, or a node that is away may have written it. Only the
-//! owner's key opens such a file and tells which sector it holds. Whatever cannot be read is kept. This module deletes
-//! nothing.
+//! another history. So may the record of an offline backup, or an offline node may have written it. Only the owner's
+//! key opens such a file and shows which sector it holds. Whatever cannot be read is kept. This module deletes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -145,7 +144,7 @@ impl TargetScan {
         let has_no_unknown_files = self.files.get(&id).is_some_and(Vec::is_empty);
         let bytes = match open.target.get_object(open.alias, ObjectName::Pointer, POINTER_LEN_MAX) {
             Ok(bytes) => bytes,
-            // Without a head, a recovery searches the target's files for system data.
+            // Without a head, a recovery searches the target's files for zone metadata.
             Err(e) if e.is_not_found() && has_no_unknown_files => return Ok(()),
             Err(e) => return Err(t!("cannot read its head record: {}", chain(&e))),
         };
@@ -169,8 +168,8 @@ impl TargetScan {
         self.failed.keys().copied().find(|id| !has_own_head(id))
     }
 
-    /// Judges the unknown files of each target that did not fail. The `present` nodes have said after the scan that the
-    /// zone has adopted all their offline backups, and `state` must be at least as new as their answers.
+    /// Classifies the unknown files of each target that did not fail. The `present` nodes have reported after the scan
+    /// that the zone has adopted all their offline backups, and `state` must be at least as new as their answers.
     pub fn judge(
         mut self,
         state: &State,

@@ -22,7 +22,6 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::recover::RecoverError;
 
-/// Why an export or an import failed.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum UserError {
@@ -55,7 +54,6 @@ pub enum UserError {
 }
 
 impl UserError {
-    /// Whether somebody asked it to stop.
     pub fn is_interrupt(&self) -> bool {
         use zoneward_sectors::restore::RestoreError;
         matches!(
@@ -75,7 +73,7 @@ fn of_url(url: &Url) -> String {
     hash.chars().take(16).collect()
 }
 
-/// Removes a folder with its content. It is renamed first, so a crash leaves it either whole or gone.
+/// Removes a folder with its content. It is renamed first, so a crash leaves it either intact or gone.
 fn remove_all(dir: &Path) -> Result<(), UserError> {
     let mut gone = dir.as_os_str().to_owned();
     gone.push(".gone");

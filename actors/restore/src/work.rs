@@ -44,7 +44,6 @@ use crate::strays::{in_use, strays_of};
 use crate::tree::{Branch, ancestors, below, join};
 use crate::{HeldSource, OwnerMapping, RestoreRequest, date};
 
-/// A restore under way.
 pub(crate) struct RestoreRun<'a> {
     zone: &'a Zone,
     request: &'a RestoreRequest<'a>,
@@ -111,7 +110,7 @@ impl<'a> RestoreRun<'a> {
         }
     }
 
-    /// The places of a branch's fetched sources, from its top on. The source `/` has all others in its branch.
+    /// The locations of a branch's fetched sources, relative to its top. The source `/` has all others in its branch.
     fn fetched_in(&self, branch: &Branch) -> Vec<(Vec<u8>, InheritedAccess)> {
         let mut all = Vec::new();
         for (held, at) in branch.sources().zip(branch.tops()) {
@@ -265,7 +264,7 @@ impl<'a> RestoreRun<'a> {
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
         let to = Destination { root: &place, top, settings: settings(zone, request, fresh), has: &|_| false };
         let done = safeguards.restore(entries, to, self.opener, progress).map(|all| *report = all);
-        // Also after a failure: once a file is back, nothing ties its remains to it.
+        // Also after a failure: once a file is restored, nothing ties its leftover to it.
         move_leftovers_aside(&place, top, self.ruined, report);
         if done.is_err() || !self.ruined.is_empty() {
             report.report_aside(&place);

@@ -13,7 +13,6 @@ pub(crate) fn database_id(folder: SourceId, name: &[u8]) -> SourceId {
     SourceId(hash.0.first_chunk().copied().unwrap_or_default())
 }
 
-/// Whether `database` was added because its server was found in `folder`.
 pub fn was_found_in(database: &Source, folder: &Source) -> bool {
     database.is_database() && database.id == database_id(folder.id, &database.path)
 }
@@ -46,7 +45,7 @@ pub fn has_own_schedule(state: &State, source: &Source) -> bool {
     state.policy.schedules.values().any(|schedule| schedule.backs_up(source))
 }
 
-/// Whether a schedule backs up a source, by itself or as a companion.
+/// Whether a schedule backs up a source, directly or as a companion.
 pub fn is_scheduled(state: &State, source: &Source) -> bool {
     let mut active = state.policy.schedules.values().filter(|schedule| schedule.makes_backups());
     has_own_schedule(state, source)

@@ -1,4 +1,4 @@
-//! Decides whether this device may read a source, or run its commands.
+//! Decides whether this node may read a source, or run its commands.
 
 pub mod admission;
 pub mod allowed;

@@ -1,4 +1,4 @@
-//! The context of work on a source: the device that reads it, and the reason for reading.
+//! The context of work on a source: the node that reads it, and the reason for reading.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_zone::Zone;
 
-/// The device that is to read a source. Checks need neither keys nor targets.
+/// The node that is to read a source. Checks need neither keys nor targets.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadingDevice<'a> {
     pub home: &'a Path,
@@ -27,7 +27,7 @@ impl<'a> ReadingDevice<'a> {
 pub struct Pass<'a> {
     pub zone: &'a Zone,
     pub purpose: PassPurpose,
-    /// A person has confirmed that missing content is gone for good.
+    /// The user has confirmed that missing content is permanently gone.
     pub allow_empty: bool,
     pub stop: &'a Arc<AtomicBool>,
 }

@@ -1,5 +1,5 @@
-//! Finds the database servers, Compose projects and machines that run on this device, and that no source covers. It
-//! calls none of them: it reads `/proc`, and asks Docker.
+//! Finds the database servers, Compose projects and machines that run on this node, and that no source covers. It calls
+//! none of them: it reads `/proc`, and asks Docker.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -38,22 +38,20 @@ const PROGRAMS: [(&str, &str); 7] = [
 ];
 /// The accounts that packages make for these servers.
 const SERVER_ACCOUNTS: [&str; 6] = ["postgres", "mysql", "mongodb", "mongod", "redis", "valkey"];
-/// How long a list of servers is used.
+/// How long a list of servers is cached.
 const FRESH: Duration = Duration::from_secs(300);
-/// Seconds that Docker gets to answer.
+/// The timeout for Docker, in seconds.
 const DOCKER_S: u64 = 5;
 
-/// A running database server.
 #[derive(Clone, Debug)]
 pub struct RunningDatabase {
     scheme: &'static str,
-    /// The ways to it, the best first. There is at least one.
+    /// Its addresses, the best first. There is at least one.
     addresses: Vec<ServerAddress>,
-    /// Its data folder on this device.
+    /// Its data folder on this node.
     pub folder: Option<PathBuf>,
     /// The Compose project and the volume that hold this folder.
     holders: Vec<String>,
-    /// The user that it runs as.
     uid: u32,
 }
 
@@ -65,7 +63,7 @@ pub fn servers() -> Arc<[RunningDatabase]> {
     last.get_or_insert_with(|| (Instant::now(), servers_now().into())).1.clone()
 }
 
-/// The same without the list of the last minutes.
+/// The same, bypassing the cache.
 pub fn servers_now() -> Vec<RunningDatabase> {
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| server_in(&entry.path())).collect()
 }
@@ -144,7 +142,7 @@ fn ip_of(hex: &str) -> Option<IpAddr> {
     Some(IpAddr::from(bytes).to_canonical())
 }
 
-/// The path on this device of a container's folder, and the names of Docker sources that would store it.
+/// The host path of a container's folder, and the names of Docker sources that would store it.
 fn on_host(container: &Container, inside: &Path) -> Option<(PathBuf, Vec<String>)> {
     let mount =
         container.mounts.iter().filter(|m| inside.starts_with(&m.destination)).max_by_key(|m| &m.destination)?;
@@ -167,7 +165,7 @@ impl RunningDatabase {
         }
     }
 
-    /// A name for its source that the zone does not have. It differs from those of this device's other servers.
+    /// A name for its source that the zone does not have. It differs from those of this node's other servers.
     pub fn free_name(&self, state: &State, me: NodeId, all: &[Self]) -> String {
         let base =
             if let ServerAddress::Container(name) = &self.addresses[0] { format!("{name:.50}") } else { "main".into() };
@@ -183,7 +181,7 @@ impl RunningDatabase {
             .unwrap_or_default()
     }
 
-    /// Whether a source of this device stores it in a form that is sure to start.
+    /// Whether a source of this node stores it in a form that is sure to start.
     pub fn is_covered(&self, state: &State, me: NodeId) -> bool {
         state.sources.values().filter(|s| s.is_on(me)).any(|s| match s.workload() {
             None => self.is_under(state, me, s) && (s.reading.before.is_some() || is_of_one_moment(s.reading.snapshot)),
@@ -192,13 +190,12 @@ impl RunningDatabase {
         })
     }
 
-    /// Whether it is a source of its own.
     pub fn is_source(&self, state: &State, me: NodeId) -> bool {
         state.sources.values().any(|source| source.is_on(me) && self.is_dumped_by(source))
     }
 
-    /// Whether the administrator runs it. Any user can start a program that looks like a server, and this device must
-    /// not log in there unasked.
+    /// Whether the administrator runs it. Any user can start a program that looks like a server, and this node must not
+    /// log in there unasked.
     pub(crate) fn is_trusted(&self) -> bool {
         let is_in_container = matches!(self.addresses[0], ServerAddress::Container(_));
         let accounts = SystemAccounts::here();
@@ -207,7 +204,7 @@ impl RunningDatabase {
             || SERVER_ACCOUNTS.iter().any(|name| accounts.users.get(*name) == Some(&self.uid))
     }
 
-    /// The innermost folder source of this device that reads its data folder.
+    /// The innermost folder source of this node that reads its data folder.
     pub fn folder_source<'a>(&self, state: &'a State, me: NodeId) -> Option<&'a Source> {
         let around = state.sources.values().filter(|source| self.is_under(state, me, source));
         around.max_by_key(|source| state.folder_read_by(me, source))
@@ -260,7 +257,7 @@ fn leads_to(typed: &ServerAddress, own: &ServerAddress) -> bool {
     }
 }
 
-/// The running Compose projects that are no source of this device. There are none if this user cannot ask Docker.
+/// The running Compose projects that are no source of this node. There are none if this user cannot query Docker.
 pub fn uncovered_projects(state: &State, me: NodeId) -> BTreeSet<String> {
     let all = client::containers(&WaitLimits::unstoppable(DOCKER_S)).unwrap_or_default();
     let names =
@@ -268,7 +265,7 @@ pub fn uncovered_projects(state: &State, me: NodeId) -> BTreeSet<String> {
     names.filter(|name| state.source_on(me, name.as_bytes()).is_none()).collect()
 }
 
-/// The running machines of the system's libvirt that are no source of this device.
+/// The running machines of the system's libvirt that are no source of this node.
 pub fn uncovered_machines(state: &State, me: NodeId) -> BTreeSet<String> {
     let files = fs::read_dir("/run/libvirt/qemu").into_iter().flatten().flatten().map(|entry| entry.path());
     // libvirt keeps the status of each running machine there.

@@ -29,7 +29,7 @@ pub(crate) const KINDS: [&dyn SourceKind; 9] = [
     &import::Import,
 ];
 
-/// Like [`kind_of`], also for the kinds that a name does not tell.
+/// Like [`kind_of`], also for the kinds that a name does not reveal.
 pub(crate) fn kind_in(state: &State, source: &Source) -> &'static dyn SourceKind {
     if source.taken_ms.is_some() {
         &import::Import
@@ -59,12 +59,12 @@ pub fn probe(here: ReadingDevice<'_>, source: &Source, stop: &Arc<AtomicBool>) -
     kind_of(&source.path).probe(here.home, source, &WaitLimits::of(source, stop)).map_err(|e| e.of(&source.path))
 }
 
-/// Fails if this device cannot read a source, or must never store it. The source need not be added or allowed yet.
+/// Fails if this node cannot read a source, or must never store it. The source need not be added or allowed yet.
 pub fn check(here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
     AdmissionChecks::check(kind_in(here.state, source), here, source)
 }
 
-/// Like [`check`], for a source that is about to be read: it must be this device's, and allowed here.
+/// Like [`check`], for a source that is about to be read: it must be this node's, and allowed here.
 pub fn admit(here: ReadingDevice<'_>, source: &Source) -> Result<Admitted, ZoneError> {
     admission::admit_as(kind_in(here.state, source), here, source)
 }

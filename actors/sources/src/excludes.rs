@@ -1,5 +1,5 @@
-//! The paths that a source leaves out: those that its patterns match, Zoneward's own files, and restricted sources
-//! inside it. For a database or a machine, the patterns match the names of its databases or disks.
+//! The paths that a source excludes: those that its patterns match, Zoneward's own files, and restricted sources inside
+//! it. For a database or a machine, the patterns match the names of its databases or disks.
 
 pub mod own;
 pub mod restricted;
@@ -26,7 +26,7 @@ pub fn left_out(source: &Source) -> Result<ExcludeFilter, ZoneError> {
     Ok(Arc::new(move |path: &[u8], is_dir| is_own(path, is_dir) || fits(&patterns, &top, path, is_dir)))
 }
 
-/// Like [`left_out`], with the restricted folders that one backup of the source has left out, and those of today.
+/// Like [`left_out`], with the restricted folders that one backup of the source excluded, and the current ones.
 pub fn left_out_by(state: &State, source: &Source, task: &Task) -> Result<ExcludeFilter, ZoneError> {
     let is_left_out = left_out(source)?;
     let recorded = RecordedPaths::of(task);

@@ -17,7 +17,7 @@ use zoneward_sectors::crypto::sha256;
 /// The largest groups that are remembered, and the largest parts of each.
 const GROUPS_MAX: usize = 32;
 const PARTS_MAX: usize = 12;
-/// Below this size, only the step to zero means something.
+/// Below this size, only a drop to zero is significant.
 const SIZE_MIN: u64 = 20;
 
 /// How the backups of a source can be compared.
@@ -25,7 +25,7 @@ const SIZE_MIN: u64 = 20;
 pub(crate) enum SourceNature {
     /// Entries that a scan compares one by one.
     Files,
-    /// Disks, whose blocks keep their place.
+    /// Disks, whose blocks keep their offsets.
     Images,
     /// The same data gives nearly the same bytes.
     Dump,
@@ -35,7 +35,7 @@ pub(crate) enum SourceNature {
     Log,
 }
 
-/// Names are kept as digests, because the zone's state is open also where a source is write-only.
+/// Names are kept as digests, because the zone's state is readable even if a source is write-only.
 pub(crate) fn digest(name: impl AsRef<[u8]>) -> u32 {
     u32::from_le_bytes(sha256(&[name.as_ref()]).0.first_chunk().copied().unwrap_or_default())
 }
@@ -52,7 +52,7 @@ pub(crate) fn birth_of(path: &Path) -> Option<String> {
 struct Part {
     /// Rows, keys or bytes. `None` if that is not known.
     size: Option<u64>,
-    /// The digest of an id that changes when the part is made anew, such as its time of creation.
+    /// The digest of an id that changes when the part is recreated, such as its creation time.
     birth: Option<u32>,
 }
 
@@ -68,9 +68,9 @@ type Group = BTreeMap<u32, Part>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SourceFacts {
-    /// Changes when another thing may have taken the source's place. Then its content decides.
+    /// Changes when the source may have been replaced. Then its content decides.
     identity: Option<u32>,
-    /// The parts that come back together, such as the tables of one database.
+    /// The parts that are restored together, such as the tables of one database.
     groups: BTreeMap<u32, Group>,
     /// The source's server may drop any of its data at any time.
     is_cache: bool,
@@ -83,7 +83,6 @@ fn total(sizes: impl Iterator<Item = u64>) -> u64 {
     sizes.fold(0, u64::saturating_add)
 }
 
-/// The share that some parts have among all.
 struct Share {
     /// They are more than half in number.
     is_majority: bool,
@@ -154,7 +153,6 @@ impl SourceFacts {
         self.parts().next().is_some() && self.parts().all(|part| part.size.is_none())
     }
 
-    /// Whether both identities are known, and differ.
     pub(crate) fn has_other_identity(&self, now: &Self) -> bool {
         match (self.identity, now.identity) {
             (Some(was), Some(is)) => was != is,
@@ -162,7 +160,7 @@ impl SourceFacts {
         }
     }
 
-    /// A part as it is now. A renamed part has a new name and the old birth. Of several such, the largest counts.
+    /// A part as it is now. A renamed part has a new name and the old creation id. Of several such, the largest counts.
     fn successor<'a>(&self, group: u32, name: u32, was: &Part, now: &'a Self) -> Option<&'a Part> {
         if let Some(of_same_name) = now.part(group, name) {
             return Some(of_same_name);
@@ -229,7 +227,8 @@ impl SourceFacts {
         self.groups.keys().any(|group| self.is_lacking(*group, now))
     }
 
-    /// Whether each part of a group is known to be gone or made anew. A part without a known birth may be the old one.
+    /// Whether each part of a group is known to be gone or recreated. A part without a known creation id may be the old
+    /// one.
     fn is_reborn(&self, group: u32, now: &Self) -> bool {
         for (name, was) in self.filled_parts(group) {
             if was.birth.is_none() {
@@ -243,7 +242,7 @@ impl SourceFacts {
         true
     }
 
-    /// Whether the source or a group of it was made anew, and lacks its data. A group that was only dropped is neither.
+    /// Whether the source or a group of it was recreated, and lacks its data. A group that was only dropped is neither.
     pub(crate) fn is_exchanged(&self, now: &Self) -> bool {
         let is_all_new = self.has_other_identity(now) || self.groups.keys().all(|group| self.is_reborn(*group, now));
         for group in self.groups.keys() {
@@ -255,7 +254,7 @@ impl SourceFacts {
         false
     }
 
-    /// The size of the whole source before, and now. `None` if it was too small to tell anything.
+    /// The size of the whole source before, and now. `None` if it was too small to be meaningful.
     pub(crate) fn totals(&self, now: &Self) -> Option<Sizes> {
         let sizes = self.all_sizes(now);
         let was = total(sizes.iter().map(|(was, _)| *was));

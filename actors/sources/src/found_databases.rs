@@ -1,8 +1,8 @@
-//! The files of a running database server do not fit together when they are read one by one. So a server whose data is
-//! in a folder source becomes a source of its own, with the folder's write-only setting, targets and copies.
+//! The files of a running database server are inconsistent when they are read one by one. So a server whose data is in
+//! a folder source becomes a source of its own, with the folder's write-only setting, targets and copies.
 //!
-//! This device's consent to read the folder counts for the server, because both give the same data. The address comes
-//! from this device's own processes, never from the zone's state.
+//! This node's consent to read the folder counts for the server, because both give the same data. The address comes
+//! from this node's own processes, never from the zone's state.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -19,11 +19,11 @@ use crate::consent::allowed;
 use crate::discovery::{self, RunningDatabase};
 use crate::{ReadingDevice, admit, probe};
 
-/// Seconds that a server gets to answer. The backup of the folder may be waiting.
+/// The timeout for a server, in seconds. The backup of the folder may be waiting.
 const PROBE_S: u32 = 30;
 
-/// Finds the servers in these folder sources that need a source, and calls `add` for each that lets this device in. For
-/// the others, `status` has the problem `database-in-folder`.
+/// Finds the servers in these folder sources that need a source, and calls `add` for each that lets this node log in.
+/// For the others, `status` has the problem `database-in-folder`.
 pub fn add_each<E: From<ZoneError>>(
     here: ReadingDevice<'_>,
     folders: &[SourceId],

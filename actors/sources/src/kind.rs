@@ -25,7 +25,7 @@ pub(crate) trait SourceKind: AdmissionChecks + Sync {
 
     fn nature(&self, source: &Source) -> SourceNature;
 
-    /// The facts of a source in a checkpoint, for a device that does not remember them. Those of now come from its
+    /// The facts of a source in a checkpoint, for a node that does not remember them. The current ones come from its
     /// shape.
     fn stored_facts(
         &self,
@@ -34,7 +34,7 @@ pub(crate) trait SourceKind: AdmissionChecks + Sync {
         source: &Source,
     ) -> Result<Option<SourceFacts>, ZoneError>;
 
-    /// Refuses a source whose place shows what no facts can, such as a disk that is not mounted.
+    /// Refuses a source whose location shows what no facts can, such as a disk that is not mounted.
     fn check_place(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError>;
 
     /// See [`crate::clean_up`].
@@ -44,14 +44,15 @@ pub(crate) trait SourceKind: AdmissionChecks + Sync {
     fn release(&self, leaving: LeavingSources<'_>) -> Vec<ZoneError>;
 }
 
-/// How far a cleaning goes. Each includes those before it.
+/// How far a cleanup goes. Each includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CleaningDepth {
-    /// Services that were left stopped go on. This is cheap, and safe beside any backup.
+    /// Services that were left stopped are resumed. This is cheap, and safe beside any backup.
     Stopped,
-    /// Servers drop what they keep for sources that are gone. One that is away takes its time.
+    /// Servers drop what they keep for sources that are gone. An unreachable one makes this slow.
     Servers,
-    /// Guests thaw, snapshots and private copies go, and missed commands run. No other process may be backing up.
+    /// Guests are thawed, snapshots and test instances removed, and missed commands run. No other process may be
+    /// backing up.
     Whole,
 }
 

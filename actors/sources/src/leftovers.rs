@@ -34,13 +34,13 @@ pub fn release(here: ReadingDevice<'_>, before: &Source) -> Vec<ZoneError> {
     kind_in(here.state, before).release(LeavingSources::Source(here, before))
 }
 
-/// The workloads that this device reads, for [`release_all`]. Call this before a wipe, which deletes the consent.
+/// The workloads that this node reads, for [`release_all`]. Call this before a wipe, which deletes the consent.
 pub fn own_workloads(here: ReadingDevice<'_>) -> Vec<Admitted> {
     let workloads = here.state.sources.values().filter(|source| source.workload().is_some());
     workloads.filter_map(|source| admit_to_probe(here, source).ok()).collect()
 }
 
-/// Removes all that live services keep for this device, whose state directory is wiped.
+/// Removes all that live services keep for this node, whose state directory is wiped.
 pub fn release_all(home: &Path, workloads: &[Admitted]) -> Vec<ZoneError> {
     let mut failed = Vec::new();
     for kind in KINDS {

@@ -23,23 +23,22 @@ use zoneward_zone::mounts::{mount_of, mounts};
 
 use crate::lookup::place_of;
 
-/// Links on one way; the kernel follows as many.
+/// Links per path; the kernel has the same limit.
 const LINKS_MAX: usize = 40;
-/// In a folder with this bit only its owner gives a name to something else.
+/// In a folder with this bit, only an entry's owner can replace it.
 const STICKY: u32 = 0o1000;
 /// The group, or everybody, may write.
 const OTHERS_WRITE: u32 = 0o022;
 
-/// Where a path leads.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ResolvedPath {
-    /// Without links, whether anything is there or not.
+    /// Without links, whether it exists or not.
     pub path: PathBuf,
-    /// When the newest link on the way was made, if there is one.
+    /// When the newest link in the path was created, if there is one.
     pub made_ms: Option<u64>,
 }
 
-/// Follows the links of an absolute path. Fails at one that others may change, and at a share that does not answer.
+/// Follows the links of an absolute path. Fails at one that others may change, and at an unresponsive share.
 pub fn follow(path: &Path) -> Result<ResolvedPath, ZoneError> {
     follow_on(&mut Shares::default(), path)
 }
@@ -98,7 +97,7 @@ fn changed_ms(m: &Metadata) -> u64 {
     u64::try_from(m.ctime().saturating_mul(1000).saturating_add(m.ctime_nsec() / 1_000_000)).unwrap_or(0)
 }
 
-/// Whether the link `name` in `dir` can lead nowhere that others chose.
+/// Whether other users cannot redirect the link `name` in `dir`.
 fn is_trusted(dir: &Path, name: &OsStr, to: &Path) -> bool {
     let is_beside = to.components().all(|c| matches!(c, Component::Normal(_) | Component::CurDir));
     let Ok(around) = dir.metadata() else { return false };
@@ -109,11 +108,11 @@ fn is_trusted(dir: &Path, name: &OsStr, to: &Path) -> bool {
         || is_safe_from_others(&around, &dir.join(name))
 }
 
-/// A restore's answer; it knows links to folders only.
+/// Uses the restore's check, which handles only links to folders.
 fn stands_for_folder(dir: &Path, name: &OsStr) -> bool {
-    // To look, no right to list the folder is needed.
+    // This needs no permission to list the folder.
     let Ok(fd) = open(dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()) else { return false };
-    // Links are followed where something could be put aside. Nothing is.
+    // Links are followed only where entries could be moved aside. None is moved.
     let place = ExtractRoot::at(fd).with_aside(Arc::new(DisplacedFolders::new("")), b"");
     let found = place.worker().find_dir(name.as_bytes());
     matches!(found, Ok(FolderPresence::There))
@@ -126,8 +125,8 @@ fn is_safe_from_others(around: &Metadata, link: &Path) -> bool {
     known && around.mode() & OTHERS_WRITE == 0
 }
 
-/// The source as it is compared with its last backup. If a link on the way to it was made since, a person has led it to
-/// where it lies now: on whichever disk that is.
+/// The source as it is compared with its last backup. If a link in its path was created since, the user has redirected
+/// it to its current location, on whichever disk.
 pub fn as_led(state: &State, node: NodeId, source: &Source) -> Source {
     let place = place_of(state, node, source).and_then(|place| follow(&place));
     let read = |c: &Checkpoint| {

@@ -1,5 +1,4 @@
-//! Looks up simple facts of a source in the zone's state: its name, its path on a node, its devices, its number of
-//! files.
+//! Looks up simple facts of a source in the zone's state: its name, its path on a node, its nodes, its number of files.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -20,7 +19,7 @@ pub fn source_path(source: &Source) -> PathBuf {
     OsString::from_vec(source.path.clone()).into()
 }
 
-/// The names of the devices that read a source.
+/// The names of the nodes that read a source.
 pub fn devices_of(state: &State, source: &Source) -> String {
     let name = |id: &NodeId| state.device_name(*id).unwrap_or("a node that has left the zone");
     source.nodes.iter().map(name).collect::<Vec<_>>().join(" and ")
@@ -32,7 +31,7 @@ pub fn files_of(state: &State, source: SourceId) -> u64 {
     task.map_or(0, |t| t.stats.files)
 }
 
-/// The path of a source on a node, with links not followed. The name of an import is none.
+/// The path of a source on a node, with links not followed. An import's name is not a path.
 pub(crate) fn place_of(state: &State, node: NodeId, source: &Source) -> Result<PathBuf, ZoneError> {
     match live_path(state, node, &source.path) {
         Some(place) if source.taken_ms.is_none() => Ok(place),

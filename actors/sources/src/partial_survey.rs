@@ -31,7 +31,7 @@ pub struct EventHints {
 }
 
 impl EventHints {
-    /// Begins to watch. A scan that follows leaves no time uncovered.
+    /// Starts watching. A subsequent scan leaves no gap.
     pub fn of(zone: &Zone, source: &Source, stop: &Arc<AtomicBool>) -> Result<Self, ZoneError> {
         admit_folder(zone, source)?;
         let mut hints = Self { watch: FolderWatch::shared(zone.node(), source.id), stop: stop.clone() };
@@ -59,8 +59,8 @@ fn admit_folder(zone: &Zone, source: &Source) -> Result<(), ZoneError> {
     admit(ReadingDevice::of(zone), source).map(drop)
 }
 
-/// Compares a scope of the live folder with the catalog `layers`, over which the sorted lines `changed` lie. The
-/// figures are those of the scope.
+/// Compares a scope of the live folder with the catalog `layers`, overlaid by the sorted lines `changed`. The counts
+/// are those of the scope.
 pub fn look(
     zone: &Zone,
     source: &Source,
@@ -84,7 +84,7 @@ pub fn look(
             survey
         }
     };
-    // Recording a moment moves the time of the state directory's folder. That must not be news for another moment.
+    // Recording a recovery point changes the state directory's timestamp. That must not trigger another one.
     let counts = &mut survey.scanned.counts;
     let is_home = |change: &mut EntryChange| {
         matches!(change, EntryChange::Put(seen) if seen.had_base && seen.meta.kind == EntryKind::Dir)

@@ -30,7 +30,6 @@ use crate::kinds::shared::sqlite;
 use crate::ready::SourceVerdict;
 use crate::{Pass, PassPurpose, source_path};
 
-/// The outcome that is passed to the command after a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HookOutcome {
     /// A snapshot of it was made and is read from now on.
@@ -51,13 +50,11 @@ impl HookOutcome {
 }
 
 /// A folder after its `before` command and its snapshot. Dropping it counts as a failure: `after` runs, and the
-/// snapshot goes.
+/// snapshot is removed.
 #[derive(Debug)]
 pub struct PreparedFolder {
-    /// The folder to read.
     pub root: PathBuf,
     pub clones: CloneUse,
-    /// Notes for the summary.
     pub notes: Vec<Text>,
     /// How many of the notes are of commands that failed, and of snapshots that are still there.
     pub failed: u64,
@@ -71,7 +68,7 @@ impl PreparedFolder {
         Self { root, clones: CloneUse::Never, notes: Vec::new(), failed: 0, after: None, taken: None }
     }
 
-    /// The source is no longer needed: `after` runs, unless it has, and the snapshot goes.
+    /// The source is no longer needed: `after` runs, unless it has, and the snapshot is removed.
     pub fn end(&mut self, outcome: HookOutcome) {
         if let Some(after) = self.after.take()
             && let Err(e) = after.run(outcome)
@@ -94,11 +91,9 @@ impl Drop for PreparedFolder {
     }
 }
 
-/// The node that runs the commands.
 #[derive(Clone, Copy, Debug)]
 pub struct HookHost<'a> {
     pub home: &'a Path,
-    /// The node's name.
     pub node: &'a str,
 }
 
@@ -115,7 +110,7 @@ impl After {
     }
 }
 
-/// A command of a person's, with its environment and its limit.
+/// A user-defined command, with its environment and its limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SourceHook {
     what: String,
@@ -154,7 +149,7 @@ impl SourceHook {
         Duration::from_secs(self.limit_s.into())
     }
 
-    /// With a `note`, the command after a kill waits for this one.
+    /// With a `note`, the after-hook of a killed run waits for this one.
     fn run(&self, note: Option<&Path>, stop: &AtomicBool) -> Result<Vec<u8>, RunError> {
         let ended = run(ChildRole::Personal, &mut self.command(note), self.limit(), Some(stop));
         if let Some(note) = note {
@@ -170,7 +165,7 @@ impl SourceHook {
         run(ChildRole::Personal, &mut command, self.limit(), None).map(drop)
     }
 
-    /// Runs the command after a backup that was killed, if this device still allows it.
+    /// Runs the after-hook of a killed backup, if this node still allows it.
     fn run_late(&self, home: &Path, record: &Path) -> Result<(), RunError> {
         orphaned_hook::await_end(&note_beside(record), self.limit());
         let reading = ReadOptions { after: Some(self.text.clone()), ..ReadOptions::default() };
@@ -182,7 +177,7 @@ impl SourceHook {
     }
 }
 
-/// The note of the command that runs before the one of a record.
+/// The note of the before-hook that belongs to a record.
 fn note_beside(record: &Path) -> PathBuf {
     // Commands run in `/`.
     std::path::absolute(record).unwrap_or_else(|_| record.to_owned()).with_extension("pid")
@@ -305,7 +300,7 @@ fn take(
     Ok(())
 }
 
-/// The kind of snapshot that costs nothing where a path lies.
+/// The kind of snapshot that is free on a path's file system.
 pub fn own_kind(path: &Path) -> Option<SnapshotKind> {
     const BTRFS: i64 = 0x9123_683e;
     const ZFS: i64 = 0x2fc1_2fc1;

@@ -29,7 +29,7 @@ pub type ReadySource = Box<dyn SourceShape>;
 /// A kind's report on a source that is no longer read.
 #[derive(Debug, Default)]
 pub struct SourceVerdict {
-    /// Why the packed members do not count. The source keeps its last backup.
+    /// Why the packed members are rejected. The source keeps its last backup.
     pub refusal: Option<ZoneError>,
     pub notes: Vec<Text>,
     /// The number of notes that report a failed command or a snapshot that is left.
@@ -38,7 +38,7 @@ pub struct SourceVerdict {
     pub own_files: Option<Text>,
     /// Members that may not be consistent: their path in the source, and the reason.
     pub doubtful: BTreeMap<Vec<u8>, Text>,
-    /// The source's computer stopped answering. The rest counts as unread.
+    /// The source's computer stopped responding. The rest counts as unread.
     pub is_cut: bool,
     /// The times that the stored log of a continuous database covers.
     pub log: Option<zoneward_model::sources::continuous::TimeSpan>,
@@ -46,7 +46,6 @@ pub struct SourceVerdict {
 
 /// The members of a prepared source: a folder, the output of programs, disk images, or a listing of remote files.
 pub trait SourceShape: Any + Send {
-    /// Adds a note to the verdict.
     fn note(&mut self, note: &Text);
 
     /// Gives the entries of the newest backup before the survey, if this one does not build on it. Only remote sources
@@ -85,6 +84,6 @@ pub trait SourceShape: Any + Send {
         false
     }
 
-    /// Cleans up. `counts` are those of the last scan, and get the figures that only the reading could tell.
+    /// Cleans up. `counts` are those of the last scan, and get the figures that are known only after reading.
     fn finish(&mut self, has_failed: bool, counts: &mut DiffCounts) -> SourceVerdict;
 }

@@ -39,10 +39,9 @@ pub(crate) const NO_IMAGE: WorkloadRestoreError = WorkloadRestoreError::Unfit {
     ),
 };
 
-/// A result with its warnings.
 pub type WithWarnings<T> = (T, Vec<Text>);
 
-/// A stored workload that a person has named.
+/// A stored workload that the user has named.
 pub struct WorkloadRestore<'a> {
     pub zone: &'a Zone,
     /// A workload, or a database, volume or image in it.
@@ -54,12 +53,11 @@ pub struct WorkloadRestore<'a> {
     pub progress: &'a RestoreProgress,
 }
 
-/// The destination and the options of `restore --into`.
 pub struct LoadRequest<'a> {
     pub into: &'a str,
     pub table: Option<&'a str>,
     pub as_stored: bool,
-    /// A disk that holds data may be written over.
+    /// A disk that holds data may be overwritten.
     pub overwrite: bool,
     pub room: DroppableDatabases,
     pub files: &'a dyn StoredFiles,
@@ -95,7 +93,7 @@ pub trait StoredFiles {
     ) -> Result<RestoreReport, ZoneError>;
 }
 
-/// A test that starts a private copy of a backup, to prove that the backup works.
+/// A test that starts a test instance from a backup, to verify that the backup works.
 pub struct DrillRequest<'a> {
     pub zone: &'a Zone,
     pub checkpoint: &'a Checkpoint,
@@ -118,7 +116,6 @@ pub fn split(text: &str) -> Option<(Workload, &str, &str)> {
     Some((name.workload()?, &text[..end], text.get(end + 1..).unwrap_or_default()))
 }
 
-/// The reason why a backup was not loaded or started.
 #[derive(Debug)]
 pub enum WorkloadRestoreError {
     /// The request does not fit the kind.
@@ -128,7 +125,7 @@ pub enum WorkloadRestoreError {
     },
     /// The checkpoint does not hold the source.
     NotHeld,
-    /// The destination is no source of this device.
+    /// The destination is not a source of this node.
     NoServer(String),
     /// The server did not take the dump.
     Rejected(ZoneError),
@@ -149,14 +146,13 @@ pub(crate) fn unloadable(what: &'static str) -> WorkloadRestoreError {
 }
 
 impl<'a> WorkloadRestore<'a> {
-    /// Whether this device backs the source up, with the consent of a person here.
+    /// Whether this node backs the source up, with a local user's consent.
     pub fn is_own(&self) -> bool {
         let here = ReadingDevice::of(self.zone);
         let Some((_, source)) = self.held else { return false };
         source.is_on(here.node) && require_allowed(here, source, WorkloadUse::Read).is_ok()
     }
 
-    /// The name of the source.
     pub fn name(&self) -> &'a str {
         let Some((_, name, _)) = split(self.stored) else { return "" };
         name
@@ -204,7 +200,7 @@ impl DrillRequest<'_> {
     pub(crate) fn own_test(&self, socket: &Path, console: Option<&Path>) -> Option<Result<(), WorkloadError>> {
         let text = self.source.reading.drill.as_ref()?;
         let mut shell = strict_shell();
-        // The test prints nothing to standard output, so the timeout for silence limits its whole run.
+        // The test prints nothing to standard output, so the idle timeout limits its whole run.
         shell
             .args(["-c", &format!(r"exec >&2; {text}")])
             .env("ZONEWARD_SOCKET", socket)

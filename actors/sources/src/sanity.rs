@@ -1,9 +1,9 @@
 //! The sanity checks (decision 0300). A source can be read without an error and still be wrong: its disk is not
-//! mounted, its server was set up anew, or it is not restored on a new device yet. Backups of it would push the good
-//! ones out of retention.
+//! mounted, its server was reinstalled, or it is not restored on a new node yet. Backups of it would push the good ones
+//! out of retention.
 //!
 //! So each source is compared with its last backup: by [`check_scan`] before anything is written, and, unless it is a
-//! folder, by [`judge`] after packing. A large loss refuses the source until a person confirms it with `--allow-empty`.
+//! folder, by [`judge`] after packing. A large loss refuses the source until the user confirms it with `--allow-empty`.
 //! A mass change is only reported. The checks are the same for every kind, and a kind only supplies [`SourceFacts`].
 
 mod takeover;
@@ -24,9 +24,9 @@ use crate::dispatch::kind_in;
 use crate::facts::{SourceFacts, SourceNature, digest};
 use crate::survey::Survey;
 
-/// After one mass change, a further one of the same sort within this time counts as a habit, and raises no alarm.
-/// A monthly job fits in.
-const UPTIME_CLASS_MS: u64 = 35 * 24 * 3_600_000;
+/// After one mass change, another of the same sort within this time counts as routine, and raises no alarm. This covers
+/// a monthly job.
+const RECURRENCE_MS: u64 = 35 * 24 * 3_600_000;
 /// Bytes below which one edit may change most chunks, and bytes below which shrinking means nothing.
 const REWRITTEN_LEN_MIN: u64 = 128 << 10;
 const SHRUNK_LEN_MIN: u64 = 4 << 10;
@@ -37,7 +37,7 @@ const EXCHANGED: &str = "it was replaced or recreated, and most of its backed-up
 const UNPROVEN: &str =
     "it cannot be compared with its last checkpoint, so it may not have been restored on its new node yet";
 
-/// A device's memory of a source that is no folder. It is stored as JSON in `Source::grounds`.
+/// A node's record of a non-folder source. It is stored as JSON in `Source::grounds`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {
@@ -64,8 +64,8 @@ impl Record {
         serde_json::from_str(source.grounds.get(&zone.node())?.workload_record.as_ref()?).ok()
     }
 
-    /// Notes how a backup differs from the last one. Returns the lost percent, if that is most and the source has no
-    /// such habit. `sizes` are those before and now.
+    /// Notes how a backup differs from the last one. Returns the lost percent, if most is lost and that is unusual for
+    /// the source. `sizes` are those before and now.
     fn note(
         &mut self,
         nature: SourceNature,
@@ -84,9 +84,9 @@ impl Record {
         if percent < 90 {
             return None;
         }
-        let is_uptime_class = self.shrunk_ms.abs_diff(at_ms) <= UPTIME_CLASS_MS;
+        let is_recurring = self.shrunk_ms.abs_diff(at_ms) <= RECURRENCE_MS;
         self.shrunk_ms = at_ms;
-        if is_uptime_class { None } else { Some(MassChange::Shrunk(percent)) }
+        if is_recurring { None } else { Some(MassChange::Shrunk(percent)) }
     }
 
     fn note_rewriting(&mut self, nature: SourceNature, bytes: Option<Turnover>, at_ms: u64) -> Option<MassChange> {
@@ -100,11 +100,11 @@ impl Record {
             self.was_calm = true;
             return None;
         }
-        let is_uptime_class = self.rewritten_ms.abs_diff(at_ms) <= UPTIME_CLASS_MS;
+        let is_recurring = self.rewritten_ms.abs_diff(at_ms) <= RECURRENCE_MS;
         self.rewritten_ms = at_ms;
-        // Many dumps differ all over each time, so one must have been calm before.
+        // Many dumps change completely each time, so one must have been stable before.
         let is_usually_calm = self.was_calm || nature == SourceNature::Images;
-        if percent > 50 && is_usually_calm && !is_uptime_class { Some(MassChange::Rewritten(percent)) } else { None }
+        if percent > 50 && is_usually_calm && !is_recurring { Some(MassChange::Rewritten(percent)) } else { None }
     }
 }
 
@@ -131,7 +131,7 @@ fn last_backup<'a>(zone: &'a Zone, source: &Source) -> Option<(&'a Checkpoint, &
     None
 }
 
-/// The facts of the last backup: as this device remembers them, or else as they are stored.
+/// The facts of the last backup: as this node remembers them, or else as they are stored.
 fn facts_before(zone: &Zone, source: &Source) -> Result<Option<SourceFacts>, ZoneError> {
     let Some((last, _)) = last_backup(zone, source) else { return Ok(None) };
     if let Some(record) = Record::of(zone, source) {
@@ -156,7 +156,7 @@ fn refuse_lost(zone: &Zone, source: &Source, before: &SourceFacts, now: &SourceF
     }
 }
 
-/// The reason to refuse a source by its facts, if there is one. On a new device, any missing data is enough.
+/// The reason to refuse a source by its facts, if there is one. On a new node, any missing data is enough.
 fn loss_by_facts(
     before: &SourceFacts,
     now: &SourceFacts,
@@ -185,7 +185,7 @@ pub fn check_scan(pass: Pass<'_>, source: &Source, scan: &Survey) -> Result<(), 
     let kind = kind_in(zone.state(), source);
     let has_files = kind.nature(source) == SourceNature::Files;
     let place = kind.check_place(zone, source, scan);
-    // On a new device, an empty folder is one that is not back yet.
+    // On a new node, an empty folder is one that is not restored yet.
     if has_files && matches!(place, Ok(()) | Err(ZoneError::SourceEmpty { .. })) {
         refuse_missing_files(zone, source, scan)?;
     }
@@ -198,26 +198,26 @@ pub fn check_scan(pass: Pass<'_>, source: &Source, scan: &Survey) -> Result<(), 
     refuse_lost(zone, source, &before, now)
 }
 
-/// A source that was packed, with the facts that only the reading could tell.
+/// A packed source, with the facts that are known only after reading.
 #[derive(Clone, Copy, Debug)]
 pub struct PackedSource<'a> {
     pub checkpoint: &'a Checkpoint,
     pub source: &'a Source,
     pub facts: Option<&'a SourceFacts>,
     pub bytes: u64,
-    /// Unchanged content was taken over from the base, and not stored again.
+    /// Unchanged content was reused from the base, and not stored again.
     pub has_base: bool,
 }
 
 #[derive(Debug)]
 pub struct Judgement {
-    /// This device's new memory of the source, for `Source::grounds`.
+    /// This node's new record of the source, for `Source::grounds`.
     pub record: String,
     /// The percent of its data that has suddenly changed or gone.
     pub mass_change_percent: Option<u64>,
 }
 
-/// Refuses a source that is no folder by what was packed of it, or tells of a mass change.
+/// Refuses a non-folder source by what was packed of it, or reports a mass change.
 pub fn judge(zone: &Zone, reading: PackedSource<'_>) -> Result<Judgement, ZoneError> {
     let PackedSource { checkpoint, source, facts, .. } = reading;
     let nature = kind_in(zone.state(), source).nature(source);
@@ -235,7 +235,7 @@ pub fn judge(zone: &Zone, reading: PackedSource<'_>) -> Result<Judgement, ZoneEr
         record.facts = Some(facts.largest());
     }
     record.excludes = excludes_of(source);
-    // The record has only numbers as keys, so it always fits into JSON.
+    // The record has only numeric keys, so serialization cannot fail.
     Ok(Judgement { record: serde_json::to_string(&record).unwrap_or_default(), mass_change_percent })
 }
 
@@ -288,8 +288,8 @@ fn sizes_to_compare(
     if bytes.before >= SHRUNK_LEN_MIN { Some((bytes.before, bytes.now)) } else { None }
 }
 
-/// The rewritten percent of a dump, if its content bears out that of its chunks. If the content cannot be read, as that
-/// of a write-only source, the chunks decide.
+/// The rewritten percent of a dump, if its content confirms that of its chunks. If the content cannot be read, as for a
+/// write-only source, the chunks decide.
 fn confirm_by_content(zone: &Zone, last: &Task, reading: PackedSource<'_>, of_chunks: u64) -> Option<u64> {
     let task = reading.checkpoint.tasks.iter().find(|task| task.source == reading.source.id)?;
     let percent = match rewritten_percent(zone, last, task) {
@@ -310,7 +310,7 @@ fn turnover(zone: &Zone, nature: SourceNature, last: &Task, reading: PackedSourc
     let task = reading.checkpoint.tasks.iter().find(|task| task.source == reading.source.id)?;
     let builds_on_last = reading.has_base && reading.checkpoint.kind == CheckpointKind::Incremental;
     Some(match Turnover::between(zone, last, task) {
-        // An image that is stored again is cut at other places, so its chunks say nothing.
+        // An image that is stored again gets other chunk boundaries, so its chunks say nothing.
         Ok(bytes) if nature == SourceNature::Images && !builds_on_last => Turnover { kept: None, ..bytes },
         Ok(bytes) => bytes,
         Err(e) => {
@@ -321,7 +321,7 @@ fn turnover(zone: &Zone, nature: SourceNature, last: &Task, reading: PackedSourc
 }
 
 /// The reason to refuse a source by its bytes, if there is one. They decide where the facts cannot tell whether a
-/// source is the stored one. `is_new`: this is its first backup on this device. `facts` are those before and now.
+/// source is the stored one. `is_new`: this is its first backup on this node. `facts` are those before and now.
 fn loss_by_bytes(
     nature: SourceNature,
     is_new: bool,
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_change_that_is_no_uptime_class_is_sudden() {
+    fn only_a_change_that_does_not_recur_is_a_mass_change() {
         assert_eq!(alarms(SourceNature::Dump, &[(99, 100), (10, 100), (10, 100)]), [None, Some(90), None]);
         assert_eq!(alarms(SourceNature::Dump, &[(0, 100), (99, 100), (0, 100)]), [None; 3]);
         assert_eq!(alarms(SourceNature::Dump, &[(99, 900), (60, 100), (40, 100)]), [None; 3]);

@@ -13,14 +13,13 @@ use zoneward_sectors::scan::diff::{DiffCounts, EntryChange, GoneFiles, Unreadabl
 
 use crate::facts::SourceFacts;
 
-/// How a source is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompareMode {
     /// Only differences count.
     Changes,
-    /// Everything is stored anew.
+    /// Everything is stored again.
     All,
-    /// Only differences are read, but the catalog is written whole.
+    /// Only differences are read, but the catalog is written in full.
     WholeCatalog,
 }
 
@@ -65,7 +64,6 @@ pub struct LeftOut {
     pub inside_others: bool,
 }
 
-/// The result of a survey.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub scanned: ScanFindings,

@@ -1,10 +1,10 @@
-//! Brings the backup of a workload back to life. As files, a dump or a disk image is of little use: it must be loaded
-//! into a server, written onto a device, or started.
+//! Restores the backup of a workload to a running state. As files, a dump or a disk image is of little use: it must be
+//! loaded into a server, written onto a device, or started.
 //!
-//! This module hands each request to the kind that can do it, and refuses all others. A load (`restore --into`) makes
+//! This module hands each request to the kind that can do it, and refuses all others. A load (`restore --into`) creates
 //! something new, and replaces live data only as [`LoadRequest::overwrite`] and [`DroppableDatabases`] allow. A start
-//! and a drill run a private copy. A backup can hold programs, so a drill that no person here has asked for needs this
-//! device's consent.
+//! and a drill run a test instance. A backup can hold programs, so a drill that no local user requested needs this
+//! node's consent.
 
 use std::mem::take;
 use std::path::Path;
@@ -29,16 +29,16 @@ pub use crate::restore_request::{
 use crate::restore_request::{NOT_STARTABLE, OTHER_KIND, unloadable};
 use crate::{ReadingDevice, admit, require_allowed, source_path};
 
-/// Who chose the source of a drill. A backup can hold programs, so no other device may decide that this one loads it.
+/// Who chose the source of a drill. A backup can hold programs, so no other node may decide that this one loads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrillChooser {
-    /// A person who typed its name on this device.
+    /// A user who typed its name on this node.
     Person,
-    /// The zone's state, which any device can change. The source must be allowed here.
+    /// The zone's state, which any node can change. The source must be allowed here.
     Zone,
 }
 
-/// A private copy that was started.
+/// A running test instance.
 pub enum RunningCopy {
     Server(Box<PrivateCopy>),
     Images(Box<StartedImages>),
@@ -69,7 +69,7 @@ impl WorkloadRestore<'_> {
             Some(Workload::Vm) if self.inside().is_empty() => {
                 vm::restore::new_machine(self, load, StoredImages::machine).map(restored_machine)
             }
-            // One image of a machine comes back as that of a disk does.
+            // One image of a machine is restored like that of a disk.
             Some(Workload::Disk | Workload::Vm) if disk::restore::becomes_machine(self, load) => {
                 vm::restore::new_machine(self, load, disk::restore::machine_around).map(restored_machine)
             }
@@ -84,7 +84,7 @@ impl WorkloadRestore<'_> {
         }
     }
 
-    /// Starts a private copy in a new folder.
+    /// Starts a test instance in a new folder.
     pub fn start(&self, dir: &Path) -> Result<WithWarnings<RunningCopy>, WorkloadRestoreError> {
         match self.workload() {
             Some(Workload::Database(_)) => database::restore::start(self, dir).map(running_server),
@@ -94,8 +94,7 @@ impl WorkloadRestore<'_> {
         }
     }
 
-    /// Like [`Self::start`], for a database server that nobody keeps. It runs in a temporary folder, as a user of its
-    /// own.
+    /// Like [`Self::start`], for a throwaway database server. It runs in a temporary folder, as a separate user.
     pub fn start_temporary(&self, scratch: &Scratch) -> Result<WithWarnings<RunningCopy>, WorkloadRestoreError> {
         match self.workload() {
             Some(Workload::Database(_)) => database::restore::start_temporary(self, scratch).map(running_server),
@@ -120,7 +119,7 @@ fn running_images(mut copy: StartedImages) -> WithWarnings<RunningCopy> {
 }
 
 impl DrillRequest<'_> {
-    /// Starts a private copy, tests it, and removes it. Returns the number of its tables or disks.
+    /// Starts a test instance, tests it, and removes it. Returns the number of its tables or disks.
     pub fn run(&self, chooser: DrillChooser) -> Result<usize, ZoneError> {
         let Self { zone, source, .. } = *self;
         if chooser == DrillChooser::Zone {

@@ -1,8 +1,8 @@
-//! A recovery trusts the head that it finds on a target, so one stolen device must not be able to forge one. The node
+//! A recovery trusts the head that it finds on a target, so one stolen node must not be able to forge one. The node
 //! that publishes a head therefore asks the other voters to sign it too.
 //!
-//! The request names a head only by its number and hash. Each voter signs the text in its own state, and only if all
-//! that it says agrees with that state.
+//! The request names a head only by its number and hash. Each voter signs the text in its own state, and only if all of
+//! it agrees with that state.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -24,12 +24,10 @@ use zoneward_zone::Authority as _;
 use crate::handler::{alive, question};
 use crate::node::RunningNode;
 
-/// How long another node may take to sign, and how long those are asked again that have not heard of the head yet.
+/// How long another node may take to sign, and how long nodes that have not received the head yet are retried.
 const ASK: Duration = Duration::from_secs(2);
-/// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Which head is to be signed.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Which {
@@ -89,8 +87,7 @@ fn is_true(state: &State, head: &Head, voters: &BTreeSet<NodeId>) -> bool {
     is_this_head && is_system_sector && has_its_content && is_current && said.copies.iter().all(is_known_copy)
 }
 
-/// Asks these nodes for their signatures of the newest head, until each has answered, or a majority has and the others
-/// take their time.
+/// Asks these nodes to sign the newest head, until each has answered, or a majority has and the others are slow.
 pub(crate) fn ask(node: &RunningNode, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {
     let Ok(body) = serde_json::to_vec(&Which { n: head.n, payload_hash: head.payload_hash }) else { return Vec::new() };
     let mut left = nodes.to_vec();

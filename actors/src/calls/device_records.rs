@@ -1,7 +1,7 @@
-//! Some settings live only in a device's state directory, and would be lost with it. Each device keeps a record of
-//! them, and the nodes exchange these records whenever the digests in their reports differ.
+//! Some settings live only in a node's state directory, and would be lost with it. Each node keeps a record of them,
+//! and the nodes exchange these records whenever the digests in their reports differ.
 //!
-//! This file also notices settings that no target has yet. The publisher saves them after a short wait, so that several
+//! This file also detects settings that no target has yet. The publisher saves them after a short wait, so that several
 //! changes share one upload.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ use crate::handler::{alive, question};
 use crate::node::RunningNode;
 
 const ASK: Duration = Duration::from_secs(2);
-/// Changes wait for this part of a day, so that they share one upload: two and a half minutes.
+/// Changes wait for this fraction of a day, so that they share one upload: 2.5 minutes.
 const WAITS_A_DAY: u32 = 576;
 
 /// A node's memory of records and settings.
@@ -41,7 +41,7 @@ struct Known {
     looked: Option<Instant>,
     unsaved_since: Option<Instant>,
     /// The settings that this node saved last. They are not saved twice, or two nodes that see them differently would
-    /// take turns for ever.
+    /// alternate forever.
     saved: Option<UnsavedSettings>,
 }
 
@@ -54,7 +54,7 @@ impl RecordsBoard {
         self.0.lock().unsaved_since.is_some_and(|since| since.elapsed() >= day / WAITS_A_DAY)
     }
 
-    /// After a failure, the wait begins anew.
+    /// After a failure, the wait restarts.
     pub fn tried_to_save(&self, saved: Option<UnsavedSettings>) {
         let mut known = self.0.lock();
         known.unsaved_since = None;
@@ -107,7 +107,7 @@ pub fn exchange(node: &RunningNode) -> Result<(), ZoneError> {
     }
     let others = Vec::from_iter(due.keys().copied());
     for (id, answer) in node.cluster.ask_all(&others, kind::DEVICE_RECORDS, &own.to_json(), ASK) {
-        // One that does not answer is asked again while it counts as heard.
+        // One that does not respond is retried while it counts as reachable.
         let Ok(answer) = answer else { continue };
         take_in(node, serde_json::from_slice(&answer).unwrap_or_default())?;
         if let Some(theirs) = due.get(&id) {

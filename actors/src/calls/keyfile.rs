@@ -1,9 +1,9 @@
-//! When the owner changes the passphrase or the words on one device, the other devices still have the old key file.
+//! When the owner changes the passphrase or the recovery words on one node, the others still have the old key file.
 //! This file brings them the new one.
 //!
 //! The state lists the hashes of all key files, the newest last. A node with an older file fetches the newest over its
-//! links, and takes it only with that hash and the same signing key. A file that the zone does not know is kept: it may
-//! come from an interrupted change.
+//! links, and accepts it only with that hash and the same signing key. A file that the zone does not know is kept: it
+//! may come from an interrupted change.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl RpcHandler for KeyFileHandler {
     }
 }
 
-/// A kit with old words must not wait to be printed.
+/// A kit with old recovery words must not be left for printing.
 fn retire_kit(home: &StateDir) -> Result<(), ZoneError> {
     let kit = home.recovery_kit();
     match fsx::rename(&kit, &files::OLD_RECOVERY_KIT.path(home.dir())) {
@@ -89,7 +89,7 @@ pub(crate) fn step(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
             return Ok(files::OWNER_KEY.write(parts.home.dir(), &bytes)?);
         }
     }
-    // The nodes that have the file are away. The next round asks again.
+    // The nodes that have the file are offline. The next round retries.
     Ok(())
 }
 

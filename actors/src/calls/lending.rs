@@ -1,9 +1,9 @@
-//! A disk is plugged into one device, but all devices need it. A node *borrows* a target that it cannot open: it finds
-//! a *lender* that has the target at hand, and sends its calls there over their link. `lend` is the other side.
+//! A disk is plugged into one node, but all nodes need it. A node *borrows* a target that it cannot open: it finds a
+//! *lender* with direct access to the target, and sends its calls there over their link. `lend` is the other side.
 //!
-//! A chore looks for lenders, and caches the result for each target. A node that misses several probes counts as off. A
-//! lender is kept for as long as it has the target, because open sectors lie with it. A call whose lender is lost is
-//! retried once, after a new search.
+//! A chore looks for lenders, and caches the result for each target. A node that misses several probes counts as
+//! offline. A lender is kept for as long as it has the target, because it holds the open sectors. A call whose lender
+//! is lost is retried once, after a new search.
 
 pub(super) mod lend;
 
@@ -32,13 +32,13 @@ use crate::roles::is_full_member;
 
 /// How long a node may take to say whether it has a target.
 const LOOK_TIME: Duration = Duration::from_secs(2);
-/// Probes in a row without an answer, after which a node counts as off.
+/// Consecutive unanswered probes after which a node counts as offline.
 const MISSES_MAX: u32 = 3;
-/// The same for a person who waits, if the node answers other calls.
+/// The same for a waiting user, if the node answers other calls.
 const SLOW_MISSES_MAX: u32 = 10;
-/// Calls under way at once. The link keeps space for commands and reports.
+/// Concurrent calls. The link keeps capacity for commands and reports.
 const CALLS_MAX: usize = 6;
-/// How often a waiting call looks whether this node stops.
+/// How often a waiting call checks whether this node is stopping.
 const STOP_LOOK: Duration = Duration::from_millis(100);
 
 /// This node's routes to targets that it cannot open.
@@ -56,9 +56,9 @@ pub(crate) struct Routes {
 #[derive(Clone, Copy)]
 struct Misses {
     count: u32,
-    /// The last one ran out of time.
+    /// The last one timed out.
     late: bool,
-    /// The number of the node's start then.
+    /// The node's start number at that time.
     start: u64,
 }
 
@@ -82,7 +82,7 @@ impl LenderConnection for Link {
     }
 }
 
-/// The nodes that lend and borrow targets. A person can still restore on a node on standby.
+/// The nodes that lend and borrow targets. A user can still restore on a standby node.
 fn sharers(state: &State) -> BTreeSet<NodeId> {
     let shares = |s| matches!(s, MemberState::Member | MemberState::Draining | MemberState::Standby);
     state.nodes.values().filter(|n| shares(n.standing)).map(|n| n.id).collect()
@@ -96,7 +96,7 @@ fn is_late(e: &CallError) -> bool {
     matches!(e, CallError::Deadline { .. }) || refused_as(e, CallStatus::Deadline)
 }
 
-/// Why a device that had a target does not lend it.
+/// Why a node that had a target does not lend it.
 fn hint(device: &str, e: Option<&CallError>) -> Text {
     match e {
         Some(e) if refused_as(e, CallStatus::UnknownKind) => {
@@ -110,13 +110,12 @@ fn hint(device: &str, e: Option<&CallError>) -> Text {
 }
 
 impl RunningNode {
-    /// The node through which this one uses a target.
     pub(crate) fn lender(&self, target: TargetId) -> Option<NodeId> {
         self.routes.ways.lock().get(&target).and_then(LenderSearch::lender)
     }
 
-    /// For the report: the targets that are not at hand and may be used all the same, each with its lender. `None`:
-    /// this node is still looking for one.
+    /// For the report: the targets that are usable though not available locally, each with its lender. `None`: this
+    /// node is still looking for one.
     pub(crate) fn lenders(&self) -> BTreeMap<TargetId, Option<NodeId>> {
         let away = self.away();
         let ways = self.routes.ways.lock().clone();
@@ -133,7 +132,6 @@ impl RunningNode {
         lenders
     }
 
-    /// The targets that this node uses through others.
     pub(crate) fn borrowed(self: &Arc<Self>) -> Targets {
         let view = self.cluster.view();
         let ways = self.routes.ways.lock().clone();
@@ -161,7 +159,7 @@ impl RunningNode {
         state.usable_targets().filter_map(|t| self.lender(t.id)).any(|lender| is_full_member(state, lender))
     }
 
-    /// Looks for a way to each target that is not at hand.
+    /// Looks for a route to each target that is not available locally.
     pub(crate) fn look_for_lenders(&self) {
         let view = self.cluster.view();
         let away = self.away();
@@ -193,7 +191,7 @@ impl RunningNode {
         }
     }
 
-    /// The way to a target for somebody who waits. If none is known, the nodes that are on are asked now.
+    /// The route to a target for a waiting caller. If none is known, the online nodes are asked now.
     pub fn lender_of(&self, target: TargetId) -> LenderSearch {
         if let Some(known) = self.routes.ways.lock().get(&target).filter(|w| w.lender().is_some()) {
             return known.clone();
@@ -203,7 +201,7 @@ impl RunningNode {
         if view.nodes.len() <= 1 {
             return LenderSearch::Closed { hint: None };
         }
-        // A disk may have come or gone since the last round.
+        // A disk may have been attached or removed since the last round.
         if t.url.starts_with("file:") && self.look_at(t).is_some() {
             return LenderSearch::Closed { hint: None };
         }
@@ -222,7 +220,7 @@ impl RunningNode {
         way
     }
 
-    /// The nodes that may have the target and were late to say so, if one of them is on: its disk has to spin up, or it
+    /// The nodes that may have the target and responded late, if one of them is online: its disk has to spin up, or it
     /// is busy. A disk that was just plugged in is slow before the state knows where it is.
     fn slow(&self, state: &State, t: &TargetRecord) -> BTreeSet<NodeId> {
         let may_have = |id: &NodeId| {
@@ -235,7 +233,7 @@ impl RunningNode {
         if !late.is_empty() && self.answers(&late) { late.into_iter().collect() } else { BTreeSet::new() }
     }
 
-    /// Asks who has a target, and remembers the result. `patient`: the `likely` nodes are asked even if they seem off.
+    /// Asks who has a target, and caches the result. `patient`: the `likely` nodes are asked even if they seem offline.
     fn search(&self, state: &State, t: &TargetRecord, likely: &BTreeSet<NodeId>, patient: bool) -> LenderSearch {
         let known = self.routes.ways.lock().get(&t.id).cloned();
         let before = known.as_ref().and_then(LenderSearch::lender);
@@ -255,7 +253,7 @@ impl RunningNode {
         };
         let others: Vec<NodeId> = sharers(state).into_iter().filter(|id| *id != self.id()).collect();
         let nodes: Vec<NodeId> = others.iter().copied().filter(is_worth).collect();
-        // Each question to a target behind a network may cost money.
+        // Each request to a remote target may cost money.
         let purpose = if is_disk || before.is_none() { LendingPurpose::Look } else { LendingPurpose::Recall };
         let mut found = BTreeMap::new();
         let mut errors = BTreeMap::new();
@@ -279,7 +277,7 @@ impl RunningNode {
                 }
             }
         }
-        // Open sectors lie with the lender, so it is kept while it has the target, even if it is busy for a moment.
+        // The lender holds the open sectors, so it is kept while it has the target, even if it is briefly busy.
         let is_busy = |id| errors.contains_key(&id) && (1..MISSES_MAX).contains(&misses(&id));
         let offer = found.into_iter().min_by_key(|(id, _)| Some(*id) != before);
         let way = if let Some(known) = known
@@ -307,7 +305,7 @@ impl RunningNode {
             _ => {}
         }
         let mut ways = self.routes.ways.lock();
-        // Another search may have found a way while this one waited.
+        // Another search may have found a route while this one waited.
         if let Some(newer) = ways.get(&t.id)
             && let Some(lender) = newer.lender()
             && Some(lender) != before
@@ -318,7 +316,7 @@ impl RunningNode {
         way
     }
 
-    /// Carries a call to the node that has the target. If that fails, it looks for the target and tries once more.
+    /// Forwards a call to the node that has the target. If that fails, it looks for the target and retries once.
     pub fn carry(self: &Arc<Self>, target: TargetId, call: &[Bytes]) -> Result<Vec<u8>, LenderError> {
         let body = [&[LendingPurpose::Call.head(target).into()], call].concat();
         if let Some(node) = self.lender(target) {

@@ -1,8 +1,8 @@
 //! If voters are removed without the owner, a later recovery must still be able to trust the heads of those who remain.
-//! A *mandate* is an old voter's signed consent to the new set. This file collects them before the change, while those
-//! who lose their votes still answer.
+//! A *mandate* is an old voter's signed consent to the new set. This file collects them before the change, while the
+//! outgoing voters still respond.
 //!
-//! A node does not answer with its signature. It proposes it, so under an honest leader every device shows it.
+//! A node does not return its signature. It proposes it, so under an honest leader every node shows it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -30,7 +30,7 @@ impl RpcHandler for MandateHandler {
         Box::pin(async move {
             let node = alive(&self.0)?;
             let voters = question::<BTreeSet<NodeId>>(&body, "the voting nodes")?;
-            // A witness asks when it leads and moves votes.
+            // A witness asks when it leads and changes voters.
             if !keepers(&node.cluster.view()).contains(&from) && node.cluster.metrics().leader != Some(from) {
                 return Err(CallRefusal::new(
                     CallRetry::Operator,

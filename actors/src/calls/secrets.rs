@@ -24,7 +24,6 @@ use crate::node::RunningNode;
 /// How long another node may take to hand a secret over.
 const ASK_MS: u64 = 2_000;
 
-/// Which secret is asked for.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Which {

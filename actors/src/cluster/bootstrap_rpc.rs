@@ -1,9 +1,9 @@
 //! Links exist only between members that know each other's key and latest start. A node that missed a join, or that
-//! runs on an old copy of its disk, cannot link at all. The *door* is the one way to ask questions without a link.
+//! runs on an old copy of its disk, cannot link at all. *Bootstrap requests* are the only calls that need no link.
 //!
-//! This file passes such *knocks* to the consensus, and knocks itself when its dials are refused. It also keeps
-//! `known.json` and the mark of a fork up to date. A node that learns that its store is old must stop, and refetch the
-//! state at its next start.
+//! This file passes them to the consensus, and sends its own when its dials are refused. It also keeps `known.json` and
+//! the fork marker up to date. A node that learns that its store is stale must stop, and refetch the state at its next
+//! start.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -26,15 +26,14 @@ use crate::cluster::known_zone::KnownZone;
 use crate::cluster::resync;
 use crate::handler::{alive, question};
 
-/// The pause between two knocks at a node that refuses this one's key.
+/// The interval of bootstrap requests to a node that refuses this one's key.
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// The pause between two checks whether `known.json` is still right.
 const KEEP_EVERY: Duration = Duration::from_millis(500);
 
-/// A second machine counts as running for this long after its last knock.
+/// A second machine counts as running for this long after its last bootstrap request.
 const DOUBLED_FOR: Duration = resync::DOUBLED_EVERY.saturating_mul(3);
 
-/// This node's door.
 pub(super) struct BootstrapService(pub Weak<ClusterParts>);
 
 impl BootstrapHandler for BootstrapService {
@@ -76,7 +75,7 @@ impl BootstrapHandler for BootstrapService {
     }
 }
 
-/// Asks at the door of a node. An answer that this release cannot read means that it should ask again.
+/// Sends a bootstrap request. A response that this release cannot parse means that it should retry.
 pub(crate) async fn knock(
     endpoint: &Endpoint,
     node: NodeId,
@@ -86,7 +85,7 @@ pub(crate) async fn knock(
     Ok(serde_json::from_slice(&answer).unwrap_or(BootstrapResponse::Later))
 }
 
-/// Acts on members that refuse this node, until it stops. One that does not know its key is shown the roster. One that
+/// Handles members that refuse this node, until it stops. One that does not know its key is sent the roster. One that
 /// has seen a later start proves that this store is an old copy.
 pub(super) async fn watch_refusals(parts: Weak<ClusterParts>) {
     let mut knocks: BTreeMap<NodeId, (Instant, JoinHandle<()>)> = BTreeMap::new();
@@ -112,7 +111,7 @@ pub(super) async fn watch_refusals(parts: Weak<ClusterParts>) {
     }
 }
 
-/// Keeps `known.json` and the mark of a fork right, until the node stops.
+/// Keeps `known.json` and the fork marker current, until the node stops.
 pub(super) async fn keep_known(parts: Weak<ClusterParts>) {
     while let Some(p) = parts.upgrade() {
         let doze = p.consensus.doze();
@@ -124,8 +123,8 @@ pub(super) async fn keep_known(parts: Weak<ClusterParts>) {
 }
 
 impl ClusterParts {
-    /// Asks the others whether this start's number is new, unless one has said so. A copy of a running node may have
-    /// the same number as its original, and links cannot tell the two apart. False if this node gives up its store.
+    /// Asks the others whether this start's number is new, unless one has said so. A clone of a running node may have
+    /// the same number as its original, and links cannot tell the two apart. False if this node abandons its store.
     pub(super) async fn check_start(&self) -> bool {
         let mut unchecked = self.unchecked_start.lock().await;
         if let Some(incarnation) = *unchecked {
@@ -180,7 +179,7 @@ impl ClusterParts {
 }
 
 impl Cluster {
-    /// The members of which a second machine has knocked here lately.
+    /// The members whose second machine recently contacted this node.
     pub(crate) fn doubled(&self) -> Vec<NodeId> {
         let mut doubled = self.parts.doubled.lock();
         doubled.retain(|_, at| at.elapsed() < DOUBLED_FOR);
@@ -202,8 +201,8 @@ impl Cluster {
         self.parts.consensus.has_forgotten()
     }
 
-    /// True if this node's store is older than it was. The state directory then has a note of that, and the node must
-    /// stop: its next start refetches the state.
+    /// True if this node's store was rolled back. That is then noted in the state directory, and the node must stop:
+    /// its next start refetches the state.
     pub fn gives_up_store(&self) -> Result<bool, HomeError> {
         if !self.parts.consensus.has_forgotten() {
             return Ok(false);

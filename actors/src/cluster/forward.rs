@@ -1,9 +1,9 @@
 //! Only the leader can commit a command or record an address, and any node may have one. This file forwards both to the
 //! leader.
 //!
-//! A command is sent again only if it is certain that nothing was done. In every doubtful case the caller gets
-//! `Unknown`, because a repeat could apply the command twice. The leader dates a forwarded command itself, and takes it
-//! only in the name of the node that sent it.
+//! A command is resent only if it is certain that nothing was done. In every doubtful case the caller gets `Unknown`,
+//! because a retry could apply the command twice. The leader timestamps a forwarded command itself, and accepts it only
+//! in the name of the node that sent it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -28,13 +28,12 @@ use crate::handler::alive;
 /// Longest text of an address: a DNS name and a port.
 const ADDRESS_LEN_MAX: usize = 300;
 
-/// How long one node is given to take an address, ms: there are others to tell.
+/// The timeout for announcing an address to one node, ms: others must be notified too.
 const ANNOUNCE_MS: u64 = 2_000;
 
 /// How long a leader that has just started waits for the clocks of the others, ms.
 const CLOCKS_MS: u64 = 1_000;
 
-/// The outcome of a forwarded command.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum ForwardReply {
@@ -62,7 +61,7 @@ impl ForwardReply {
 
     fn read(bytes: &[u8]) -> Self {
         match serde_json::from_slice(bytes) {
-            // The first two releases tell of their stop only by these words.
+            // The first two releases report their stop only with this text.
             Ok(Self::Failed(text)) if text.english().starts_with("the node has stopped") => Self::Unknown,
             Ok(reply) => reply,
             // An answer that this release cannot read says nothing of what was done.
@@ -71,7 +70,6 @@ impl ForwardReply {
     }
 }
 
-/// Serves other nodes.
 pub(super) fn serve(services: &RpcServices, parts: &Arc<ClusterParts>) {
     services.serve(kind::RAFT, Arc::new(Raft(Arc::downgrade(parts))));
     services.serve(kind::PROPOSE, Arc::new(Propose(Arc::downgrade(parts))));
@@ -104,8 +102,8 @@ impl RpcHandler for Propose {
     }
 }
 
-/// Dates an entry anew, and logs it if this node leads. The sender's clock may be wrong, or its release too old to ask
-/// for others.
+/// Timestamps an entry again, and logs it if this node leads. The sender's clock may be wrong, or its release too old
+/// to ask for others.
 async fn propose_here(parts: &ClusterParts, mut entry: CommandEntry) -> Result<EntryResult, ProposeError> {
     if parts.consensus.leader() == Some(parts.me) && needs_clocks(parts, &entry) {
         poll_clocks(parts).await;
@@ -119,15 +117,14 @@ fn needs_clocks(parts: &ClusterParts, entry: &CommandEntry) -> bool {
     if parts.clock.is_unchecked(&parts.consensus) {
         return true;
     }
-    // The start of the only voter waits for no device that is off, and does not move the zone's time.
+    // The start of the only voter waits for no offline node, and does not move the zone's time.
     parts.clock.has_yet_to_ask(&parts.consensus) && !matches!(entry.command(), Ok(Command::StartNode { .. }))
 }
 
-/// The part of a node's report that tells its clock.
 #[derive(Deserialize)]
 struct ReportedClock {
     at_ms: u64,
-    /// The first release does not say.
+    /// The first release omits it.
     level: Option<u32>,
     incarnation: u64,
 }
@@ -145,7 +142,7 @@ async fn poll_clocks(parts: &ClusterParts) {
     parts.clock.hear(&clocks, here());
 }
 
-/// Brings an entry to the leader. It is retried only if it was certainly not logged.
+/// Forwards an entry to the leader. It is retried only if it was certainly not logged.
 pub(super) async fn propose(parts: &ClusterParts, entry: CommandEntry) -> Result<EntryResult, CommandError> {
     let until = Instant::now() + parts.wait;
     let bytes = serde_json::to_vec(&entry).map_err(|e| CommandError::Stopped(Text::of(&e)))?;
@@ -163,7 +160,7 @@ pub(super) async fn propose(parts: &ClusterParts, entry: CommandEntry) -> Result
             let call = parts.endpoint.call(leader, kind::PROPOSE, &bytes, left);
             let answer = tokio::select! {
                 answer = call => answer,
-                // It may have been logged before the leader fell.
+                // It may have been logged before the leader failed.
                 () = falls(parts, leader) => return Err(CommandError::Unknown),
             };
             match answer {
@@ -186,7 +183,7 @@ pub(super) async fn propose(parts: &ClusterParts, entry: CommandEntry) -> Result
     }
 }
 
-/// Waits until a node is no longer taken for the leader: one that died does not answer, and its links take long to end.
+/// Waits until a node no longer counts as the leader: a dead one does not respond, and its links take long to close.
 async fn falls(parts: &ClusterParts, leader: NodeId) {
     while parts.consensus.leader() == Some(leader) {
         parts.consensus.doze().nap(Duration::from_millis(LEADER_WAIT_MS)).await;
@@ -231,7 +228,7 @@ pub(super) async fn announce(parts: Weak<ClusterParts>) {
         let Some(p) = parts.upgrade() else { return };
         let mut known = p.consensus.known();
         if known.is_empty() {
-            // It has joined, and the zone does not know yet where it is.
+            // It has joined, and the zone does not know its address yet.
             tell(&p, &p.introduced).await;
         }
         let mine = known.remove(&p.me);
@@ -245,12 +242,11 @@ pub(super) async fn announce(parts: Weak<ClusterParts>) {
                         p.consensus.set_peer(p.me, peer).await,
                     );
                 }
-                // A copy must not draw the leader's entries away from its original.
+                // A clone must not divert the leader's entries from its original.
                 _ if mine.public_key != p.key || !p.check_start().await => {}
                 _ => {
-                    // The leader may be one that this node has not heard of, because it looks for this node in the
-                    // wrong place; and whom this node takes for the leader may be long gone. So all are told, and the
-                    // one that leads acts on it.
+                    // This node may not know the leader, because that has an old address for it; and the leader that it
+                    // knows may be long gone. So all are notified, and the leader acts on it.
                     tell(&p, &known.into_keys().collect::<Vec<_>>()).await;
                 }
             }
@@ -259,11 +255,11 @@ pub(super) async fn announce(parts: Weak<ClusterParts>) {
     }
 }
 
-/// Tells nodes where this one is.
+/// Announces this node's address.
 async fn tell(p: &ClusterParts, nodes: &[NodeId]) {
     for id in nodes {
         let wait = Duration::from_millis(ANNOUNCE_MS);
-        // A node that does not take it is asked again, several times a second.
+        // A node that does not accept it is retried several times a second.
         if let Err(e) = p.endpoint.call(*id, kind::ANNOUNCE, p.position.address().as_bytes(), wait).await {
             tracing::trace!(node = %id, error = %e, "a node did not get this node's address");
         }

@@ -1,5 +1,5 @@
-//! An idle node *dozes*: it polls only rarely, to save power. [`IdleTimer`] is made for async tasks, and this file lets
-//! plain threads wait on it too.
+//! An idle node polls only rarely, to save power. [`IdleTimer`] is made for async tasks, and this file lets plain
+//! threads wait on it too.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,17 +24,16 @@ impl Cluster {
         self.parts.consensus.doze()
     }
 
-    /// True while this node is idle, and looks for work only rarely.
     pub fn is_idling(&self) -> bool {
         self.doze().is_on()
     }
 
-    /// Has all loops of this node look for work now. It is for news that no entry of the log brings.
+    /// Wakes all loops of this node. It is for changes that no log entry brings.
     pub fn rouse(&self) {
         self.doze().rouse();
     }
 
-    /// Blocks until the node is awake, its next look is due, `longest` has passed, or the thread is unparked.
+    /// Blocks until the node is awake, its next poll is due, `longest` has passed, or the thread is unparked.
     pub fn park_while_idling(&self, longest: Duration) {
         let doze = self.doze();
         let waker = Waker::from(Arc::new(Unpark(thread::current())));

@@ -27,7 +27,7 @@ pub struct Introduction {
 }
 
 impl Introduction {
-    /// Of a state directory that joined; `None` for one whose zone was made in it.
+    /// `None` if the zone was created in this state directory, and not joined.
     pub fn read(dir: &Path) -> Result<Option<Self>, ZoneError> {
         let file = Self::file(dir);
         file.load().map_err(|e| match e {
@@ -40,7 +40,6 @@ impl Introduction {
         HomeFile::of(&files::INTRODUCTION, dir).indented()
     }
 
-    /// The owner's signing key.
     pub fn owner(&self) -> Result<[u8; 32], ZoneError> {
         let bytes = STANDARD.decode(&self.owner_sign_public).ok();
         bytes.and_then(|b| b.try_into().ok()).ok_or(ZoneError::State { what: "this node's join data" })

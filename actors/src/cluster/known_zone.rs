@@ -1,4 +1,4 @@
-//! A node whose store is lost must still know whom to ask for the state, and which state to believe. So `known.json`
+//! A node whose store is lost must still know whom to ask for the state, and which state to trust. So `known.json`
 //! keeps the other nodes and the owner's roster outside the store.
 
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl KnownZone {
         Self::file(home).load_if_readable().or_else(introduced).filter(|known| !known.others.is_empty())
     }
 
-    /// A node's name, or the beginning of its id.
+    /// A node's name, or its id prefix.
     pub(super) fn name(&self, node: NodeId) -> String {
         self.names.get(&node).cloned().unwrap_or_else(|| format!("{:.8}", node.to_string()))
     }

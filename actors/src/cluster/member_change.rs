@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::raft::Peer;
 use zoneward_sectors::ids::NodeId;
 
-/// A change of who belongs to the zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "change", rename_all = "snake_case", deny_unknown_fields)]
 pub enum MemberChange {
@@ -20,14 +19,14 @@ pub enum MemberChange {
     Demote {
         node: NodeId,
     },
-    /// Nobody listens to it any more.
+    /// It is ignored from now on.
     Remove {
         node: NodeId,
     },
 }
 
 impl MemberChange {
-    /// The peer that a node is until it says where it is.
+    /// A node's placeholder peer, until it announces its address.
     pub(crate) fn peer(public_key: &str) -> Peer {
         Peer { address: String::new(), public_key: public_key.to_owned() }
     }

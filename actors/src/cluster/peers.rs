@@ -18,7 +18,7 @@ use zoneward_transport::{CallError, Endpoint, HintOrigin, LinkMember, LinkMember
 
 use super::{ClusterParts, LOOK_MS, nap};
 
-// Every message of the consensus must fit a call, and the longest it waits for a call's deadline.
+// Every consensus message must fit in a call, and its longest wait in a call's deadline.
 const _: () = assert!(FRAME_LEN_MAX <= RPC_BODY_MAX && CHUNK_WAIT_MS <= DEADLINE_MS_MAX as u64);
 
 /// The links, as raft sees them.
@@ -53,7 +53,7 @@ pub(super) fn with_keys(mut nodes: BTreeMap<NodeId, Peer>, state: &State) -> BTr
     nodes
 }
 
-/// The membership for the links. A node without a key was never on a network: nobody can be it.
+/// The membership for the links. A node without a key was never on a network: nobody can authenticate as it.
 pub(super) fn members(
     zone: ZoneId,
     revision: u64,
@@ -69,7 +69,7 @@ pub(super) fn members(
     LinkMembers::new(zone, revision, known)
 }
 
-/// Tells the links where the membership has the others.
+/// Gives the links the others' addresses from the membership.
 pub(super) fn set_addresses(endpoint: &Endpoint, me: NodeId, nodes: &BTreeMap<NodeId, Peer>) {
     for (id, peer) in nodes {
         if *id != me {
@@ -78,7 +78,7 @@ pub(super) fn set_addresses(endpoint: &Endpoint, me: NodeId, nodes: &BTreeMap<No
     }
 }
 
-/// Tells the links where the others were when this node joined. That may be the only way through a router.
+/// Gives the links the others' addresses from when this node joined. That may be the only way through a router.
 pub(super) fn introduce(endpoint: &Endpoint, nodes: &BTreeMap<NodeId, Peer>) {
     for (id, peer) in nodes {
         hint(endpoint, HintOrigin::Introduction, *id, peer);
@@ -104,7 +104,7 @@ pub(super) async fn follow(parts: Weak<ClusterParts>, view: MemberView, mut show
         let nodes = with_keys(p.consensus.known(), &p.consensus.view());
         let starts = starts(&p.consensus.view());
         let has_changed = nodes != shown_nodes || starts != shown_starts;
-        // A node that has joined and has no log yet goes on with those it was introduced to.
+        // A node that has joined and has no log yet keeps using the members of its introduction.
         if has_changed && !nodes.is_empty() {
             let snapshot = view.snapshot();
             // A membership with two nodes of one key is refused and the one before it stays in force.

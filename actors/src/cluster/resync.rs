@@ -1,7 +1,7 @@
 //! Raft assumes that a node never forgets a vote or an entry. A node whose store is damaged, empty or an old copy has
 //! forgotten some, so it must not take part. It first *refetches* the state from the other nodes (decision 0136).
 //!
-//! The node asks at their doors until the leader offers a snapshot. That is checked against the owner's roster in
+//! The node sends bootstrap requests until the leader offers a snapshot. That is checked against the owner's roster in
 //! `known.json`, written to a new store, and renamed into place. A note in the state directory keeps the old store out
 //! of use until then, also across a crash. `docs/dev/ordering.md` has the order of the writes.
 
@@ -34,40 +34,41 @@ use crate::cluster::bootstrap_rpc::knock;
 use crate::cluster::known_zone::KnownZone;
 use crate::cluster::{probe, raft_settings};
 
-/// The pause between two rounds of questions doubles from the first of these to the second.
+/// The pause between two rounds of requests doubles from the first of these to the second.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 /// The longest pause after a state was offered and not taken. Each offer costs the leader an entry and a snapshot.
 const PAUSE_AFTER_OFFER_MAX: Duration = Duration::from_secs(600);
-/// How often a second machine of a node tells the others that it still runs.
+/// How often a second machine of a node reports that it still runs.
 pub(crate) const DOUBLED_EVERY: Duration = Duration::from_secs(20);
-/// How often the wait looks whether the process is to end.
+/// How often the wait checks for shutdown.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Why a state directory does not have its new state yet. Devices are given by their names.
+/// Why a state directory does not have its new state yet. Nodes are given by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "waits", rename_all = "snake_case")]
 pub enum ResyncWait {
     /// The others have not been asked yet.
     Begun,
-    /// No device answers.
+    /// No node responds.
     Silent {
         devices: Vec<String>,
     },
-    /// These devices run a release that gives no state.
+    /// These nodes run a release that serves no state.
     Older {
         devices: Vec<String>,
     },
-    /// These devices do not accept this one's key.
+    /// These nodes do not accept this one's key.
     Refused {
         devices: Vec<String>,
     },
-    /// The others have a majority, and their leader has not given the state.
+    /// The others have a quorum, but their leader has not sent the state.
     Leader,
-    /// Those that answer have no majority. `newest` is the one that should go on alone, if it comes to that.
+    /// Those that respond have no quorum. `newest` is the one that should continue alone, if necessary.
     Majority {
         newest: Option<String>,
     },
-    /// This device hears another machine with this state directory's key. Nobody is asked again before the next start.
+    /// This node is in contact with another machine with this state directory's key. Nobody is asked again before the
+    /// next start.
     Doubled {
         by: String,
     },
@@ -94,15 +95,15 @@ pub(crate) fn begin(home: &Path) -> Result<(), HomeError> {
     note(home).store(&ResyncWait::Begun)
 }
 
-/// Forgets the other devices and all that they said, because the state directory goes on without them.
+/// Forgets the other nodes and all that they sent, because the state directory continues without them.
 pub fn forget_others(home: &Path) -> Result<(), HomeError> {
     KnownZone::file(home).remove()?;
     HomeFile::<()>::of(&files::REFUSED_BY, home).remove()?;
     end(home)
 }
 
-/// The last two times at which this state directory turned out to be an old copy, ms. Two machines that take turns do
-/// that often.
+/// The last two times at which this state directory turned out to be an old copy, ms. Two machines that run alternately
+/// do that often.
 pub(crate) fn put_back(home: &Path) -> Vec<u64> {
     HomeFile::of(&files::PUT_BACK, home).load_if_readable().unwrap_or_default()
 }
@@ -134,7 +135,7 @@ pub fn open_store(home: &StateDir, stop: &AtomicBool, tell: impl Fn(&ResyncWait)
     let dir = home.dir();
     let opened = Store::open(&home.state());
     let is_noted = waits(dir).is_some();
-    // The owner has reunited the zone, so the new state need not follow from this one.
+    // The owner has reunited the zone, so the new state need not descend from this one.
     let yields = files::FORMER_STATE.path(dir).exists();
     let known = match &opened {
         Err(StoreError::Damaged(_)) => KnownZone::read(dir),
@@ -221,7 +222,7 @@ impl Repairing<'_> {
                 reported = waits;
             }
             match reported {
-                // Otherwise this copy would take the other one's place as soon as that restarts or sleeps.
+                // Otherwise this clone would replace the other one as soon as that restarts or sleeps.
                 ResyncWait::Doubled { .. } => loop {
                     sleep(DOUBLED_EVERY).await;
                     self.ask_all(&BootstrapRequest::Double).await?;
@@ -247,7 +248,7 @@ impl Repairing<'_> {
         Ok((endpoint, asked.join_all().await.into_iter().collect()))
     }
 
-    /// Asks all nodes once. `None`: the new store is in its place.
+    /// Asks all nodes once. `None`: the new store is installed.
     async fn round(&mut self) -> Result<Option<ResyncWait>, ZoneError> {
         let (endpoint, answers) = self.ask_all(&BootstrapRequest::Refetch { starts: self.starts }).await?;
         if let Some((_, _, members)) = newest(&answers) {
@@ -275,8 +276,7 @@ impl Repairing<'_> {
         nodes
     }
 
-    /// Fetches an offered state, and puts it in the place of the old store. The outer error is one of this state
-    /// directory.
+    /// Fetches an offered state, and replaces the old store with it. The outer error is local to this state directory.
     async fn take(
         &self,
         endpoint: &Endpoint,
@@ -310,7 +310,7 @@ impl Repairing<'_> {
     }
 }
 
-/// The newest offer among the answers. Without one, the reason to wait that most needs a person's attention.
+/// The newest offer among the answers. Without one, the reason to wait that most needs the user's attention.
 fn judge<'a>(known: &KnownZone, answers: &'a Answers) -> Result<(NodeId, &'a SnapshotMeta), ResyncWait> {
     let named = |is: fn(&Result<BootstrapResponse, CallError>) -> bool| {
         let mut names: Vec<String> = answers.iter().filter(|(_, a)| is(a)).map(|(id, _)| known.name(*id)).collect();

@@ -1,5 +1,5 @@
-//! Devices at home get new addresses all the time, and nobody should have to type them in. This file keeps a node
-//! findable, and looks for the members to which it has no link.
+//! Nodes on home networks often get new addresses, and nobody should have to type them in. This file keeps a node
+//! discoverable, and looks for the members to which it has no link.
 //!
 //! Each second it lists this machine's addresses and dials the missing members. It runs mDNS only if the zone spans
 //! several machines. A guessed address never replaces the one in the membership. `docs/dev/transport.md` lists all
@@ -21,17 +21,16 @@ use zoneward_zone::util::log;
 
 use super::{Cluster, ClusterParts};
 
-/// The pause between two rounds of the search.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A node without a leader asks the local network this often, and says after this time whom it looks for.
+/// A node without a leader queries the local network this often, and after this time logs whom it looks for.
 const ASK_EVERY: Duration = Duration::from_secs(10);
-/// All hints, the note on the targets too, have been tried this long after the last leader was heard.
+/// All hints, including the note on the targets, have been tried this long after the last contact with a leader.
 const ALL_TRIED: Duration = Duration::from_secs(30);
 
 /// Where this node is.
 pub(super) struct Position {
     listen: SocketAddr,
-    /// The address that a person gave, or the only one on which the node listens.
+    /// The configured address, or the only one on which the node listens.
     fixed: Option<String>,
     now: Mutex<Found>,
     /// The address from which the last node joined here. The membership has none for it until it starts.
@@ -49,7 +48,7 @@ struct Found {
 }
 
 impl Position {
-    /// `given` is empty unless a person gave an address.
+    /// `given` is empty unless the user configured an address.
     pub fn new(listen: SocketAddr, given: String) -> Self {
         let fixed = if !given.is_empty() {
             Some(given)
@@ -81,7 +80,7 @@ impl Position {
         sure && self.address() != recorded
     }
 
-    /// `None` if the node listens on loopback, or the kernel does not tell.
+    /// `None` if the node listens on loopback, or the kernel lists none.
     fn interfaces(&self) -> Option<Interfaces> {
         if self.listen.ip().to_canonical().is_loopback() {
             return None;
@@ -134,26 +133,24 @@ impl Cluster {
         !self.takes_part() && self.parts.position.took_part.lock().elapsed() >= ALL_TRIED
     }
 
-    /// The pause between two visits to the note on a target. `None` if nobody is missed.
+    /// The interval for polling the address note on a target. `None` if no node is missing.
     pub(crate) fn note_pause(&self, pace: &mut AddressPollPace) -> Option<Duration> {
         pace.pause(&self.parts.consensus, |id| self.endpoint().linked_at(id).is_some())
     }
 
-    /// Records the address from which a node has joined.
     pub(crate) fn joined_from(&self, ip: IpAddr) {
         *self.parts.position.joiner.lock() = Some(ip);
     }
 }
 
-/// The memory of the search.
 pub(super) struct Search {
     zone: ZoneId,
     discovery: bool,
     /// mDNS, with the addresses that it announces.
     nearby: Option<(Nearby, Vec<IpAddr>)>,
-    /// When a leader was last heard, or the network was asked for lack of one.
+    /// When a leader was last in contact, or the network was queried for lack of one.
     calm: Instant,
-    /// The members at the last look.
+    /// The members at the last check.
     others: Vec<NodeId>,
 }
 
@@ -166,7 +163,7 @@ impl Search {
     pub async fn run(mut self, parts: Weak<ClusterParts>) {
         while let Some(p) = parts.upgrade() {
             let doze = p.consensus.doze();
-            // The kernel may take its time to list interfaces while they change.
+            // The kernel may be slow to list interfaces while they change.
             let looked = tokio::task::spawn_blocking(move || {
                 self.look(&p);
                 self
@@ -175,7 +172,6 @@ impl Search {
                 Ok(search) => search,
                 Err(e) => match e.try_into_panic() {
                     Ok(panic) => std::panic::resume_unwind(panic),
-                    // The runtime shuts down.
                     Err(_) => return,
                 },
             };
@@ -218,7 +214,7 @@ impl Search {
             }
         }
         for id in self.others.iter().filter(|id| p.endpoint.linked_at(**id).is_none()) {
-            // A node that is off is still asked for its report, and calls by itself when it is back.
+            // An offline node is still polled for its report, and reconnects by itself when it is back.
             if led && p.consensus.doze().is_on() && p.endpoint.hints(*id).failure.is_some() {
                 continue;
             }
@@ -237,7 +233,7 @@ impl Search {
         }
         let hinted = self.others.iter().flat_map(|id| p.endpoint.hints(*id).addresses);
         let mut ips: Vec<IpAddr> = hinted.map(|address| address.ip()).collect();
-        // This node's record counts too: after two devices swap addresses, each has the other's.
+        // This node's record counts too: after two nodes swap addresses, each has the other's.
         if p.position.fixed.is_none()
             && let Some(me) = known.get(&p.me)
             && let Ok(address) = me.address.parse::<SocketAddr>()
@@ -261,7 +257,7 @@ impl Search {
                     nearby.ask_again()?;
                 }
             }
-            // The next look starts it again, so that its farewell does not cancel the new announcement.
+            // The next round restarts it, so that its goodbye packet does not cancel the new announcement.
             Some(_) => self.nearby = None,
             None if addresses.is_empty() => {}
             None => {

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::ClusterParts;
 use crate::health_board::{WorkerBackoff, panic_if_planted};
 
-/// Runs a task until it ends by itself, and starts it again after a panic.
+/// Runs a task to completion, and restarts it after a panic.
 pub(super) fn keep<F>(
     parts: &Arc<ClusterParts>,
     name: &'static str,

@@ -31,14 +31,13 @@ use zoneward_zone::util::log::{self, chain};
 use super::bootstrap_rpc::knock;
 use super::{Cluster, ClusterParts, raft_settings};
 
-/// How long a node has to answer a question that needs no work.
+/// The timeout for a request that needs no work.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 /// The pause between two searches for a node that is upgraded.
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
 /// The longest pause after a snapshot was offered and could not be used.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// The part that a waiting node has in the upgrade.
 #[derive(Default)]
 pub(super) struct Upgrade {
     /// Held while the store is converted or replaced.
@@ -48,7 +47,6 @@ pub(super) struct Upgrade {
     has_new_store: AtomicBool,
 }
 
-/// The content of `upgrade-promise.json`.
 #[derive(Serialize, Deserialize)]
 struct Promise {
     to: NodeId,
@@ -58,7 +56,7 @@ struct Promise {
 
 impl Cluster {
     /// Has the zone's newest store converted. `Ok` also if that has happened before. This node may need a moment to
-    /// follow.
+    /// catch up.
     pub fn upgrade(&self, without_absent: bool) -> Result<(), UpgradeObstacle> {
         self.block(self.parts.upgrade_zone(without_absent))
     }
@@ -74,7 +72,7 @@ fn failed(e: impl Into<ZoneError>) -> UpgradeObstacle {
 }
 
 impl ClusterParts {
-    /// Answers a member's question about the upgrade. `None` for any other question.
+    /// Handles a member's upgrade request. `None` for any other request.
     pub(super) async fn answer_upgrade(&self, from: NodeId, question: &BootstrapRequest) -> Option<BootstrapResponse> {
         let status = match question {
             BootstrapRequest::Upgrade { without_absent } => {
@@ -116,7 +114,7 @@ impl ClusterParts {
         Ok(UpgradeStatus::Waiting { position, elected })
     }
 
-    /// The statuses of the other members that answer this question.
+    /// The statuses of the other members that respond to this request.
     async fn ask_for_statuses(&self, question: &BootstrapRequest) -> BTreeMap<NodeId, UpgradeStatus> {
         let mut asked = JoinSet::new();
         for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {

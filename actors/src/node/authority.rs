@@ -1,9 +1,9 @@
 //! Makes a running node the zone's [`Authority`], so that a step reads the state and proposes commands as it does
 //! without a daemon.
 //!
-//! In a cluster, a command can end without an answer: the leader may have committed it before it fell. So a command is
-//! retried until its outcome is known. A retry may be refused just because the first try took effect. Such a refusal is
-//! checked against a confirmed state, or the node could hold a lease without knowing it.
+//! In a cluster, a command can end without an answer: the leader may have committed it before it failed. So a command
+//! is retried until its outcome is known. A retry may be refused just because the first try took effect. Such a refusal
+//! is checked against a confirmed state, or the node could hold a lease without knowing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -108,13 +108,13 @@ impl RunningNode {
                     let seen = if may_have_counted { self.cluster.linearizable().map(Some) } else { Ok(None) };
                     match seen {
                         Ok(Some(state)) if took_effect(&state, self.id(), &command) => return Ok(state),
-                        // It may have counted, and another edit may have replaced it since.
+                        // It may have taken effect, and another edit may have replaced it since.
                         Ok(Some(_)) if matches!(command, Command::IfSeen { .. }) => {
                             return Err(CommandError::Unknown.into());
                         }
                         Ok(_) if code == RefusalCode::Lease => return Err(ZoneError::LeaseEnded),
                         Ok(_) => return Err(CommandError::Refused { code, text }.into()),
-                        // No confirmed state tells yet, so the command is tried again.
+                        // No confirmed state shows the outcome yet, so the command is retried.
                         Err(_) => {}
                     }
                 }

@@ -23,9 +23,9 @@ const RESTS: Duration = Duration::from_secs(600);
 pub(crate) struct NodeMemory {
     /// When schedules were last checked.
     scheduled: Mutex<Option<Instant>>,
-    /// When devices that are back were last asked whether their postponed backups can begin.
+    /// When reconnected nodes were last asked whether their postponed backups can begin.
     returned: Mutex<Option<Instant>>,
-    /// When checkpoints were seen, while their dates tell nothing.
+    /// When checkpoints were seen, while their dates are unreliable.
     dated: Mutex<FirstSeen>,
     /// Sectors whose content was stored again because no copy was left.
     repairs: Mutex<Repairs>,
@@ -37,7 +37,7 @@ pub(crate) struct NodeMemory {
     pub backlog_scan: ScanPace,
     pub prune_scan: ScanPace,
     pub retention_scan: ScanPace,
-    /// The last drill that nobody had asked for was stopped.
+    /// The last automatic drill was interrupted.
     pub is_drill_cut: AtomicBool,
     /// Refusals of targets that had no space.
     pub refused: zoneward_backup::copies::target_capacity::Refused,
@@ -64,7 +64,7 @@ impl NodeMemory {
         is_due(&mut self.scheduled.lock(), period)
     }
 
-    /// The same for devices that are back.
+    /// The same for nodes that have reconnected.
     pub fn returned_due(&self, period: Duration) -> bool {
         is_due(&mut self.returned.lock(), period)
     }
@@ -82,7 +82,7 @@ impl NodeMemory {
         f(&mut self.pruning.lock())
     }
 
-    /// Notes that work failed. `alone`: the fault lies with this work, and not with its target.
+    /// Notes that work failed. `alone`: the fault is with this work, and not with its target.
     pub fn failed(&self, work: &[Work], alone: bool) {
         self.failed.lock().note(work, alone, Instant::now());
     }

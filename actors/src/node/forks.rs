@@ -1,8 +1,8 @@
-//! A zone can split into two histories (a *fork*), as when it is recovered while old devices still run. A copied disk
-//! can also make two machines run as one node (decision 0138).
+//! A zone can split into two histories (a *fork*), as when it is recovered while old nodes still run. A copied disk can
+//! also make two machines run as one node (decision 0138).
 //!
 //! This file collects the signs of both that this node has seen, and its report carries them to the others. While any
-//! node that is heard reports a fork, no copy is deleted and no offline backup is adopted.
+//! reachable node reports a fork, no copy is deleted and no offline backup is adopted.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -22,7 +22,7 @@ use zoneward_zone::util::clock::now_ms;
 use crate::cluster::known_zone::KnownZone;
 use crate::node::{RunningNode, resync};
 
-/// A state directory that was an old copy twice within this time may be one of two machines that take turns, ms.
+/// A state directory that was an old copy twice within this time may be one of two machines that run alternately, ms.
 const TURNS_MS: u64 = 30 * 24 * 3_600_000;
 /// The node reports that for this long, ms.
 const TOLD_MS: u64 = 7 * 24 * 3_600_000;
@@ -35,7 +35,6 @@ pub(super) struct Forks {
     put_back: OnceLock<Vec<u64>>,
 }
 
-/// One node's signs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ForkSigns {
@@ -45,7 +44,7 @@ pub struct ForkSigns {
     pub targets: BTreeSet<TargetId>,
     /// The nodes of which a second machine runs.
     pub doubled: Vec<NodeId>,
-    /// True if this node was an old copy of itself twice, lately.
+    /// True if this node was recently found to be an old copy twice.
     pub takes_turns: bool,
     /// True if its state directory has backups that it has not handed over.
     pub has_kept: bool,

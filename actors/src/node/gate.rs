@@ -1,10 +1,10 @@
-//! Work that the zone begins by itself must wait during a pause, on battery, or on a metered network. All such work
-//! passes this one gate. [`zoneward_model::planning::gate`] has the rules. This file gives them the facts, and stops
-//! running work when the facts change.
+//! Automatic work must wait during a pause, on battery, or on a metered network. All such work passes this one gate.
+//! [`zoneward_model::planning::gate`] has the rules. This file gives them the facts, and stops running work when the
+//! facts change.
 //!
-//! Asking whether the network is metered starts a process, so that is done often only while work runs or waits.
-//! People's requests are kept in memory: after a restart, their work counts as the zone's own, unless a command still
-//! waits for it.
+//! Checking whether the network is metered starts a process, so that is done often only while work runs or waits.
+//! Users' requests are kept in memory: after a restart, their work counts as automatic, unless a command still waits
+//! for it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,14 +32,14 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 const LINE_AGE_AT_WORK: Duration = Duration::from_secs(5);
 const LINE_AGE_WAITING: Duration = Duration::from_secs(15);
 const LINE_AGE_IDLE: Duration = Duration::from_secs(300);
-/// How long a request lasts unless it is renewed. Yesterday's click must not use today's hotspot.
+/// How long a request lasts unless it is renewed. Yesterday's request must not use today's metered connection.
 const BACKUP_REQUEST_MS: u64 = 12 * 3_600_000;
 const MOVE_REQUEST_MS: u64 = 60_000;
 const REQUESTS_MAX: usize = 64;
 /// How long another node may take to accept a request.
 const REPORT_TIME: Duration = Duration::from_secs(5);
 
-/// The work that a node holds back, for its report.
+/// The work that a node defers, for its report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldWork {
     pub why: HoldReason,
@@ -54,9 +54,9 @@ pub(crate) struct GateFacts {
     /// Locked during a measurement, which may take seconds.
     watch: Mutex<LoadWatch>,
     load: Mutex<MachineLoad>,
-    /// Each with its end by the steady clock, the newest last.
+    /// Each with its expiry by the monotonic clock, the newest last.
     requests: Mutex<VecDeque<(WorkRequest, u64)>>,
-    /// The revision of the last pause, and the steady clock when it was first seen.
+    /// The revision of the last pause, and the monotonic time when it was first seen.
     pause_seen: Mutex<Option<(u64, u64)>>,
 }
 
@@ -122,18 +122,18 @@ impl RunningNode {
         self.gate_facts.look(if waits { LINE_AGE_WAITING } else { LINE_AGE_IDLE });
     }
 
-    /// Renews the facts for work that begins or runs. This may take seconds, so no actor's `choose` calls it.
+    /// Refreshes the facts for work that begins or runs. This may take seconds, so no actor's `choose` calls it.
     pub(crate) fn look_for_work(&self) {
         let spares_line = !self.cluster.view().policy.conditions.on_metered;
         self.gate_facts.look(if spares_line { LINE_AGE_AT_WORK } else { LINE_AGE_IDLE });
     }
 
-    /// Why work of this cost waits, if no person asked for it.
+    /// Why work of this cost waits, if no user requested it.
     pub fn hold(&self, cost: WorkCost) -> Option<HoldReason> {
         self.load().restraints(&self.cluster.view().policy.conditions).hold(cost)
     }
 
-    /// The gate as it is now. `None` if it holds nothing back.
+    /// The current gate. `None` if it defers nothing.
     pub fn gate<'a>(&self, state: &'a State) -> Option<WorkGate<'a>> {
         let conditions = &state.policy.conditions;
         let own = self.load().restraints(conditions);
@@ -158,7 +158,7 @@ impl RunningNode {
         work.iter().find_map(|one| gate.hold(one))
     }
 
-    /// The planned work that the gate holds back here. `None` if nothing restrains this node.
+    /// The planned work that the gate defers here. `None` if nothing restricts this node.
     pub(crate) fn held_work(&self) -> Option<HeldWork> {
         // A witness has no work.
         self.parts.as_ref()?;
@@ -221,7 +221,7 @@ impl RunningNode {
         if stop.load(Ordering::SeqCst) { Err(ZoneError::Interrupted) } else { Ok(done) }
     }
 
-    /// Like [`Self::unless`], for work that every restraint holds back, and that ends with the node.
+    /// Like [`Self::unless`], for work that every restriction defers, and that ends with the node.
     pub(crate) fn gated<T>(&self, work: impl FnOnce(&Arc<AtomicBool>) -> T) -> Result<T, ZoneError> {
         self.unless(|| self.stopping() || self.is_restrained(), work)
     }
@@ -230,7 +230,7 @@ impl RunningNode {
         self.hold(WorkCost::TRANSFER).is_some()
     }
 
-    /// Notes that a person waits for the work of this command, if it begins a backup or a prune.
+    /// Notes that a user waits for the work of this command, if it begins a backup or a prune.
     pub fn ask_for_work_of(&self, command: &Command) {
         if let Command::OpenCheckpoint { checkpoint, .. } | Command::OpenRewrite { checkpoint, .. } = command {
             let revision = self.cluster.view().revision;
@@ -238,14 +238,14 @@ impl RunningNode {
         }
     }
 
-    /// Notes a request, and tells the nodes that are on. It is the body of a call for a report.
+    /// Records a request, and sends it to the online nodes as the body of a call for a report.
     pub(crate) fn spread_request(&self, request: WorkRequest) {
         self.note_request(request);
         let body = serde_json::json!(request).to_string();
         for id in self.cluster.members().into_keys().filter(|id| *id != self.id()) {
             let endpoint = self.cluster.endpoint().clone();
             let body = body.clone();
-            // Nobody waits for a node that is off. It meets the conditions when it is back.
+            // Nobody waits for an offline node. The conditions apply to it when it is back.
             self.cluster
                 .runtime()
                 .spawn(async move { drop(endpoint.call(id, kind::REPORT, body.as_bytes(), REPORT_TIME).await) });

@@ -41,10 +41,9 @@ use crate::cluster::member_change::MemberChange;
 use crate::handler::alive;
 use crate::node::RunningNode;
 
-/// How long a joiner waits for the owner's signature after the inviting command last looked at the desk, ms.
+/// How long a joiner waits for the owner's signature after the inviting command last polled the registry, ms.
 const SIGN_MS: u64 = 20_000;
 
-/// The data that a joining node receives.
 #[derive(Serialize, Deserialize)]
 struct Payload {
     introduction: Introduction,
@@ -64,11 +63,11 @@ struct Keys {
     owner_key: String,
 }
 
-/// An invite's progress, as the inviting person sees it.
+/// An invite's progress, as the inviting user sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum InviteProgress {
-    /// Nobody has come yet.
+    /// No joiner has connected yet.
     Joiner,
     /// A node proved the invite's secret and asks for a certificate.
     Signature {
@@ -78,15 +77,14 @@ pub enum InviteProgress {
         /// The words that the node shows.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         words: Option<String>,
-        /// The feature level that the node speaks.  Commands of 0.5.0 read it.
+        /// The feature level that the node supports. Commands of 0.5.0 read it.
         #[serde(default)]
         level: u32,
     },
-    /// It is signed; the zone takes it in.
+    /// It is signed; the zone is admitting it.
     Admission {
         node: NodeId,
     },
-    /// It belongs to the zone.
     Joined {
         node: NodeId,
     },
@@ -103,7 +101,7 @@ pub struct JoinRegistry(Mutex<BTreeMap<TokenHash, Slot>>);
 struct Slot {
     waiting: InviteProgress,
     signed: watch::Sender<Option<String>>,
-    /// When the inviting command last asked.
+    /// When the inviting command last polled.
     looked: Instant,
 }
 
@@ -129,7 +127,7 @@ impl JoinRegistry {
         self.with(token, |s| s.waiting = waiting);
     }
 
-    /// An invite's progress; `None` if this desk did not issue it.
+    /// An invite's progress; `None` if this registry did not issue it.
     pub fn look(&self, token: &TokenHash) -> Option<InviteProgress> {
         self.with(token, |s| {
             s.looked = Instant::now();
@@ -167,7 +165,7 @@ pub fn open_invite(node: &Arc<RunningNode>, invite: &InviteCode, name: Option<St
     node.cluster.endpoint().open_invite(invite, host).map_err(|e| ZoneError::Sector(Text::of(e)))
 }
 
-/// Takes an invite back.
+/// Revokes an invite.
 pub fn close_invite(node: &Arc<RunningNode>, token: &TokenHash) -> Result<(), ZoneError> {
     node.cluster.endpoint().close_invite(token);
     node.desk.close(token);
@@ -221,7 +219,7 @@ impl Host {
             let id = joiner.node;
             let key = public_key;
             let command = Command::UseInvite { token, node: id, public_key: key.clone(), certificate };
-            // In a zone with a roster, the inviting command has said it with the owner's signature.
+            // In a zone with a roster, the inviting command has proposed it with the owner's signature.
             let view = work.view();
             let has_same_key = view.nodes.get(&id).is_some_and(|n| n.public_key == key);
             let is_admitted = has_same_key && took_effect(&view, work.id(), &command);
@@ -238,7 +236,7 @@ impl Host {
     }
 }
 
-/// Waits until the person who invites has signed.
+/// Waits until the inviting user has signed.
 async fn signature(
     node: &RunningNode,
     token: &TokenHash,
@@ -254,7 +252,7 @@ async fn signature(
         words,
         level: joiner.level,
     };
-    // The first node keeps its place, so that the person is asked about the one that gets the signature.
+    // The first node keeps its slot, so that the user is asked about the one that gets the signature.
     let slot = node.desk.with(token, |s| {
         if s.is_taken(joiner.node) {
             return None;
@@ -350,7 +348,6 @@ impl JoinHost for Host {
     }
 }
 
-/// Why a node did not join.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum JoinFailed {
@@ -370,16 +367,14 @@ impl From<zoneward_zone::home::HomeError> for JoinFailed {
     }
 }
 
-/// The result of joining a zone.
 #[derive(Debug)]
 pub struct Joined {
     pub node: NodeId,
     pub introduction: Introduction,
 }
 
-/// Joins a zone: this state directory becomes that of a new node. A join that is interrupted leaves nothing that
-/// counts, but needs a new invite, because the old one lets nobody else in. `show` gets the words that the inviting
-/// person compares.
+/// Joins a zone: this state directory becomes that of a new node. An interrupted join leaves no valid state, but needs
+/// a new invite, because the old one admits nobody else. `show` gets the words that the inviting user compares.
 pub fn join(dir: &Path, invite: &InviteCode, allowed: &[PathBuf], show: impl Fn(String)) -> Result<Joined, JoinFailed> {
     let home = StateDir::create(dir)?;
     let bad = |what: &Text| JoinFailed::Payload(what.to_owned());
@@ -420,7 +415,8 @@ pub fn join(dir: &Path, invite: &InviteCode, allowed: &[PathBuf], show: impl Fn(
         files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes())?;
     }
     node.certified(&home.secrets(), certificate, &owner).map_err(ZoneError::from)?;
-    // The address that has just worked is better than the member's own idea. A name that leads there is better still.
+    // The address that has just worked is better than the one that the member reports. A name that resolves to it is
+    // better still.
     if let Some(host) = payload.introduction.members.get_mut(&joined.host.node)
         && !resolves_to(&host.address, joined.addr)
     {

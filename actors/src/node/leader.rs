@@ -13,15 +13,14 @@ use zoneward_zone::storage::copy_reader::Targets;
 
 use crate::node::RunningNode;
 
-/// A disk that is awake is checked if its last check is this old. Less than a day, since backups do not keep their
-/// hour.
+/// A disk that is awake is checked if its last check is this old. Less than a day, since backup times vary.
 const AWAKE_DISK_PAUSE: Duration = Duration::from_secs(12 * 3600);
 
 /// A leader's records. Each start begins without them.
 #[derive(Default)]
 pub(super) struct LeaderRecords {
     leading: Mutex<LeaderSince>,
-    /// When this node last tried to move votes or the lead.
+    /// When this node last tried to transfer votes or leadership.
     moved: Mutex<Option<Instant>>,
     /// When this node checks the copies on each target again.
     next_check: Mutex<BTreeMap<TargetId, Instant>>,
@@ -47,7 +46,6 @@ impl LeaderSince {
 }
 
 impl RunningNode {
-    /// Since when this node leads.
     pub(crate) fn leading<T>(&self, look: impl FnOnce(&mut LeaderSince) -> T) -> T {
         look(&mut self.leader.leading.lock())
     }
@@ -61,7 +59,7 @@ impl RunningNode {
         *self.leader.moved.lock() = Some(Instant::now());
     }
 
-    /// The targets within reach whose next check is due.
+    /// The reachable targets whose next check is due.
     pub(crate) fn check_due(&self) -> Targets {
         let next = self.leader.next_check.lock().clone();
         let now = Instant::now();

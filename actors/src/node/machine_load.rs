@@ -1,8 +1,8 @@
 //! Measures whether this machine is busy, on battery, or on a metered network. The calendar and the [gate](super::gate)
-//! hold work back by that.
+//! defer work by that.
 //!
-//! The figures come from `/proc`, `/sys` and NetworkManager, and are cached. A figure that the machine does not give is
-//! `None`, and never holds work back. The daemon's own processor time does not count as load.
+//! The figures come from `/proc`, `/sys` and NetworkManager, and are cached. An unavailable figure is `None`, and never
+//! defers work. The daemon's own CPU time does not count as load.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,18 +15,16 @@ use zoneward_model::records::policy::Conditions;
 use zoneward_sectors::child;
 use zoneward_sources::kinds::shared::tool::which;
 
-/// The pause between two measurements.
 const EVERY: Duration = Duration::from_secs(10);
-/// The timeout for NetworkManager's answer.
 const METERED_WAIT: Duration = Duration::from_secs(5);
-/// If it takes longer, it is left alone for this time.
+/// If it takes longer, it is not queried for this time.
 const METERED_REST: Duration = Duration::from_secs(60);
 
-/// The conditions that a node observes on its machine. `None`: the machine does not tell.
+/// The conditions that a node observes on its machine. `None`: not available.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MachineLoad {
-    /// Percent of the cores that other programs use, over the last look.
+    /// Percent of the cores that other programs used in the last interval.
     pub load_percent: Option<u8>,
     /// Percent of the last minute in which something waited for disks.
     pub io_percent: Option<u8>,
@@ -90,8 +88,7 @@ impl LoadWatch {
         Self { proc, power, ticks: None, at: None, metered_at: None, last: MachineLoad::default() }
     }
 
-    /// Renews the figures if they are ten seconds old, and whether the network is metered if that is older than
-    /// `line_age`.
+    /// Refreshes the figures if they are ten seconds old, and the metered state if that is older than `line_age`.
     pub fn look(&mut self, line_age: Duration) -> MachineLoad {
         if self.at.is_none_or(|at| at.elapsed() >= EVERY) {
             self.at = Some(Instant::now());
@@ -109,7 +106,7 @@ impl LoadWatch {
         self.last
     }
 
-    /// Percent of the cores that others used since the look before.
+    /// Percent of the cores that others used since the last sample.
     fn load(&mut self) -> Option<u8> {
         let now = ticks(&self.proc)?;
         let before = self.ticks.replace(now)?;
@@ -138,7 +135,7 @@ fn io_pressure(path: &Path) -> Option<u8> {
     Some(figure.clamp(0.0, 100.0) as u8)
 }
 
-/// True if a battery is being emptied and no mains supply is there. `None` without a battery.
+/// True if a battery is discharging and there is no mains supply. `None` without a battery.
 fn on_battery(power: &Path) -> Option<bool> {
     let mut battery = false;
     let mut discharging = false;
@@ -146,7 +143,7 @@ fn on_battery(power: &Path) -> Option<bool> {
     for entry in fs::read_dir(power).ok()?.flatten() {
         let read = |name: &str| fs::read_to_string(entry.path().join(name)).unwrap_or_default().trim().to_owned();
         // A mouse has a battery too.
-        let of_the_machine = read("scope") != "Node";
+        let of_the_machine = read("scope") != "Device";
         match read("type").as_str() {
             "Battery" | "UPS" if of_the_machine => {
                 battery = true;

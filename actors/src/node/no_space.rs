@@ -1,5 +1,5 @@
-//! Finds the backups that wait because their target is full. People are told how to free space, and a prune may give
-//! such a backup up.
+//! Finds the backups that wait because their target is full. Users are told how to free space, and a prune may abandon
+//! such a backup.
 //!
 //! The fact is not in the state. Each node reports its last such failure, and that counts until the backup seals
 //! another sector.
@@ -12,7 +12,6 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_targets::TargetError;
 use zoneward_zone::errors::ZoneError;
 
-/// A node's report that it found no space for a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoSpaceReport {
     checkpoint: CheckpointId,

@@ -8,7 +8,6 @@ use zoneward_targets::protocol;
 /// The decimal places that are read of a price for a GiB. The price for a TiB is a thousand times as high.
 const GIB_PLACES: u32 = 9;
 const GIBS_OF_TIB: u128 = 1024;
-/// Nano-units in one micro-unit.
 const NANOS: u128 = 1000;
 
 /// The terms that a target reports. This may call its server.

@@ -1,9 +1,9 @@
 //! Disks are unplugged and servers go down, so a node must know which targets it can use right now. This file keeps an
 //! open handle for each of those, and the error for each other one.
 //!
-//! A chore probes the targets in rounds: disks in each round, servers each minute, and buckets that answer each hour,
-//! because requests cost money. Work that fails brings the next probe forward. Each probe has its own thread and does
-//! not hold the lock while it waits, so a target that hangs holds up nothing else.
+//! A chore probes the targets in rounds: disks in each round, servers each minute, and responsive buckets each hour,
+//! because requests cost money. Failed work brings the next probe forward. Each probe has its own thread and does not
+//! hold the lock while it waits, so a target that hangs blocks nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,13 +28,13 @@ use zoneward_zone::{ZoneParts, open_target};
 use crate::node::RunningNode;
 use crate::services::chores::PAUSE;
 
-/// How often a target behind a network is asked whether it is there, ms.
+/// How often a remote target is probed, ms.
 const REMOTE_LOOK_MS: u64 = 60_000;
-/// The same for a bucket that answers: each request costs money. Work that fails brings the next look forward.
+/// The same for a responsive bucket: each request costs money. Failed work brings the next probe forward.
 const BUCKET_LOOK: Duration = Duration::from_secs(3600);
 /// A round waits this long for its probes. A slower one goes on in the background.
 const ROUND_WAIT: Duration = Duration::from_secs(2);
-/// The same for the first probe of a target, before which it would count as away.
+/// The same for the first probe of a target, before which it would count as unreachable.
 const FIRST_WAIT: Duration = Duration::from_secs(40);
 
 /// The targets as this node finds them.
@@ -42,15 +42,15 @@ const FIRST_WAIT: Duration = Duration::from_secs(40);
 pub(super) struct TargetReach {
     open: Targets,
     away: BTreeMap<TargetId, Text>,
-    /// Since when each of those has been away, as far as this start has seen.
+    /// Since when each of those has been unreachable, as seen since this start.
     away_since: BTreeMap<TargetId, Instant>,
-    /// Those of them that keep a caller waiting.
+    /// Those of them that hang.
     silent: BTreeSet<TargetId>,
     /// When the last round ended.
     looked: Option<Instant>,
     /// The probe of each target that is under way.
     looking: BTreeMap<TargetId, JoinHandle<()>>,
-    /// When targets behind a network were last asked.
+    /// When remote targets were last probed.
     asked: BTreeMap<TargetId, Instant>,
     /// The space, price and paid time that each target reported.
     told: BTreeMap<TargetId, ReportedTerms>,
@@ -58,7 +58,7 @@ pub(super) struct TargetReach {
     opened_as: BTreeMap<TargetId, (String, Option<String>)>,
 }
 
-/// The tries at a target that is away. They are spans from the moment of the report, so no two clocks must agree.
+/// The retries of an unreachable target. Times are relative to the report, so clocks need not agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetRetries {
     pub away_for_ms: u64,
@@ -67,7 +67,7 @@ pub struct TargetRetries {
 }
 
 impl TargetReach {
-    /// Forgets the targets that left the zone, and the looks that ended.
+    /// Forgets the targets that left the zone, and the finished probes.
     fn tidy(&mut self, state: &State) {
         let is_known = |id: &TargetId| state.targets.contains_key(id);
         self.open.retain(|id, _| is_known(id));
@@ -80,7 +80,7 @@ impl TargetReach {
         self.looking.retain(|_, look| !look.is_finished());
     }
 
-    /// True if the target has the URL and the credentials of its last look.
+    /// True if the target has the URL and the credentials of its last probe.
     fn is_same(&self, t: &records::TargetRecord) -> bool {
         self.opened_as.get(&t.id).is_some_and(|(url, credentials)| *url == t.url && *credentials == t.credentials)
     }
@@ -138,7 +138,7 @@ fn is_silence(e: &ZoneError) -> bool {
 }
 
 /// Probes one target, and records the result. `known` is its handle so far. `is_elsewhere`: it is a disk of another
-/// device, so its absence here is not logged.
+/// node, so its absence here is not logged.
 fn look(
     reach: &Mutex<TargetReach>,
     parts: &ZoneParts,
@@ -181,7 +181,7 @@ fn keep_or_open(
 }
 
 impl RunningNode {
-    /// Whether this node can use a target by itself now.
+    /// Whether this node can use a target directly now.
     pub fn reaches(&self, target: TargetId) -> bool {
         self.reach.lock().open.contains_key(&target)
     }
@@ -196,7 +196,7 @@ impl RunningNode {
         self.reach.lock().away.clone()
     }
 
-    /// For how long each of them has been away, and when it is tried again.
+    /// How long each of them has been unreachable, and when it is retried.
     pub(super) fn tries(&self) -> BTreeMap<TargetId, TargetRetries> {
         self.reach.lock().tries(Instant::now())
     }
@@ -206,7 +206,7 @@ impl RunningNode {
         self.reach.lock().told.clone()
     }
 
-    /// The limits of targets for this node's plan. A target is absent if no device that is heard reads it.
+    /// The limits of targets for this node's plan. A target is absent if no reachable node reads it.
     pub(crate) fn takes(&self, state: &State) -> TargetCapacities {
         let mut takes = self.memory.refused.narrow(state, TargetCapacities::default());
         let is_read = |t: &records::TargetRecord| {
@@ -217,8 +217,8 @@ impl RunningNode {
         takes
     }
 
-    /// Opens the targets that are new, tries those again that were away, and lets go of those that do not answer. Each
-    /// look has its own thread, so a target that hangs holds up neither the others nor the node's end.
+    /// Opens new targets, retries unreachable ones, and closes those that do not respond. Each probe has its own
+    /// thread, so a target that hangs blocks neither the others nor shutdown.
     pub fn look_at_targets(&self) {
         let Some(parts) = &self.parts else { return };
         let view = self.cluster.view();
@@ -227,7 +227,7 @@ impl RunningNode {
         let (ending, ended) = crossbeam_channel::bounded::<()>(0);
         self.reach.lock().tidy(&view);
         for t in view.targets.values() {
-            // `search` logs the way to another device's disk.
+            // `search` logs the route to another node's disk.
             let is_elsewhere =
                 t.is_disk() && (self.lender(t.id).is_some() || t.reached_by.iter().any(|n| *n != self.id()));
             let mut reach = self.reach.lock();
@@ -265,7 +265,7 @@ impl RunningNode {
         self.reach.lock().looked = Some(Instant::now());
     }
 
-    /// Probes one target between two rounds, and returns it if it is at hand.
+    /// Probes one target between two rounds, and returns it if it is available.
     pub(crate) fn look_at(&self, t: &records::TargetRecord) -> Option<Arc<dyn Target>> {
         let keys = &self.parts.as_ref()?.keys;
         let known = self.reach.lock().open.get(&t.id).cloned();

@@ -1,9 +1,9 @@
 //! A node that was removed from its zone gets no message about it: the others only refuse its key. Without this file it
-//! would wait for a leader for ever.
+//! would wait for a leader forever.
 //!
-//! A node that hears no leader calls the others. It ends only if none answers, and at least half refuse its key twice
-//! in a row. The names of those nodes are kept in the state directory, so that commands can explain the refusal without
-//! a daemon.
+//! A node without a leader calls the others. It exits only if none answers, and at least half refuse its key twice in a
+//! row. The names of those nodes are kept in the state directory, so that commands can explain the refusal without a
+//! daemon.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -27,8 +27,7 @@ use crate::node::join::identity;
 const QUIET: Duration = Duration::from_secs(4);
 const ASK: Duration = Duration::from_secs(1);
 
-/// The nodes that refused this state directory's key when its daemon last looked. A note that cannot be read names
-/// none.
+/// The nodes that refused this state directory's key at its daemon's last check. An unreadable note names none.
 pub fn refused_by(home: &Path) -> Vec<String> {
     HomeFile::of(&files::REFUSED_BY, home).load_if_readable().unwrap_or_default()
 }
@@ -39,7 +38,7 @@ pub fn refusal(refusers: &[String]) -> CommandError {
     CommandError::Refused { code: RefusalCode::Member, text }
 }
 
-/// How the other nodes met a call of this one, by their names.
+/// How the other nodes responded to a call, by name.
 #[derive(Debug, Default)]
 pub struct Peers {
     pub answering: Vec<String>,
@@ -47,7 +46,7 @@ pub struct Peers {
     pub refusing: Vec<String>,
 }
 
-/// Calls the other nodes of a state directory that no daemon serves. If none is there, the daemon's last look counts.
+/// Calls the other nodes of a state directory without a daemon. If none is reachable, the daemon's last check counts.
 pub fn ask_peers(dir: &Path) -> Result<Peers, ZoneError> {
     let (state, answers) = call_peers(dir, kind::REPORT, &[])?;
     let answering: Vec<String> = answers.iter().filter(|(_, a)| a.is_ok()).map(|(id, _)| state.label(*id)).collect();
@@ -92,7 +91,7 @@ impl RunningNode {
         refusing(&self.cluster.view(), &answers)
     }
 
-    /// Checks whether the others still accept this node, when no leader is heard. The node ends if half of them refuse
+    /// Checks whether the others still accept this node, when it has no leader. The node exits if half of them refuse
     /// it in two checks in a row: a member that has just joined may be unknown to some.
     pub(crate) fn look_for_removal(&self) -> Result<(), ZoneError> {
         let is_quiet = self.cluster.heard().is_none_or(|age| age > QUIET);
@@ -100,7 +99,7 @@ impl RunningNode {
         let refusers = if is_quiet && is_member { self.refusers(ASK) } else { Vec::new() };
         let is_refused = !refusers.is_empty();
         let was_refused = self.others.key_refused.swap(is_refused, Ordering::Relaxed);
-        // Away from home nobody answers, and that says nothing new.
+        // On another network nobody responds, which says nothing new.
         let noted = if is_refused || !is_quiet { self.note_refusers(&refusers) } else { Ok(()) };
         // The others call a node back once the owner has signed its wipe.
         let awaits_signature = self.cluster.view().awaits_signature(self.id());

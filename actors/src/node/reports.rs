@@ -1,9 +1,9 @@
 //! Many facts about a node change too often for the replicated log: its load, its progress, the targets that it
 //! reaches. Nodes ask each other for them directly, as a [`NodeReport`], and cache the last answer of each.
 //!
-//! The cache may be stale. Methods that say "asks nobody" use it and wait for no other node; [`RunningNode::reports`]
-//! renews it. Nodes of different releases read each other's reports, and an unreadable one counts as silence. So each
-//! new field needs a default.
+//! The cache may be stale. Methods marked "cached" use it and wait for no other node; [`RunningNode::reports`]
+//! refreshes it. Nodes of different releases read each other's reports, and an unreadable one counts as no response. So
+//! each new field needs a default.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -48,17 +48,16 @@ const REPORT_MS: u64 = 1_000;
 /// How often a node asks the others at least.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Freed files are kept this long for a node that fell silent while it was reading, ms.
+/// Freed files are kept this long for a node that stopped responding while it was reading, ms.
 const READER_SILENT_MS: u64 = 3_600_000;
 
-/// This node's knowledge of the other nodes.
 #[derive(Default)]
 pub(super) struct OtherNodes {
     /// The last report of each node.
     heard: Mutex<BTreeMap<NodeId, NodeReport>>,
     /// When they were last asked.
     asked: Mutex<Option<Instant>>,
-    /// They refused this node's key at the last look.
+    /// They refused this node's key at the last check.
     pub(super) key_refused: AtomicBool,
 }
 
@@ -69,21 +68,21 @@ pub struct NodeReport {
     pub version: String,
     pub incarnation: u64,
     pub started_ms: u64,
-    /// When it said so, by the clock of the node that asked.
+    /// The time of the report, by the clock of the node that asked.
     pub at_ms: u64,
     /// How far its clock is ahead of the zone's time, as the node that asked finds; below zero if it is behind.
     #[serde(default)]
     pub clock_ahead_ms: i64,
-    /// The highest feature level that it speaks.
+    /// The highest feature level that it supports.
     #[serde(default)]
     pub level: u32,
     pub role: String,
     pub term: u64,
     pub applied: u64,
     pub steps: Vec<StepReport>,
-    /// Targets that it cannot use by itself, and why.
+    /// Targets that it cannot use directly, and why.
     pub away: BTreeMap<TargetId, Text>,
-    /// Since when each is away, and its next try.
+    /// Since when each is unreachable, and its next retry.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tries: BTreeMap<TargetId, TargetRetries>,
     /// Those of them that it uses through another node, and that node; `None` while it looks for one.
@@ -92,13 +91,13 @@ pub struct NodeReport {
     /// The other load on its machine.
     #[serde(default, rename = "ambient")]
     pub machine_load: MachineLoad,
-    /// The work that it holds back.
+    /// The work that it defers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<HeldWork>,
     /// Whether it stays on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub habit: Option<UptimeClass>,
-    /// Changes that wait for a backup, in the sources that it looked at.
+    /// Changes that wait for a backup, in the sources that it scanned.
     #[serde(default)]
     pub backlog: Vec<SourceBacklog>,
     /// Its last measurement of the data that a prune would free.
@@ -107,7 +106,7 @@ pub struct NodeReport {
     /// The last backup for which it found no space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_room: Option<NoSpaceReport>,
-    /// It reads stored data, so the zone's own prune waits, and so does the deletion of freed files.
+    /// It reads stored data, so automatic pruning waits, and so does the deletion of freed files.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads: bool,
     /// It has offline backups, or those of a replaced history, that it has not handed over to the zone.
@@ -142,7 +141,7 @@ pub struct NodeReport {
     /// The sources that it has a mirror of.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mirrors: BTreeMap<SourceId, Readiness>,
-    /// The digest of its records of devices. A witness has none.
+    /// The digest of its device records. A witness has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<Digest>,
 }
@@ -157,13 +156,12 @@ impl NodeReport {
         self.reads && now_ms.abs_diff(self.at_ms) < READER_SILENT_MS
     }
 
-    /// The node's feature level, unless it has started again since. Whoever raises the zone's level goes by this.
+    /// The node's feature level, unless it has restarted since. Raising the zone's level relies on this.
     pub fn current_level(&self, state: &State) -> Option<u32> {
         self.said().current_level(state, self.node)
     }
 }
 
-/// Raft's roles as people read them.
 pub fn role_name(role: RaftRole) -> &'static str {
     match role {
         RaftRole::Learner => "learner",
@@ -175,7 +173,6 @@ pub fn role_name(role: RaftRole) -> &'static str {
 }
 
 impl RunningNode {
-    /// This node's own report.
     pub fn report(&self) -> NodeReport {
         let m = self.cluster.metrics();
         let machine_load = self.load();
@@ -220,7 +217,7 @@ impl RunningNode {
         self.restores.waits() || self.parts.as_ref().is_some_and(|parts| readers::any(&parts.home))
     }
 
-    /// True if this node reads stored data, or another one said so last. Asks nobody.
+    /// True if this node reads stored data, or another one last reported that it does. Cached.
     pub(crate) fn hears_of_reader(&self) -> bool {
         let is_reported = self.others.heard.lock().values().any(|r| r.node != self.id() && r.is_waited_for(now_ms()));
         is_reported || self.reads_stored()
@@ -239,7 +236,7 @@ impl RunningNode {
         Some(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
-    /// The load that each node reported last. Asks nobody.
+    /// The load that each node reported last. Cached.
     pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, MachineLoad> {
         let mut all: BTreeMap<NodeId, MachineLoad> =
             self.others.heard.lock().iter().map(|(id, r)| (*id, r.machine_load)).collect();
@@ -247,12 +244,12 @@ impl RunningNode {
         all
     }
 
-    /// No backup is to wait for a node that holds its staging back.
+    /// No backup should wait for a node that defers its staging.
     fn offered_spool_space(&self) -> u64 {
         if self.is_restrained() { 0 } else { self.spool_space() }
     }
 
-    /// The space for staging that each node reported last. Asks nobody.
+    /// The space for staging that each node reported last. Cached.
     pub(crate) fn spool_rooms(&self) -> BTreeMap<NodeId, u64> {
         let mut all: BTreeMap<NodeId, u64> =
             self.others.heard.lock().iter().filter_map(|(id, r)| Some((*id, r.spool_room_bytes?))).collect();
@@ -260,20 +257,20 @@ impl RunningNode {
         all
     }
 
-    /// The backups for which nodes last found no space. Asks nobody.
+    /// The backups for which nodes last found no space. Cached.
     pub(crate) fn no_room(&self) -> Vec<NoSpaceReport> {
         let own = self.memory.pruning(|p| p.no_room);
         self.others.heard.lock().values().filter_map(|r| r.no_room).chain(own).collect()
     }
 
-    /// The continuous sources that this node follows, and those that the others reported last. Asks nobody.
+    /// The continuous sources that this node follows, and those that the others reported last. Cached.
     pub fn followed(&self) -> Vec<FollowStatus> {
         let mut all = self.followed_here();
         all.extend(self.others.heard.lock().values().filter(|r| r.node != self.id()).flat_map(|r| r.following.clone()));
         all
     }
 
-    /// Like [`Self::followed`], but first asks the others, if one that is heard may follow a source.
+    /// Like [`Self::followed`], but first asks the others, if a reachable one may follow a source.
     pub(super) fn followed_now(&self) -> Vec<FollowStatus> {
         let view = self.cluster.view();
         let mut readers = view.sources.values().filter(|s| s.continuous).flat_map(|s| view.readers(s));
@@ -284,22 +281,22 @@ impl RunningNode {
         self.followed()
     }
 
-    /// True if another node answered in one of the last three rounds of reports. Asks nobody.
+    /// True if another node answered in one of the last three rounds of reports. Cached.
     pub fn is_reachable(&self, id: NodeId) -> bool {
         let age = |r: &NodeReport| Duration::from_millis(now_ms().saturating_sub(r.at_ms));
         self.others.heard.lock().get(&id).is_some_and(|r| age(r) < 3 * POLL_INTERVAL)
     }
 
-    /// The digest of the records of each other node that is heard. Asks nobody.
+    /// The digest of the records of each other reachable node. Cached.
     pub(crate) fn records_of_others(&self) -> BTreeMap<NodeId, Digest> {
         let all = Vec::from_iter(self.others.heard.lock().values().filter_map(|r| Some((r.node, r.records?))));
         all.into_iter().filter(|(id, _)| *id != self.id() && self.is_reachable(*id)).collect()
     }
 
-    /// The habit that each node reported last. Asks nobody.
+    /// The uptime class that each node reported last. Cached.
     pub(crate) fn uptime_classes(&self) -> UptimeClasses {
         let mut said: BTreeMap<_, _> = self.others.heard.lock().iter().map(|(id, r)| (*id, r.habit)).collect();
-        // Before the first round of reports, a leader must not take its zone for a new one.
+        // Before the first round of reports, a leader must not mistake its zone for a new one.
         said.entry(self.id()).or_insert_with(|| Some(self.awake.habit(false)));
         UptimeClasses { said, day: self.awake.day() }
     }
@@ -343,14 +340,14 @@ impl RunningNode {
         silent.into_iter().chain(others).collect()
     }
 
-    /// True if a node that is heard has seen a fork. Asks nobody.
+    /// True if a reachable node has seen a fork. Cached.
     pub(crate) fn hears_of_fork(&self) -> bool {
         let told: Vec<NodeId> =
             self.others.heard.lock().values().filter(|r| r.signs.has_fork()).map(|r| r.node).collect();
         self.signs().has_fork() || told.into_iter().any(|id| id != self.id() && self.is_reachable(id))
     }
 
-    /// Asks all others now and then, so that the start of a node's silence is known.
+    /// Polls all others periodically, so that it is known when a node stopped responding.
     pub(crate) fn poll_others(&self) {
         let due = self.others.asked.lock().is_none_or(|at| at.elapsed() > self.poll_every());
         if due || self.misses_a_start() || self.cluster.lacks_clocks() {
@@ -358,8 +355,8 @@ impl RunningNode {
         }
     }
 
-    /// True if a node that answers has started since its last report. Its feature level must be known before it goes
-    /// off.
+    /// True if a responding node has restarted since its last report. Its feature level must be known before it goes
+    /// offline.
     fn misses_a_start(&self) -> bool {
         let answers = |id| self.cluster.silence(id).is_some_and(|s| s < Duration::from_millis(REPORT_MS));
         let known = |id| self.others.heard.lock().get(&id).map(|r| r.incarnation);
@@ -382,7 +379,7 @@ impl RunningNode {
         let wait = Duration::from_millis(REPORT_MS);
         let answers = self.cluster.ask_all(&others, kind::REPORT, &[], wait);
         *self.others.asked.lock() = Some(Instant::now());
-        // An answer that this release cannot read is no answer.
+        // A response that this release cannot parse counts as none.
         let read =
             |(id, a): (NodeId, Result<Vec<u8>, _>)| Some((id, serde_json::from_slice::<NodeReport>(&a.ok()?).ok()?));
         let mut answers: BTreeMap<NodeId, NodeReport> = answers.into_iter().filter_map(read).collect();

@@ -1,5 +1,5 @@
-//! Changes that a person or a program waits for. The node's own work waits for a quorum without a limit, but a person
-//! needs an answer, and a command that has failed must not take effect hours later.
+//! Changes that a user or a program waits for. The node's own work waits for a quorum without a limit, but a user needs
+//! an answer, and a command that has failed must not take effect hours later.
 //!
 //! So no change begins unless a majority of the voters answers a roll call. One that has begun outlasts an election, a
 //! slow disk and the restart of a voter. If the wait ends after that, the error says that the outcome is unknown, or
@@ -22,13 +22,13 @@ use crate::node::RunningNode;
 
 /// The pause between two roll calls while a change is under way.
 const LOOK: Duration = Duration::from_millis(500);
-/// The longest wait for a majority that answers and decides nothing. The command line waits as long.
+/// The longest wait for a quorum that responds but commits nothing. The command line waits as long.
 const WAIT: Duration = Duration::from_secs(60);
-/// How long a voter may be missed before that no longer counts as a restart.
+/// How long a voter may be missing before that no longer counts as a restart.
 pub const RESTART: Duration = Duration::from_secs(30);
 /// The wait for a refusal of this node's key. The roll call before it has dialed already.
 const REFUSAL: Duration = Duration::from_millis(200);
-/// The time that voters get to replace a leader that was put back to an earlier state.
+/// The time that voters get to replace a leader that was rolled back to an earlier state.
 const OUTVOTED: Duration = Duration::from_secs(8);
 /// How long a confirmed state waits for a leader.
 const ELECTION_WAIT: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ impl RunningNode {
         self.with_majority(move |node| node.propose_while(command, &|| waits.strong_count() > 0))
     }
 
-    /// Begins a change only if there is a majority, and waits for it until that has been missed for [`RESTART`].
+    /// Begins a change only if there is a quorum, and waits for it until the quorum has been lost for [`RESTART`].
     pub fn with_majority<T: Send + 'static>(
         self: &Arc<Self>,
         change: impl FnOnce(&Arc<Self>) -> Result<T, ZoneError> + Send + 'static,
@@ -115,7 +115,7 @@ fn fork_lasts(voters: usize, timeout: Duration, mut is_forked: impl FnMut() -> b
     false
 }
 
-/// Waits for a change that is on its way. It stays with its one proposer, who knows whether to send it again.
+/// Waits for a change in flight. It stays with its one proposer, which knows whether to resend it.
 fn outcome<T>(
     reported: &Receiver<Result<T, ZoneError>>,
     restart: Duration,

@@ -46,7 +46,7 @@ pub struct StepReport {
 /// The share of one source in a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceProgress {
-    /// As the source has it, with odd bytes replaced.
+    /// The source's path, with invalid bytes replaced.
     pub path: String,
     pub done_bytes: u64,
     pub total_bytes: u64,
@@ -142,7 +142,7 @@ impl RunningStep {
         }
         let moved = done.saturating_sub(seen_done);
         let age_s = now.duration_since(speed.begun).as_secs_f64();
-        // Early on the mean is all there is to know.
+        // Early on, only the mean is known.
         let memory_s = SPEED_MEMORY_S.min(age_s.max(interval_s));
         let share = (interval_s / memory_s).min(1.0);
         speed.per_second += (moved as f64 / interval_s - speed.per_second) * share;
@@ -183,7 +183,6 @@ impl RunningStep {
 /// After this long without a byte, a step counts as stalled, seconds.
 pub const STALLED_S: u64 = 60;
 
-/// The running steps of this node.
 #[derive(Debug, Default)]
 pub struct StepBoard(Mutex<BTreeMap<u64, Arc<RunningStep>>>);
 
@@ -216,7 +215,6 @@ impl StepBoard {
     }
 }
 
-/// A step that is shown.
 #[derive(Debug)]
 pub struct ShownStep {
     board: Arc<StepBoard>,

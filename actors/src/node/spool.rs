@@ -52,8 +52,8 @@ impl RunningNode {
         staged_len(state, sector) <= self.spool_space()
     }
 
-    /// Gives up the staged copies that nobody waits for, that are missing, or whose space is needed. Then deletes all
-    /// files that are of no use.
+    /// Abandons the staged copies that nobody waits for, that are missing, or whose space is needed. Then deletes all
+    /// unused files.
     pub(crate) fn tidy_spool(&self) -> Result<(), ZoneError> {
         let Some(parts) = &self.parts else { return Ok(()) };
         let home = &parts.home;
@@ -61,7 +61,7 @@ impl RunningNode {
         let in_vain = staged_in_vain(&view, self.id());
         for sector in view.sectors.unsettled() {
             let Some(copy) = sector.staged.get(&self.id()) else { continue };
-            // If the sector's maker has died, this may be its last readable copy.
+            // If the sector's writer has died, this may be its last readable copy.
             let has_other = view.holders(sector.id).into_iter().any(|id| id != self.id() && self.is_reachable(id));
             let gives_way = has_other && free_space::spare(home.dir()) == 0;
             let is_missing = || !home.staged(*copy).exists();

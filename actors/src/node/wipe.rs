@@ -1,13 +1,13 @@
-//! A device that leaves its zone must not keep the zone's keys and data. A *wipe* overwrites and deletes them in its
+//! A node that leaves its zone must not keep the zone's keys and data. A *wipe* overwrites and deletes them in its
 //! state directory, and must be able to finish after a crash.
 //!
-//! A marker is written first and deleted last. A half-wiped home can only be wiped, and each run starts from the
+//! A marker is written first and deleted last. A half-wiped directory can only be wiped, and each run starts from the
 //! beginning. Secrets are deleted before other data. The node's own key is deleted late, so that the node can still
 //! report the wipe.
 //!
 //! Only Zoneward's own files are touched: no others, none on another file system, none behind a link. Sources and
 //! targets keep everything. Flash, copy-on-write and snapshots may keep old bytes despite overwriting, so the zone also
-//! takes a new secret.
+//! rotates its secret.
 
 use std::fs::{self, File};
 use std::io;
@@ -57,7 +57,7 @@ pub fn secrets(dir: &Path) -> Result<(), HomeError> {
     erase_all(dir, &wiped(WipeStep::Then))
 }
 
-/// Deletes the rest, with nobody working here; returns the foreign files that are left.
+/// Deletes the rest, once nothing uses the directory; returns the foreign files that are left.
 pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
     let lock = lock_when_free(dir)?;
     secrets(dir)?;

@@ -1,8 +1,8 @@
 //! A backup that nobody has restored may be useless. A *drill* is a trial restore, and the driller records its result
 //! in the state.
 //!
-//! It makes the drills that a schedule gives to this node, and the *unasked* ones that follow the backup of a database.
-//! Drills need no lease, and stop when the gate holds work back.
+//! It runs the drills that a schedule gives to this node, and the *automatic* ones that follow the backup of a
+//! database. Drills need no lease, and stop when the gate defers work.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -81,7 +81,7 @@ fn drill_by_schedule(node: &Arc<RunningNode>, checkpoint: &Checkpoint, source: &
 
 fn drill_unasked(node: &Arc<RunningNode>, checkpoint: &Checkpoint, source: &Source) -> Result<(), ZoneError> {
     let mut zone = node.zone(None)?;
-    // A drill yields to a backup only once in a row, or frequent backups would let no drill end.
+    // A drill yields to a backup only once in a row, or frequent backups would starve drills.
     let makes_way = !node.memory.is_drill_cut.load(Ordering::Relaxed);
     let halt = || {
         let state = node.view();

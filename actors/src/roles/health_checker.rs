@@ -38,7 +38,7 @@ pub(super) const ROLE: ActorRole = ActorRole { name: "health-checker", width: 1,
 
 /// The pause after a check of a target that failed.
 const CHECK_SOON: Duration = Duration::from_secs(3600);
-/// A listing renews the verification date of at most this many copies. Each is a record that every device writes again.
+/// A listing renews the verification date of at most this many copies. Each is a record that every node rewrites.
 const RENEWED_MAX: usize = 256;
 
 fn choose(state: &State, node: &Arc<RunningNode>, busy: &[TargetId]) -> ChosenWork {
@@ -70,7 +70,7 @@ fn repaired_locally(state: &State, node: &RunningNode) -> Vec<TargetId> {
     parity_repair::due(state).into_iter().filter(|id| node.reaches(*id) && !node.is_restrained()).collect()
 }
 
-/// True if readers on this node have met damaged copies, and the gate lets it examine them.
+/// True if readers on this node have found damaged copies, and the gate lets it examine them.
 fn has_suspects(node: &RunningNode) -> bool {
     let Some(parts) = &node.parts else { return false };
     !parts.suspects.is_empty() && !node.is_restrained()
@@ -150,7 +150,7 @@ fn check_targets(node: &Arc<RunningNode>, state: &State) -> Result<(), ZoneError
         verified.extend(to_record(present, |copy| state.copies.get(copy)?.verified_ms));
         node.check_head(id)?;
         if record.is_disk() {
-            // A round of audits wakes the disk sooner, unless another node makes it.
+            // A round of audits wakes the disk sooner, unless another node runs it.
             node.check_when_awake(id, pause + Duration::from_secs(state.policy.audits.every_s.into()));
         } else {
             node.check_in(id, pause);

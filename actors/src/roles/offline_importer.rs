@@ -1,11 +1,11 @@
-//! Keeps a device backed up while it has no quorum, such as a laptop on a trip (decision 0137).
+//! Keeps a node backed up while it has no quorum, such as a laptop on a trip (decision 0137).
 //!
-//! Without a leader for five minutes, the device runs its schedules on a private copy of the state. Each such *offline
-//! backup* leaves a record on the targets. With a quorum, this actor searches the targets for the records of all
-//! devices, and has the zone *adopt* them as checkpoints. It also takes over the `journals` of absent devices.
+//! Without a leader for five minutes, the node runs its schedules on a private copy of the state. Each such *offline
+//! backup* leaves a record on the targets. With a quorum, this actor searches the targets for the records of all nodes,
+//! and has the zone *adopt* them as checkpoints. It also takes over the `journals` of absent nodes.
 //!
 //! A search costs requests and wakes disks. So it follows only an event that may have brought records, and only servers
-//! are searched again by the clock. Nothing is adopted while a fork is known.
+//! are searched periodically. Nothing is adopted while a fork is known.
 
 mod journals;
 
@@ -39,30 +39,29 @@ pub(super) const ROLE: ActorRole = ActorRole {
     run: |node, _| step(node),
 };
 
-/// How often a server is searched for records while a device is silent. A disk is not woken for that.
+/// How often a server is searched for records while a node is unreachable. A disk is not woken for that.
 const SEARCH_EVERY: Duration = Duration::from_secs(3600);
-/// The shortest pause between two searches, for a device whose link comes and goes.
+/// The shortest pause between two searches, for a node whose link flaps.
 const SEARCH_PAUSE: Duration = Duration::from_secs(5);
 /// Offline backups begin after this many rounds of reports without a leader: five minutes, longer than a NAS takes to
 /// restart.
 const TIMEOUT_ROUNDS: u32 = 10;
 
-/// The adopter's memory.
 #[derive(Debug, Default)]
 pub(crate) struct OfflineImporter {
     seen: Mutex<Seen>,
-    /// The files that are no records, or that the zone refused. The lock is held for a whole search.
+    /// The files that are not records, or that the zone refused. The lock is held for a whole search.
     passed: Mutex<BTreeSet<CopyId>>,
     journals: Mutex<journals::JournalMemory>,
 }
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// When each target at hand was last searched. It is empty after anything happened that may have brought records.
+    /// When each available target was last searched. It is cleared by any event that may have brought records.
     searched: BTreeMap<TargetId, Instant>,
     last_search: Option<Instant>,
     silent: BTreeSet<NodeId>,
-    /// Since when no leader has been heard.
+    /// Since when no leader is reachable.
     apart: Option<Instant>,
     /// When the schedules are checked next.
     next_look: Option<Instant>,
@@ -73,7 +72,7 @@ impl RunningNode {
         self.parts.as_ref().is_some_and(|parts| parts.home.makes_offline_backup())
     }
 
-    /// The other devices that may make offline backups. One without a source can name its first one while it is away.
+    /// The other nodes that may make offline backups. One without a source can add its first one while it is offline.
     fn owners(&self, state: &State) -> Vec<NodeId> {
         let owns = |id: &NodeId| *id != self.id() && state.takes_records_of(*id);
         state.nodes.keys().copied().filter(owns).collect()
@@ -84,13 +83,13 @@ impl RunningNode {
         self.owners(state).into_iter().filter(|id| self.cluster.endpoint().linked_at(*id).is_none()).collect()
     }
 
-    /// Searches all targets now if a device is silent, for a person who is about to need its backups. Returns the names
-    /// of the targets that could not be searched, because they are away. Fails with `NoLeader` if the zone cannot
-    /// decide.
+    /// Searches all targets now if a node is unreachable, for a user who is about to need its backups. Returns the
+    /// names of the targets that could not be searched, because they are unreachable. Fails with `NoLeader` if the zone
+    /// has no quorum.
     pub fn adopt_now(self: &Arc<Self>) -> Result<Vec<String>, ZoneError> {
         let state = self.view();
         let cluster = &self.cluster;
-        // After a sleep, links to devices that are gone still look open for a moment. So the owners are called too.
+        // After a sleep, links to nodes that are gone briefly still look open. So the owners are called too.
         let misses_an_owner =
             || !self.silent(&state).is_empty() || self.owners(&state).iter().any(|id| !self.answers(&[*id]));
         if !may_adopt(self, &state) || !misses_an_owner() {
@@ -119,7 +118,7 @@ fn has_kept(node: &RunningNode) -> bool {
 }
 
 impl Seen {
-    /// A target is searched once after each event, and a server again each hour while a device is silent.
+    /// A target is searched once after each event, and a server again each hour while a node is unreachable.
     fn needs_search(&self, state: &State, id: TargetId, now: Instant) -> bool {
         let Some(searched_at) = self.searched.get(&id) else { return state.nodes.len() > 1 };
         let is_server = state.targets.get(&id).is_some_and(|target| !target.is_disk());
@@ -163,7 +162,7 @@ fn due(node: &RunningNode) -> Option<Due> {
     let has_kept = has_kept(node);
     let targets: Vec<TargetId> =
         reached.into_keys().filter(|id| has_kept || seen.needs_search(&state, *id, now)).collect();
-    // Without any target, nothing tells which files of a kept backup are there.
+    // Without any target, it is unknown which files of a kept backup exist.
     if !targets.is_empty() {
         if let Some(last_search) = seen.last_search
             && now - last_search < SEARCH_PAUSE
@@ -207,8 +206,8 @@ fn adopt(node: &Arc<RunningNode>, on: Vec<TargetId>) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// The sources of this device that a schedule asks for, or whose moments wait for a base. An offline backup that was
-/// cut goes on with them, or is abandoned.
+/// The sources of this node that a schedule asks for, or whose recovery points wait for a base. An interrupted offline
+/// backup resumes with them, or is abandoned.
 fn wanted(node: &RunningNode, private: &State) -> Vec<SourceId> {
     let me = node.id();
     let rolls_back = private.in_maintenance().next().is_some();

@@ -38,7 +38,6 @@ pub(super) fn run(node: &Arc<RunningNode>, work: Vec<Work>) -> Result<bool, Zone
     Ok(is_done)
 }
 
-/// The state of the one thread that indexes catalogs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Indexer {
     #[default]
@@ -48,7 +47,6 @@ pub(crate) enum Indexer {
     Again,
 }
 
-/// Has the catalogs indexed that this node has packed.
 fn wake_indexer(node: &Arc<RunningNode>) {
     let mut indexer = node.indexer.lock();
     if *indexer != Indexer::Idle {

@@ -1,9 +1,8 @@
-//! A backup survives the loss of all devices only if the targets also hold the zone's state. The publisher writes that
-//! state as system data, and puts the signed head that leads to it on each target. It also saves changed settings
-//! between backups, and deletes the copies that the zone has given up.
+//! A backup survives the loss of all nodes only if the targets also hold the zone's state. The publisher writes that
+//! state as zone metadata, and puts the signed head that points to it on each target. It also saves changed settings
+//! between backups, and deletes the copies that the zone has released.
 //!
-//! No copy is deleted while a fork is known. Data that an older state leads to stays while any device reads stored
-//! data.
+//! No copy is deleted while a fork is known. Data that an older state refers to stays while any node reads stored data.
 
 use std::sync::Arc;
 
@@ -36,7 +35,7 @@ fn choose(state: &State, node: &Arc<RunningNode>, busy: &[TargetId]) -> ChosenWo
     without_lease(target_for_settings(state, node).is_some())
 }
 
-/// A target at hand, if changed settings have waited long enough.
+/// An available target, if changed settings have waited long enough.
 fn target_for_settings(state: &State, node: &RunningNode) -> Option<TargetId> {
     let is_due = node.records.is_save_due(node.awake.day()) && !node.hears_of_fork();
     if !is_due || !is_full_member(state, node.id()) {

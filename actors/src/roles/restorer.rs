@@ -1,9 +1,9 @@
-//! The queue of restores that REST and the console ask for. A restore can take days, so it must outlive both the
+//! The queue of restores that REST and the console request. A restore can take days, so it must outlive both the
 //! request and a restart of the daemon.
 //!
-//! The restores of a node run one after another, into a folder or back in their place. A restore does not change the
-//! zone, so it needs no lease and no command. The queue is kept in the state directory. A restore that a restart
-//! interrupts runs again, and keeps the files that are already right. Asking twice with the same id starts only one.
+//! The restores of a node run one after another, into a folder or in place. A restore does not change the zone, so it
+//! needs no lease and no command. The queue is kept in the state directory. A restore that a restart interrupts runs
+//! again, and keeps the files that are already correct. Two requests with the same id start only one.
 //!
 //! Limits: [`WAITING_MAX`] may wait, and the last [`ENDED_MAX`] finished ones are remembered.
 
@@ -51,34 +51,29 @@ pub(super) const ROLE: ActorRole = ActorRole {
     run: |node, _| work::run(node),
 };
 
-/// The most restores that may wait.
 pub const WAITING_MAX: usize = 16;
-/// The most paths of one restore.
 pub const PATHS_MAX: usize = 1000;
-/// The most finished restores that are remembered.
 pub const ENDED_MAX: usize = 64;
 
-/// A requested restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreOrder {
     pub checkpoint: CheckpointId,
-    /// With a moment, `checkpoint` is only settled when the restore runs.
+    /// With a recovery point, `checkpoint` is only resolved when the restore runs.
     #[serde(default)]
     pub when: RestoreTime,
     /// Names as this node shows them, and what is below them; all if there are none.
     pub paths: Vec<Vec<u8>>,
-    /// An absolute path: everything comes to be below it.
+    /// An absolute path: everything is restored below it.
     #[serde(with = "files::path")]
     pub to: PathBuf,
-    /// The rule for existing files.
     #[serde(with = "files::StoredOverwrite")]
     pub overwrite: Overwrite,
-    /// Puts aside what is in the wanted folders, and not in the checkpoint.
+    /// Moves aside what is in the requested folders, but not in the checkpoint.
     #[serde(default)]
     pub delete: bool,
     /// Reads everything back and compares.
     pub verify: bool,
-    /// Files of other devices keep their special rights too.
+    /// Files of other nodes keep their special permissions too.
     #[serde(default)]
     pub as_stored: bool,
     /// All owners and groups are matched by name, or none. Without both, the personal ones are.
@@ -89,10 +84,11 @@ pub struct RestoreOrder {
     /// The restore makes `to` itself, and `to` stands for this stored folder: see [`folder_around`].
     #[serde(default)]
     pub new_folder_for: Option<Vec<u8>>,
-    /// The files go to their own place, and all that they replace is put aside. `to` is the folder around them.
+    /// The files go to their original location, and all that they replace is moved aside. `to` is their enclosing
+    /// folder.
     #[serde(default)]
     pub in_place: bool,
-    /// Another device asks for it, or a token that was made on one.
+    /// Requested by another node, or by a token that was created on one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_foreign: bool,
 }
@@ -129,22 +125,20 @@ impl RestoreOrder {
     }
 }
 
-/// How far a restore is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestoreStage {
     #[default]
     Waiting,
     Running,
-    /// Everything is there.
+    /// Everything was restored.
     Done,
-    /// Some of it is there; the figures say what is not.
+    /// Partly restored; the statistics say what is missing.
     Incomplete,
     Failed,
     Stopped,
 }
 
-/// Figures of a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RestoreStats {
@@ -152,21 +146,20 @@ pub struct RestoreStats {
     pub dirs: u64,
     pub others: u64,
     pub bytes: u64,
-    /// Files that were right already.
+    /// Files that were already correct.
     pub kept: u64,
     pub failed: u64,
     pub damaged: u64,
     pub unreachable: u64,
     pub warnings: u64,
-    /// Number of existing entries that were put aside because no checkpoint holds them.
+    /// Number of existing entries that were moved aside because no checkpoint holds them.
     pub put_aside: u64,
     /// Number of existing entries that were left as they are.
     pub stayed: u64,
-    /// Number of entries from other devices that lost special rights, or were left out.
+    /// Number of entries from other nodes that lost special permissions, or were skipped.
     pub withheld: u64,
 }
 
-/// A restore.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RestoreJob {
     pub id: RestoreId,
@@ -174,9 +167,9 @@ pub struct RestoreJob {
     pub stage: RestoreStage,
     pub asked_ms: u64,
     pub ended_ms: Option<u64>,
-    /// Bytes of the wanted files. Until they are counted, those of the whole checkpoint.
+    /// Bytes of the requested files. Until they are counted, those of the whole checkpoint.
     pub total_bytes: u64,
-    /// Wanted entries that are no folders, once they are counted.
+    /// Requested entries other than folders, once they are counted.
     #[serde(default)]
     pub total_files: Option<u64>,
     pub figures: RestoreStats,
@@ -185,21 +178,22 @@ pub struct RestoreJob {
     /// The same, with the path and the reason apart.
     #[serde(default)]
     pub failed_paths: Vec<(String, Text)>,
-    /// The first paths that were put aside, each with its new place.
+    /// The first paths that were moved aside, each with its new location.
     pub put_aside: Vec<(String, String)>,
-    /// Users and groups whose files did not get their name, in words; the first ones.
+    /// The first warnings about users and groups whose files did not get their name.
     #[serde(default)]
     pub owner_warnings: Vec<Text>,
     /// The first files that changed during their backup, each with its warning.
     #[serde(default)]
     pub torn: Vec<(String, Text)>,
-    /// The moments that its last run took, and why later ones may exist.
+    /// The recovery points that its last run used, and why later ones may exist.
     #[serde(default)]
     pub taken: Vec<TakenState>,
     #[serde(default)]
     pub doubts: Vec<Text>,
     pub why: Option<Text>,
-    /// The files and bytes that all runs have written so far. Those that were cut count too, so that no bar goes back.
+    /// The files and bytes that all runs have written so far. Interrupted runs count too, so that progress never goes
+    /// back.
     #[serde(default)]
     reached: (u64, u64),
     /// The paths that a repeat has to restore: all that failed. Empty if not all are known.
@@ -227,7 +221,7 @@ pub struct RestoreJob {
 }
 
 impl RestoreJob {
-    /// Bytes restored so far. Files that were right already count once the restore is done.
+    /// Bytes restored so far. Files that were already correct count once the restore is done.
     pub fn done_bytes(&self) -> u64 {
         match self.stage {
             RestoreStage::Done => self.total_bytes,
@@ -236,7 +230,7 @@ impl RestoreJob {
         }
     }
 
-    /// Entries restored so far that are no folders.
+    /// Entries other than folders restored so far.
     pub fn done_files(&self) -> u64 {
         let total = self.total_files.unwrap_or(0);
         if self.stage == RestoreStage::Done { total } else { self.reached.0.min(total) }
@@ -280,12 +274,10 @@ impl RestoreJob {
     }
 }
 
-/// The most failures that are listed for one restore.
 const FAILURES_MAX: usize = 100;
 
 type RestoreJobs = BTreeMap<RestoreId, RestoreJob>;
 
-/// The restores of a node.
 #[derive(Debug, Default)]
 pub struct Restores {
     jobs: Mutex<RestoreJobs>,
@@ -294,7 +286,6 @@ pub struct Restores {
 }
 
 impl Restores {
-    /// Reads the queue of a state directory.
     pub(crate) fn load(home: &Path) -> Self {
         let files = QueueFiles::of(home);
         let mut jobs = files.read();
@@ -305,7 +296,6 @@ impl Restores {
         Self { jobs: Mutex::new(jobs), files: Some(Mutex::new(files)) }
     }
 
-    /// All of them, by id.
     pub fn all(&self) -> RestoreJobs {
         self.jobs.lock().clone()
     }
@@ -321,8 +311,8 @@ impl Restores {
         self.take(RestoreJob { id, ask, total_bytes, disk, ..RestoreJob::default() })
     }
 
-    /// Queues the rest of a restore that has ended: the paths that failed if all are known, or else all of it. Files
-    /// that are right are kept. This waits for disks.
+    /// Queues the rest of a restore that has ended: the paths that failed if all are known, or else all of it. Correct
+    /// files are kept. This waits for disks.
     pub fn again(
         &self,
         node: &RunningNode,

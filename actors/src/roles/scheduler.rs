@@ -1,9 +1,9 @@
 //! Some decisions must be made once for the whole zone, so the leader's scheduler makes them. It begins scheduled
-//! backups, backs up lost data again, applies retention, ends the leases of silent nodes, and moves votes.
+//! backups, backs up lost data again, applies retention, ends the leases of unresponsive nodes, and moves votes.
 //!
-//! Each decision becomes a command, and needs no lease. The state may have moved on meanwhile, so a refusal is no
-//! error. The question whether anything is due must never block. It assumes that all nodes are idle, and only the step
-//! itself asks them for their load. Retention waits while the zone's time is ahead of the clocks.
+//! Each decision becomes a command, and needs no lease. The state may have changed meanwhile, so a refusal is not an
+//! error. The check for due work must never block. It assumes that all nodes are idle, and only the step itself asks
+//! them for their load. Retention waits while the zone's time is ahead of the clocks.
 
 pub mod backup_queue;
 pub mod calendar;
@@ -35,7 +35,6 @@ pub(super) const ROLE: ActorRole = ActorRole {
     run: |node, _| schedule(node),
 };
 
-/// Whether this node leads and finds something to decide.
 fn schedule_is_due(node: &Arc<RunningNode>) -> bool {
     !decide(node).is_empty()
         || handover(node).is_some()
@@ -62,7 +61,7 @@ fn should_try_repair(node: &Arc<RunningNode>) -> bool {
 /// The pause between two requests for the nodes' load, while a schedule waits for them.
 const SCHEDULES_EVERY: Duration = Duration::from_secs(5);
 
-/// On the leader: whether a schedule would begin if the nodes were idle. Asks nobody.
+/// On the leader: whether a schedule would begin if the nodes were idle. Makes no calls.
 fn calendar_waits(node: &Arc<RunningNode>) -> bool {
     if !leads(node) {
         return false;
@@ -70,7 +69,7 @@ fn calendar_waits(node: &Arc<RunningNode>) -> bool {
     scheduled(node, &all_idle(&node.view())).is_some()
 }
 
-/// The first schedule that is due by the clocks that this node hears, for those of these devices that reach a target.
+/// The first schedule that is due by the clocks that this node receives, for those of these nodes that reach a target.
 fn scheduled(node: &Arc<RunningNode>, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<calendar::DueBackup> {
     let state = node.view();
     let now_ms = node.cluster.time().now_ms;
@@ -121,7 +120,7 @@ pub(super) fn leads(node: &Arc<RunningNode>) -> bool {
     node.cluster.leads()
 }
 
-/// The nodes as if all were there and had nothing to do.
+/// The nodes as if all were online and idle.
 fn all_idle(state: &State) -> BTreeMap<NodeId, MachineLoad> {
     state.nodes.keys().map(|id| (*id, MachineLoad::default())).collect()
 }
@@ -168,7 +167,7 @@ fn begin_repair(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     Ok(begun)
 }
 
-/// On the leader: the source whose long backup can go on.
+/// On the leader: the source whose long backup can continue.
 fn next_part(node: &Arc<RunningNode>) -> Option<SourceId> {
     if !leads(node) {
         return None;
@@ -216,7 +215,7 @@ fn make_move(node: &Arc<RunningNode>, step: leader::VoteMove) -> Result<(), Zone
     }
     node.moved();
     tracing::info!("votes move, so that the majority lies with devices that stay on");
-    // Until the owner signs, the votes can only be followed by their mandates.
+    // Until the owner signs, a change of voters can be traced only through their mandates.
     if let leader::VoteMove::Votes { from, to } = &step
         && !node.cluster.view().mandates().is_empty()
     {
@@ -288,7 +287,7 @@ fn handover(node: &Arc<RunningNode>) -> Option<Command> {
     if leads && settled { zoneward_backup::heads::system::handover(&node.view(), &voters) } else { None }
 }
 
-/// Proposes a command that may come too late: another leader was faster, or somebody began a checkpoint by hand.
+/// Proposes a command that may come too late: another leader was faster, or somebody began a checkpoint manually.
 /// Returns false if the zone refuses it.
 pub(super) fn try_propose(node: &Arc<RunningNode>, command: Command) -> Result<bool, ZoneError> {
     match node.propose(command) {

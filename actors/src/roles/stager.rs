@@ -1,8 +1,8 @@
-//! If only one node can read a sector, no further copy can be made once that node is off. The stager fetches the
-//! sector's stored bytes into this node's spool, so that copying and rebuilding can go on from here.
+//! If only one node can read a sector, no further copy can be made once that node is offline. The stager fetches the
+//! sector's stored bytes into this node's spool, so that copying and rebuilding can continue from here.
 //!
-//! The bytes stay encrypted on the way. They are written in order, so an interrupted transfer can resume. The file is
-//! synced and verified before the zone is told of it.
+//! The bytes stay encrypted in transit. They are written in order, so an interrupted transfer can resume. The file is
+//! synced and verified before it is reported to the zone.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,7 +34,7 @@ pub(super) const ROLE: ActorRole = ActorRole {
     run: |node, work| claim::run(node, &work),
 };
 
-/// The timeout for one range, ms. It allows for slow lines at home.
+/// The timeout for one range, ms. It allows for slow home connections.
 const RANGE_MS: u64 = 30_000;
 
 /// Fetches a sector from a node that can read it, verifies it, and records it as staged.

@@ -1,9 +1,9 @@
 //! Packing writes a sector to one target. The uploader makes the further copies, by
 //! [`zoneward_backup::copies::copy_sector`].
 //!
-//! Each target has its own upload, so a slow one holds up no other. Short sectors and system data may overtake a long
-//! one that is on its way. If no device has both targets at hand, the one with the destination reads through another
-//! one. A sector that only one device can read is staged first, if the destination's device has space for it.
+//! Each target has its own upload, so a slow one blocks no other. Short sectors and zone metadata may overtake a long
+//! one in flight. If no node has both targets available, the one with the destination reads through another one. A
+//! sector that only one node can read is staged first, if the destination's node has space for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

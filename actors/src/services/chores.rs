@@ -23,7 +23,6 @@ use crate::calls::{device_records, keyfile, secrets};
 use crate::node::RunningNode;
 use crate::services::{Service, StopSignal};
 
-/// The pause between two rounds.
 pub(crate) const PAUSE: Duration = Duration::from_secs(3);
 
 const SWEEP: &str = "delete old indexes of file names";
@@ -116,7 +115,7 @@ fn begin_list(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// Trims the cache. Even an idle node needs that: other devices delete backups and make sources write-only, and other
+/// Trims the cache. Even an idle node needs that: other nodes delete backups and make sources write-only, and other
 /// programs fill the disk.
 fn trim_cache(node: &Arc<RunningNode>) -> Result<(), ZoneError> {
     if node.parts.is_none() {
@@ -132,7 +131,6 @@ fn ask_disks(node: &RunningNode) {
     node.disks.look(&node.cluster.view(), node.id(), node.parts.as_ref().map(|parts| parts.home.dir()));
 }
 
-/// The last run of one chore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ChoreReport {
@@ -141,7 +139,7 @@ pub struct ChoreReport {
     pub last_run_ms: u64,
     /// The error of the last run; `None` if it succeeded.
     pub last_error: Option<Text>,
-    /// True if the error will not go away by itself, as that of an election does.
+    /// True if the error is not transient, unlike that of an election.
     pub failing: bool,
 }
 

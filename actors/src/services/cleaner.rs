@@ -15,7 +15,7 @@ use zoneward_zone::util::log::dropped;
 use super::{Service, StopSignal, TICK};
 use crate::node::RunningNode;
 
-/// The pause between two calls of a server that is away.
+/// The retry interval for an unreachable server.
 const SERVERS_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]

@@ -1,4 +1,4 @@
-//! After each backup of this device's folders, looks for database servers that run in them. Each gets a source, and its
+//! After each backup of this node's folders, looks for database servers that run in them. Each gets a source, and its
 //! first backup at once. The command `backup` does the same before it starts.
 
 use std::sync::Arc;

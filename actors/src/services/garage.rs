@@ -40,10 +40,10 @@ use crate::services::garage::engine::admin::GarageAdmin;
 use crate::services::garage::engine::folder::{EngineFolder, EngineSettings};
 use crate::services::garage::engine::program::GarageUnavailable;
 
-/// An engine that has not answered for this long counts for nothing, and is restarted.
+/// An engine that has not responded for this long is disregarded, and is restarted.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// The condition of one device's part of the store.
+/// The condition of one node's part of the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EngineReport {
@@ -51,9 +51,9 @@ pub struct EngineReport {
     pub cluster: Option<ClusterView>,
     /// Why it does not.
     pub fault: Option<GarageFault>,
-    /// Free bytes of each disk that is there.
+    /// Free bytes of each present disk.
     pub free: BTreeMap<String, u64>,
-    /// The last round that found this copy whole.
+    /// The last round that found this copy complete.
     pub check: Option<CopyCheck>,
     /// Blocks that the present round is waiting for.
     pub missing_blocks: u64,
@@ -71,7 +71,7 @@ pub struct EngineReport {
 #[serde(rename_all = "snake_case")]
 pub enum GarageFault {
     Program(GarageUnavailable),
-    /// Folders without their mark.
+    /// Folders without their marker file.
     DisksMissing(Vec<String>),
     Other(Text),
 }
@@ -99,7 +99,7 @@ impl ClusterView {
     }
 }
 
-/// A device had its copy of every object that was stored before `begun_ms`.
+/// A node had its copy of every object that was stored before `begun_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyCheck {
     pub turn: u64,
@@ -111,11 +111,11 @@ pub struct CopyCheck {
 pub struct BucketUsage {
     pub objects: u64,
     pub bytes: u64,
-    /// It takes nothing more, because the store is full.
+    /// It accepts no more data, because the store is full.
     pub is_closed: bool,
 }
 
-/// One run of this device's engine.
+/// One run of this node's engine.
 struct EngineRun {
     id: Digest,
     settings: EngineSettings,
@@ -134,19 +134,19 @@ impl EngineRun {
     }
 }
 
-/// The latest report of this device's engine. Only memory has it, so no copy counts after a restart.
+/// The latest report of this node's engine. It is only in memory, so no copy counts after a restart.
 #[derive(Default)]
 pub(crate) struct EngineBoard(Mutex<Option<Posted>>);
 
 struct Posted {
     report: EngineReport,
     run: Option<Arc<EngineRun>>,
-    /// When the keeper last looked. It may hang on a dying disk.
+    /// When the supervisor last polled. It may hang on a dying disk.
     looked: Instant,
 }
 
 impl EngineBoard {
-    /// `None` on a device without a disk.
+    /// `None` on a node without a disk.
     pub fn report(&self) -> Option<EngineReport> {
         let posted = self.0.lock();
         let posted = posted.as_ref()?;

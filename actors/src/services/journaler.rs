@@ -1,9 +1,10 @@
-//! A *continuous* source must lose only seconds, and a whole backup every few seconds would cost far too much. So its
-//! changes are appended as *moments* to a journal, and each hour a backup *folds* them in.
+//! A *continuous* source must lose only seconds, and a backup every few seconds would cost far too much. So its changes
+//! are appended as *recovery points* to a journal, and each hour a backup *compacts* them.
 //!
-//! This service keeps the threads for that: one follows each source, one sends to each target, one begins the folds,
-//! and one records the journals in the state. Only the last two need a quorum. The device that read a source last
-//! follows it. At a stop, the followers end before the senders, so that the last moments still reach the targets.
+//! This service keeps the threads for that: one follows each source, one sends to each target, one begins the
+//! compactions, and one records the journals in the state. Only the last two need a quorum. The node that read a source
+//! last follows it. At a stop, the followers end before the senders, so that the last recovery points still reach the
+//! targets.
 
 mod bases;
 mod compaction;
@@ -37,11 +38,11 @@ const STOP_WAIT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct JournalerBoard {
     sources: Mutex<BTreeMap<SourceId, (FollowStatus, BackupNeed)>>,
-    /// Why targets do not take the journals.
+    /// Why targets do not accept the journals.
     unsent: Mutex<BTreeMap<TargetId, Text>>,
     spool: OnceLock<Arc<JournalSpool>>,
     aside: bases::OfflineStateCache,
-    /// The journals that were still needed at the last tidying; `None` before the first.
+    /// The journals that were still needed at the last cleanup; `None` before the first.
     needed: Mutex<Option<BTreeSet<CopyId>>>,
 }
 
@@ -50,7 +51,7 @@ impl JournalerBoard {
         self.spool.get().map(|spool| spool.give_up(sources)).unwrap_or_default()
     }
 
-    /// Closes the journals, and waits a little for moments that are being written.
+    /// Closes the journals, and waits briefly for recovery points that are being written.
     pub fn close(&self) {
         if let Some(spool) = self.spool.get() {
             spool.close();
@@ -63,7 +64,7 @@ impl JournalerBoard {
 }
 
 impl RunningNode {
-    /// The continuous sources that this device follows.
+    /// The continuous sources that this node follows.
     pub fn followed_here(&self) -> Vec<FollowStatus> {
         self.journaler.sources.lock().values().map(|(following, _)| following.clone()).collect()
     }
@@ -89,7 +90,6 @@ fn is_member(node: &RunningNode, state: &State) -> bool {
     node.refused().is_none() && state.nodes.get(&node.id()).is_some_and(|me| me.wipe.is_none())
 }
 
-/// The targets that need a sender.
 fn receivers(node: &RunningNode, spool: &JournalSpool) -> BTreeSet<TargetId> {
     let state = node.view();
     if !is_member(node, &state) || spool.bytes() == 0 {
@@ -98,7 +98,7 @@ fn receivers(node: &RunningNode, spool: &JournalSpool) -> BTreeSet<TargetId> {
     state.usable_targets().map(|target| target.id).collect()
 }
 
-/// Waits until this device needs its journals, and opens them. `None` if the service stops first.
+/// Waits until this node needs its journals, and opens them. `None` if the service stops first.
 fn spool(node: &Arc<RunningNode>, stop: &StopSignal) -> Option<Arc<JournalSpool>> {
     let had_journals = node.parts.as_ref().is_some_and(|parts| JournalSpool::exists(parts.home.dir()));
     while node.journaler.spool.get().is_none() {

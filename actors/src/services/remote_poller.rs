@@ -1,6 +1,6 @@
 //! A *remote* source is on a computer without Zoneward, which may be off when its schedule is due. The leader cannot
-//! tell. So the device that reads such a source probes the computer every ten minutes while the backup is due, and
-//! begins the backup once it answers.
+//! tell. So the node that reads such a source probes the computer every ten minutes while the backup is due, and begins
+//! the backup once it responds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

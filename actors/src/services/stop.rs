@@ -18,7 +18,6 @@ pub struct StopSignal {
     name: &'static str,
     /// For work that takes a plain flag. Setting that wakes nobody.
     pub flag: Arc<AtomicBool>,
-    /// The thread at work.
     thread: Mutex<Option<Thread>>,
     left: Condvar,
 }
@@ -51,7 +50,7 @@ impl StopSignal {
         }
     }
 
-    /// The pause of a polling loop: like [`Self::pause`], but longer while the node dozes.
+    /// The pause of a polling loop: like [`Self::pause`], but longer while the node is idle.
     pub fn nap(&self, node: &RunningNode, time: Duration) -> bool {
         let begun = Instant::now();
         if !self.is_set() {
@@ -73,7 +72,6 @@ impl StopSignal {
         Some(work())
     }
 
-    /// Waits until that work has ended.
     pub(crate) fn wait(&self) {
         self.left.wait_while(&mut self.thread.lock(), |thread| thread.is_some());
     }

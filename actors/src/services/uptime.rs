@@ -1,5 +1,5 @@
-//! A zone keeps its quorum only if the votes lie with devices that stay on. So each node records when it ran during the
-//! last week, and its report names its *habit*: whether it stays on or sleeps.
+//! A zone keeps its quorum only if its voting nodes stay on. So each node records when it ran during the last week, and
+//! its report names its *uptime class*: whether it stays on or sleeps.
 //!
 //! The record is a file of the state directory. Writing it must not wake an idle disk, so that is done rarely unless
 //! the state has just been written.
@@ -30,7 +30,6 @@ struct Record {
     last: Option<ClockReading>,
 }
 
-/// The record of a running node.
 pub struct UptimeRecord {
     file: HomeFile<Record>,
     day_ms: u64,
@@ -52,7 +51,7 @@ impl UptimeRecord {
         Duration::from_millis(self.day_ms)
     }
 
-    /// The habit up to this moment, with a sleep that has just ended.
+    /// The current uptime class, including a sleep that has just ended.
     pub(crate) fn habit(&self, battery: bool) -> UptimeClass {
         zoneward_zone::util::log::dropped("read the clocks", self.look());
         self.record.lock().week.habit(self.day_ms, battery)
@@ -78,7 +77,7 @@ impl UptimeRecord {
     }
 }
 
-/// Keeps the record. It is no chore, because a dead mount may hold those up for hours.
+/// Keeps the record. It is not a chore, because a dead mount may block those for hours.
 pub(super) struct Recorder;
 
 impl Service for Recorder {
@@ -91,7 +90,7 @@ impl Service for Recorder {
         let mut saved = None::<Instant>;
         let mut revision = 0;
         loop {
-            // The disk is awake if the state was written since the last look.
+            // The disk is awake if the state was written since the last check.
             let now = node.cluster.view().revision;
             let is_written = std::mem::replace(&mut revision, now) != now;
             let is_due = saved.is_none_or(|at| at.elapsed() >= node.awake.day() / IDLE_SAVES_A_DAY);

@@ -5,7 +5,7 @@
 //! towards the budget, but only catalogs are evicted. Readers must expect any file to be missing.
 //!
 //! An old zone has tens of thousands of these files, so a ledger keeps their sum. It takes no lock between processes:
-//! the next listing corrects a lost update, and free space is always asked of the disk.
+//! the next listing corrects a lost update, and free space is always read from the disk.
 
 mod eviction;
 
@@ -32,7 +32,6 @@ const BLOCK_LEN: u64 = 4096;
 /// Listing this many files takes a few milliseconds.
 const FEW_FILES: u64 = 1000;
 
-/// The extension of a part's index.
 pub const INDEX_EXTENSION: &str = "idx";
 
 /// The totals of `catalogs/`, and the facts at its last listing.
@@ -124,9 +123,9 @@ fn folder_bytes(dir: &Path) -> u64 {
 pub enum CacheLimit {
     /// For a file that only saves time.
     Budget,
-    /// For a part that each backup would have to download. It may pass the budget.
+    /// For a part that each backup would have to download. It may exceed the budget.
     Floor,
-    /// For a part that this device can never fetch.
+    /// For a part that this node can never fetch.
     Essential,
 }
 

@@ -48,7 +48,6 @@ impl Zone {
     }
 }
 
-/// Reads catalogs.
 #[derive(Clone, Copy, Debug)]
 pub struct Catalogs<'a> {
     pub home: &'a StateDir,
@@ -76,7 +75,7 @@ impl<'a> Catalogs<'a> {
         parts_of(self.state, layers).all(|(layer, part)| !gone.contains(&part.sector) || self.is_here(layer, part))
     }
 
-    /// Whether the keys at hand suffice to read a chain: each part is cached, or is in a sector that they open.
+    /// Whether the available keys suffice to read a chain: each part is cached, or is in a sector that they open.
     pub fn are_open(&self, layers: &[LayerId]) -> bool {
         parts_of(self.state, layers).all(|(layer, part)| self.opener.has_key(part.sector) || self.is_here(layer, part))
     }
@@ -221,7 +220,6 @@ pub fn space_for(part: &LayerPart) -> Vec<u8> {
     space
 }
 
-/// Reads a part from a copy of its sector.
 pub fn fetch_part(opener: &SectorOpener, part: &LayerPart) -> Result<Vec<u8>, CatalogError> {
     fetch(opener, part.sector, |r| r.read_tar(part.offset, part.length, CATALOG_PART_MAX))
 }

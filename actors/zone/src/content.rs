@@ -27,7 +27,6 @@ use self::read_ahead::FileReadAhead;
 use crate::state::frozen_zone::FrozenZone;
 use crate::util::log::chain;
 
-/// The size of the cache of frames, in bytes.
 const CACHE_LEN: usize = 64 << 20;
 /// The limit on open sectors. Each holds a file descriptor and a seek table.
 const OPEN_MAX: usize = 64;
@@ -37,10 +36,9 @@ const VERIFIED_MAX: usize = 4096;
 const SPARE_MAX: usize = 4;
 /// How long a target that failed is tried after all others.
 const TRIED_LAST_FOR: Duration = Duration::from_secs(30);
-/// How long no copy is opened on it at all. A program that reads on then waits for one timeout, not hundreds.
+/// How long no copy is opened on it at all. A program that keeps reading then waits for one timeout, not hundreds.
 const SKIPPED_FOR: Duration = Duration::from_secs(2);
 
-/// An extent of a file.
 #[derive(Clone, Copy, Debug)]
 pub struct PlacedExtent {
     /// Where it begins in the file.
@@ -54,7 +52,7 @@ pub type PlacedExtents<'a> = Box<dyn Iterator<Item = io::Result<PlacedExtent>> +
 pub trait IndexedFile {
     fn size(&self) -> u64;
 
-    /// Its stretches, from the one that holds this offset on.
+    /// Its extents, from the one that holds this offset on.
     fn stretches(&self, offset: u64) -> io::Result<PlacedExtents<'_>>;
 }
 
@@ -73,7 +71,6 @@ pub fn stretches_from<'a>(extents: &'a Extents, starts: &[u64], offset: u64) -> 
     Box::new(extents.iter_from(known * STRIDE).filter_map(move |extent| extent.map(&mut place).transpose()))
 }
 
-/// A decompressed frame of a sector.
 struct Frame {
     /// Unique: the same frame gets another id when it is read again.
     id: u64,
@@ -97,7 +94,6 @@ struct CachedFrame {
     bytes: usize,
 }
 
-/// A cache that evicts the least recently used frames.
 #[derive(Default)]
 struct FrameCache {
     frames: HashMap<FrameKey, CachedFrame>,
@@ -142,13 +138,11 @@ impl FrameCache {
     }
 }
 
-/// The last failure of a target.
 struct TargetFailure {
     at: Instant,
     why: Text,
 }
 
-/// Reads the content of stored files.
 pub struct ContentReader {
     still: Arc<FrozenZone>,
     ahead: FileReadAhead,
@@ -200,7 +194,7 @@ impl ContentReader {
         Ok(out.into())
     }
 
-    /// Appends a part of an extent to `out`, from the first copy of its sector that has it right.
+    /// Appends a part of an extent to `out`, from the first copy of its sector that has it intact.
     fn read_extent(&self, extent: ContentRange, part: Range<u64>, out: &mut Vec<u8>) -> io::Result<()> {
         let (sector, ..) = extent;
         let mut copies = self.still.copies(sector);
@@ -253,7 +247,7 @@ impl ContentReader {
         {
             return Err(io::Error::other(failure.why.clone()).into());
         }
-        // Without the lock: a slow target holds up only those who read from it.
+        // Without the lock: a slow target blocks only its own readers.
         let reader = Arc::new(self.still.open(copy)?);
         let mut readers = self.readers.lock();
         if readers.len() >= OPEN_MAX {

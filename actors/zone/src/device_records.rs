@@ -1,7 +1,7 @@
-//! The record of each device: its own settings, and after its loss, the list of things to bring back (decision 0330).
+//! The record of each node: its own settings, and after its loss, the list of things to restore (decision 0330).
 //!
-//! Some settings are only the device's to change, so they are outside the zone's state, and would be lost with the
-//! device. So devices pass these records to each other, and system data has them all. Records travel only by merging,
+//! Some settings only the node itself may change, so they are outside the zone's state, and would be lost with the
+//! node. So nodes pass these records to each other, and the zone metadata has them all. Records travel only by merging,
 //! which must give the same result in any order.
 
 mod loss;
@@ -23,7 +23,7 @@ pub use self::settings::{DeviceConsent, DeviceSettings, PrivateSettings, Setting
 use crate::home::{HomeError, HomeFile, files, io_at};
 use crate::util::log::dropped;
 
-/// Beyond these, the records of the devices that were lost first are dropped.
+/// Beyond this many, the records of the nodes that were lost first are dropped.
 const RECORDS_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub struct DeviceRecords(pub BTreeMap<NodeId, Record>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
-    /// `None` if the device ran a release that records none.
+    /// `None` if the node ran a release that records none.
     pub settings: Option<SettingsEnvelope>,
     pub loss: Option<DeviceLoss>,
 }
@@ -77,7 +77,7 @@ impl DeviceRecords {
     }
 
     pub fn to_json(&self) -> Vec<u8> {
-        // All its keys are text, so it always fits into JSON.
+        // All its keys are strings, so serialization cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
@@ -85,7 +85,7 @@ impl DeviceRecords {
         sha256(&[&self.to_json()])
     }
 
-    /// Merges the records of another device or a target. Settings count only with their own device's signature.
+    /// Merges the records of another node or a target. Settings count only with their own node's signature.
     pub fn merge(&mut self, other: Self, owner_sign_public: &[u8; 32]) {
         for (id, Record { settings, loss }) in other.0 {
             let known = self.0.get(&id).and_then(|record| record.settings.as_ref());
@@ -100,7 +100,7 @@ impl DeviceRecords {
         }
     }
 
-    /// The settings that a device has signed.
+    /// The settings that a node has signed.
     pub fn settings(&self, id: NodeId, owner_sign_public: &[u8; 32]) -> Option<DeviceSettings> {
         self.0.get(&id)?.settings.as_ref()?.verified(id, owner_sign_public)
     }
@@ -117,7 +117,7 @@ impl DeviceRecords {
         self.0.entry(id).or_default().loss.get_or_insert_default()
     }
 
-    /// Marks an item as back or given up, in the losses that `is_meant` picks.
+    /// Marks an item as restored or abandoned, in the losses that `is_meant` picks.
     pub fn settle(&mut self, item: &LostItem, is_meant: impl Fn(NodeId, &DeviceLoss) -> bool) {
         for (id, record) in &mut self.0 {
             if let Some(loss) = &mut record.loss

@@ -1,7 +1,8 @@
 //! The errors of work on a zone, and their classes.
 //!
-//! Callers must tell damaged data from data that is only out of reach, and one refused source from a failed backup.
-//! They ask the methods of [`ZoneError`], and never read a message. So check each new variant against those methods.
+//! Callers must distinguish damaged data from data that is only unreachable, and one refused source from a failed
+//! backup. They use the methods of [`ZoneError`], and never parse a message. So check each new variant against those
+//! methods.
 
 use std::path::PathBuf;
 
@@ -27,7 +28,6 @@ use zoneward_transport::{BindError, MembersError};
 use crate::home::HomeError;
 use crate::mounts::probe::ProbeError;
 
-/// Why a step on the zone failed.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ZoneError {
@@ -176,7 +176,7 @@ impl ZoneError {
     /// The number of [`Self::InMirror`].
     pub const IN_MIRROR: u16 = 1440;
 
-    /// The numbers of [`Self::NoBase`]: stored data is damaged, or out of reach.
+    /// The numbers of [`Self::NoBase`]: stored data is damaged, or unreachable.
     pub const DAMAGED: u16 = 1501;
     pub const OUT_OF_REACH: u16 = 1503;
 
@@ -266,7 +266,7 @@ impl ZoneError {
         self.is_damage() || matches!(self, Self::Read(_) | Self::NoCopy(_))
     }
 
-    /// True if stored bytes are wrong or gone; false where they are out of reach, or something else failed.
+    /// True if stored bytes are wrong or gone; false if they are unreachable, or something else failed.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Read(e) => e.is_damage(),
@@ -279,7 +279,6 @@ impl ZoneError {
     }
 }
 
-/// Why a catalog cannot be read.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogsError {
@@ -302,13 +301,13 @@ impl From<CatalogError> for ZoneError {
 pub enum WorkloadError {
     #[error("{0}")]
     Failed(Text),
-    /// This device lacks a program or an image.
+    /// This node lacks a program or an image.
     #[error("{0}")]
     Missing(Text),
-    /// The computer of a remote source is off, asleep or away.
+    /// The computer of a remote source is off, asleep or unreachable.
     #[error("{0}")]
     Asleep(String),
-    /// A computer that a person has just named cannot be reached.
+    /// A computer that the user has just named cannot be reached.
     #[error("{1}")]
     Unreached(Protocol, ConnectFailure),
     #[error("{0}")]
@@ -368,7 +367,6 @@ pub enum BadDestination {
     BehindLink(PathBuf),
 }
 
-/// Why a node cannot take part in the cluster.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {

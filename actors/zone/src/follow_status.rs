@@ -11,16 +11,16 @@ use zoneward_sectors::ids::{LayerId, SourceId};
 /// The interval at which a follower checks its source.
 pub const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// How a device follows one source.
+/// How a node follows one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FollowStatus {
     pub source: SourceId,
-    /// `None` until the first moment is recorded.
+    /// `None` until the first recovery point is recorded.
     pub mark: Option<MomentMark>,
     /// The time of the oldest record that no target has yet.
     pub unsent_since_ms: Option<u64>,
-    /// Why the last target that was tried did not take it.
+    /// Why the last target that was tried did not accept it.
     pub unsent_why: Option<Text>,
     /// Why nothing is recorded now.
     pub trouble: Option<Text>,
@@ -33,7 +33,7 @@ pub struct FollowStatus {
     pub late: u64,
 }
 
-/// Says that a moment has stayed current for longer than its record tells.
+/// Says that a recovery point has stayed current for longer than its record shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MomentMark {
     pub moment: LayerId,

@@ -1,7 +1,7 @@
 //! [`Zone`], the handle through which all work reads and changes a zone.
 //!
-//! Other nodes change the state at any time, and a step needs it to stand still. So a handle holds a snapshot, which
-//! moves on only when the handle proposes a command or asks for a newer one. Every change goes through
+//! Other nodes change the state at any time, and a step needs a stable view. So a handle holds a snapshot, which
+//! advances only when the handle proposes a command or asks for a newer one. Every change goes through
 //! [`Zone::propose`]. Under a lease the command carries the lease's epoch, so that the zone refuses a late result.
 
 mod interrupt;
@@ -38,7 +38,6 @@ use crate::state::local_authority::LocalAuthority;
 use crate::storage::copy_reader::{OpenerContext, PrivateCopies, SectorOpener, SuspectCopies, Targets};
 use crate::storage::speed_limits::SpeedLimiter;
 
-/// A zone, opened by this process.
 pub struct Zone {
     pub home: Arc<StateDir>,
     pub(crate) authority: Arc<dyn Authority>,
@@ -53,13 +52,13 @@ pub struct Zone {
     pub(crate) flow: Flow,
     pub(crate) targets: Targets,
     pub(crate) unreachable: Arc<Vec<UnreachableTarget>>,
-    /// Targets that are used through another device, and why they could not be opened here.
+    /// Targets that are used through another node, and why they could not be opened here.
     pub(crate) borrowed: Vec<UnreachableTarget>,
     pub(crate) table: SectorTable,
     pub(crate) suspects: Arc<SuspectCopies>,
     /// See [`Self::left_behind`].
     pub(crate) left_behind: Option<PublishedHead>,
-    /// The owner's private keys, if a person gave them for this command.
+    /// The owner's private keys, if the user supplied them for this command.
     pub(crate) owner_keys: Option<Arc<OwnerKeys>>,
     /// Copies that only this handle's state knows.
     pub(crate) private: PrivateCopies,
@@ -134,7 +133,7 @@ impl Zone {
         Ok(self.shared_state())
     }
 
-    /// How far the zone's dates were ahead of this device's clock. The state shows them corrected.
+    /// How far the zone's dates were ahead of this node's clock. The state shows them corrected.
     pub fn ahead_ms(&self) -> Option<u64> {
         self.authority.ahead_ms()
     }
@@ -172,7 +171,7 @@ impl Zone {
         self.authority.has_workers()
     }
 
-    /// An interrupted checkpoint that blocks this device, and that no daemon will continue.
+    /// An interrupted checkpoint that blocks this node, and that no daemon will continue.
     pub fn cut_checkpoint(&self) -> Option<&Checkpoint> {
         if self.has_workers() {
             return None;
@@ -229,7 +228,7 @@ impl Zone {
         self.identity.node()
     }
 
-    /// The paths that this device lets the zone back up.
+    /// The paths that this node lets the zone back up.
     pub fn consent(&self) -> Consent<'_> {
         Consent { home: self.home.dir(), state: &self.state, me: self.node() }
     }
@@ -242,7 +241,6 @@ impl Zone {
         &self.owner
     }
 
-    /// The limits on speed and cores.
     pub fn pace(&self) -> &Arc<SpeedLimiter> {
         &self.pace
     }
@@ -343,7 +341,7 @@ impl Zone {
         self.propose_without_consent(command)
     }
 
-    /// Like [`Self::propose`], for a source that this device will never read.
+    /// Like [`Self::propose`], for a source that this node will never read.
     pub fn propose_without_consent(&mut self, command: Command) -> Result<(), ZoneError> {
         self.refuse_after_cut(&command)?;
         let command = match self.epoch {

@@ -23,7 +23,6 @@ use zoneward_targets::Url;
 use self::failed_init::{FreshHome, missing, remove_empty};
 pub use self::json_file::{HomeFile, LoadError};
 
-/// Why a state directory cannot be used.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum HomeError {
@@ -64,7 +63,7 @@ pub fn io_at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HomeE
     move |source| HomeError::Io { what, path, source }
 }
 
-/// An opened home. Unless this is a guest, it holds the state directory's lock for as long as it lives.
+/// An opened state directory. Unless this is a guest, it holds the directory's lock for as long as it lives.
 #[derive(Debug)]
 pub struct StateDir {
     dir: PathBuf,
@@ -73,7 +72,7 @@ pub struct StateDir {
     _lock: Option<LockedFile>,
 }
 
-/// Resolves the links in a path, as far as the path exists and its file systems answer.
+/// Resolves the links in a path, as far as the path exists and its file systems respond.
 pub fn real(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     if let Some(unanswered) = crate::mounts::probe::behind_silence(&path) {
@@ -102,7 +101,6 @@ pub fn target_around<'u>(path: &Path, targets: &'u [Url]) -> Option<&'u Path> {
 }
 
 impl StateDir {
-    /// Opens the state directory of an existing zone.
     pub fn open(dir: &Path) -> Result<Self, HomeError> {
         let state = files::STATE.path(dir);
         if fsx::size(&state).map_err(io_at("look at", &state))?.is_none() {
@@ -124,7 +122,6 @@ impl StateDir {
         self._lock.is_none()
     }
 
-    /// Where the daemon that serves this state directory listens.
     pub fn socket(dir: &Path) -> PathBuf {
         files::SOCKET.path(dir)
     }
@@ -139,7 +136,7 @@ impl StateDir {
         self.spool().join(format!("{copy}.zws"))
     }
 
-    /// Snapshots of the zone's state, for nodes that were away for long.
+    /// Snapshots of the zone's state, for nodes that were offline for long.
     pub fn snapshots(&self) -> PathBuf {
         files::STATE_SNAPSHOTS.path(&self.dir)
     }
@@ -183,7 +180,7 @@ impl StateDir {
         }
     }
 
-    /// Whether the file system can keep a file private, which FAT cannot. One that does not tell is trusted.
+    /// Whether the file system can keep a file private, which FAT cannot. If that is unknown, it is trusted.
     fn keeps_modes(&self) -> bool {
         use std::os::unix::fs::PermissionsExt;
         let Some(file) = &self._lock else { return true };
@@ -205,13 +202,11 @@ impl StateDir {
         Self::lock_for_wiping(dir)
     }
 
-    /// Locks a state directory in order to wipe it.
     pub fn lock_for_wiping(dir: &Path) -> Result<Self, HomeError> {
         let file = Self::take(dir, &files::HOME_LOCK.path(dir))?;
         Ok(Self { dir: dir.to_owned(), fresh: None, _lock: Some(file) })
     }
 
-    /// Takes a lock in a state directory.
     fn take(dir: &Path, path: &Path) -> Result<LockedFile, HomeError> {
         use std::os::unix::fs::FileExt;
         let file = fsx::open_rw(path, 0o600).map_err(io_at("open", path))?;
@@ -249,7 +244,6 @@ impl StateDir {
         take()
     }
 
-    /// Whether a process works on the offline backups now.
     pub fn makes_offline_backup(&self) -> bool {
         let shared = std::fs::File::open(files::OFFLINE_LOCK.path(&self.dir)).and_then(LockedFile::share);
         matches!(shared, Ok(None))
@@ -263,7 +257,6 @@ impl StateDir {
         files::STATE.path(&self.dir)
     }
 
-    /// The state of a zone that is still being made.
     pub fn unfinished_state(&self) -> PathBuf {
         files::UNFINISHED_STATE.path(&self.dir)
     }
@@ -341,7 +334,6 @@ pub fn count_start(dir: &Path, incarnation: u64) -> Result<(), HomeError> {
     files::INCARNATION.write(dir, format!("{last}\n").as_bytes())
 }
 
-/// Whether the wiping of this state directory has begun.
 pub fn is_being_wiped(dir: &Path) -> bool {
     std::fs::symlink_metadata(files::WIPE_MARK.path(dir)).is_ok()
 }

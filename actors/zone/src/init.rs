@@ -5,9 +5,7 @@
 //! the target folders. Keys that may have been used are never deleted, and a target with another zone's data is only
 //! ever shared.
 
-mod new_target;
-
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -18,20 +16,19 @@ use zoneward_model::commands::Command;
 use zoneward_model::records::heads::FirstVoterVoucher;
 use zoneward_sectors::crypto::{Signer as _, sha256};
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{NodeId, TargetId, ZoneId};
+use zoneward_sectors::ids::{NodeId, TargetId, ZoneAlias, ZoneId};
 use zoneward_sectors::keys::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::keys::owner::{OwnerKeys, RsaSize};
 use zoneward_sectors::keys::zone_keys::{ZoneKeys, ZoneSecret, ZoneSecrets};
-use zoneward_targets::{Credentials, ExistingTargetPolicy, ObjectName, Target, TargetError, Url};
+use zoneward_targets::{Credentials, DirectoryTarget, ExistingTargetPolicy, ObjectName, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
 use crate::errors::ZoneError;
+use crate::home::failed_init::{missing, remove_empty};
 use crate::home::{StateDir, files, io_at};
-use crate::init::new_target::NewTargetGuard;
 use crate::util::clock::now_ms;
 use crate::{Zone, create_store, open_credentials, seal_credentials};
 
-/// A target's URL and credentials.
 #[derive(Clone, Debug)]
 pub struct TargetAccess {
     pub url: Url,
@@ -39,7 +36,6 @@ pub struct TargetAccess {
     pub credentials: Option<Credentials>,
 }
 
-/// The settings of a new zone.
 #[derive(Clone, Debug)]
 pub struct NewZone {
     pub name: String,
@@ -285,7 +281,6 @@ pub fn credentials_of(zone: &Zone, id: TargetId) -> Result<Option<Credentials>, 
     known.credentials.as_ref().map(|sealed| open_credentials(zone.keys(), id, sealed)).transpose()
 }
 
-/// Changes to a target's settings.
 #[derive(Debug, Default)]
 pub struct TargetEdit {
     pub name: Option<String>,
@@ -323,7 +318,7 @@ pub fn edit_target(zone: &mut Zone, id: TargetId, edit: TargetEdit) -> Result<()
     Ok(())
 }
 
-/// Writes the owner's key file to each target that this device reaches directly. The others get it before their next
+/// Writes the owner's key file to each target that this node reaches directly. The others get it before their next
 /// head. A failed write does not stop the rest, and the first failure is returned.
 pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: bool) -> Result<(), ZoneError> {
     let bytes = if with_passphrase { keyfile.to_bytes() } else { keyfile.without_passphrase().to_bytes() };
@@ -357,3 +352,62 @@ pub fn try_owner_key(zone: &Zone) -> Result<(), ZoneError> {
 
 #[cfg(test)]
 mod tests;
+
+// Undoes a target folder that was created for a zone which then did not add it.
+//
+// The folder may hold other files, or have become somebody else's target meanwhile. So it is undone only if its marker
+// has the id that was chosen here, and beyond that only empty folders are removed.
+
+/// A drop guard for a target that is being created. Unless it is [kept](Self::keep), its folder is put back as it was.
+/// On a server the marker stays, and the next attempt reuses it.
+struct NewTargetGuard {
+    id: TargetId,
+    /// The alias of the zone whose key files are written there.
+    alias: ZoneAlias,
+    /// `None` if there is nothing to undo.
+    folder: Option<PathBuf>,
+    /// The folders that did not exist before, the innermost first.
+    folders: Vec<PathBuf>,
+}
+
+impl NewTargetGuard {
+    /// Call this before anything is created at the URL.
+    pub fn begin(url: &Url) -> Self {
+        let folder = match url {
+            Url::File(folder) => Some(folder.clone()),
+            _ => None,
+        };
+        let folders = folder.as_deref().map(missing).unwrap_or_default();
+        Self { id: TargetId::random(), alias: ZoneAlias::random(), folder, folders }
+    }
+
+    /// The id that the target is to have. A target with another id is somebody else's.
+    pub fn id(&self) -> TargetId {
+        self.id
+    }
+
+    pub fn used_by(&mut self, keys: &ZoneKeys) {
+        self.alias = keys.alias(self.id);
+    }
+
+    pub fn keep(mut self) {
+        self.folder = None;
+    }
+}
+
+impl Drop for NewTargetGuard {
+    fn drop(&mut self) {
+        let Some(folder) = self.folder.take() else { return };
+        if let Ok(target) = DirectoryTarget::open(&folder, Some(self.id)) {
+            // A test of the target leaves empty folders for the sectors that it began.
+            for shards in ["sectors", "parity"].map(|name| folder.join(format!("zones/{}/{name}", self.alias))) {
+                for inner in std::fs::read_dir(&shards).into_iter().flatten().flatten() {
+                    remove_empty(&[inner.path()]);
+                }
+                remove_empty(&[shards]);
+            }
+            crate::util::log::dropped("undo the setup of an unused target", target.unmake(self.alias));
+        }
+        remove_empty(&self.folders);
+    }
+}

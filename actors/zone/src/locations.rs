@@ -1,17 +1,16 @@
-//! Finds out on which disks and at which sites targets and sources lie (decisions 0057 and 0061).
+//! Detects the disks and sites of targets and sources (decisions 0057 and 0061).
 //!
-//! A copy on the source's own disk, or in the same house, is lost together with the source. The zone's level must know
-//! that without asking people. So each node examines its targets and sources, and caches the findings of all nodes in
-//! its state directory. In doubt a server does not count as elsewhere.
+//! A copy on the source's own disk, or in the same building, is lost with the source. The zone's safety rating must
+//! reflect that without asking users. So each node examines its targets and sources, and caches the findings of all
+//! nodes in its state directory. In doubt a server does not count as off-site.
 //!
 //! The findings come from the kernel's tables. The resolver is asked only for the names of open targets and of nodes.
-//! Only a target that seems to be elsewhere is probed.
+//! Only a target that seems off-site is probed.
 
 pub mod credentials;
 mod disks;
 mod folders;
 mod hardware;
-mod kit;
 mod network;
 mod router;
 
@@ -28,25 +27,24 @@ use zoneward_model::health::safety_rating::{AllFindings, FoundLocation, Location
 use zoneward_model::planning::failure_domains::host_of;
 use zoneward_model::records::{Source, State, TargetRecord};
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId};
 use zoneward_sectors::kernel::status;
+use zoneward_sectors::keys::keyfile::OwnerKeyFile;
 use zoneward_targets::Url;
 
 use self::disks::Disks;
 use self::folders::LocalMachine;
 pub use self::hardware::{HardwareDisk, disks_with};
-use crate::home::{HomeFile, files};
+use crate::home::kit_proof::KitProof;
+use crate::home::{HomeFile, files, kits};
 use crate::mounts::{mount_of, mounts};
 use crate::util::log::dropped;
 
-/// The most bytes that are read of one of the kernel's tables.
 const TABLE_LEN_MAX: u64 = 8 << 20;
 /// How long the findings for the same targets and sources stay valid.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// The most addresses that count for one name.
 const ADDRESSES_MAX: usize = 16;
 
-/// The findings that this process knows.
 #[derive(Debug, Default)]
 pub struct Locations(Mutex<Cache>);
 
@@ -110,14 +108,14 @@ impl Locations {
         self.0.lock().nodes = addresses.filter_map(|address| host_of(&format!("node://{address}"))).collect();
     }
 
-    /// Renews this node's findings if its targets or sources have changed, or if the findings are old.
+    /// Refreshes this node's findings if its targets or sources have changed, or if the findings are old.
     pub fn look(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
         self.look_at_places(state, me, is_open);
-        // A command may have written a kit since the last look.
+        // A command may have written a kit since the last check.
         let Some(home) = self.0.lock().home.clone() else { return };
         let logins = credentials::read(&home);
-        let confirmed_key_file = kit::confirmed_key_file(&home);
-        let holds_kit = kit::holds_kit(&home, state);
+        let confirmed_key_file = confirmed_key_file(&home);
+        let holds_kit = holds_kit(&home, state);
         let mut known = self.0.lock();
         let own = known.all.entry(me).or_default();
         own.logins = logins;
@@ -156,7 +154,7 @@ impl Locations {
     }
 }
 
-/// Whether a folder is encrypted on its disk; `None` if the kernel does not tell.
+/// Whether a folder is encrypted on its disk; `None` if the kernel does not report it.
 pub fn is_encrypted(folder: &Path) -> Option<bool> {
     let found = status(CWD, folder, AtFlags::empty()).ok()?;
     if found.attributes.contains(StatxAttributes::ENCRYPTED) {
@@ -176,8 +174,7 @@ pub fn machine_name(state: &State) -> Option<String> {
     Some(format!("{:.16}", sha256(&[&state.zone.as_ref()?.id.0, id.as_bytes()]).to_string()))
 }
 
-/// Those of `others` that are on a disk of `folder`, as far as the kernel tells. No file system that may hang is
-/// touched.
+/// Those of `others` that are on a disk of `folder`, according to the kernel. No file system that may hang is touched.
 pub fn on_disk_of<'p>(folder: &Path, others: &'p [PathBuf]) -> Vec<&'p PathBuf> {
     let machine = LocalMachine::read(Default::default());
     others.iter().filter(|other| machine.share_a_disk(folder, other)).collect()
@@ -283,7 +280,7 @@ fn renewed(before: Option<&FoundLocation>, now: Option<FoundLocation>) -> Option
     if now.distance == PlaceDistance::Elsewhere
         && let Some(before) = before
     {
-        // Either the server has moved, or this device is travelling. Only a person knows which.
+        // Either the server has moved, or this node is travelling. Only the user knows which.
         if before.distance != PlaceDistance::Elsewhere {
             now.distance = PlaceDistance::Unknown;
         }
@@ -318,6 +315,28 @@ fn system_text(path: impl AsRef<Path>) -> String {
         done => dropped("read a system table", done),
     }
     String::from_utf8_lossy(&bytes).trim().to_owned()
+}
+
+// Finds out whether the words of the recovery kit may exist only on this node. They would then be lost with it.
+
+/// See
+/// [`LocationFindings::confirmed_key_file`](zoneward_model::health::safety_rating::LocationFindings::confirmed_key_file).
+fn confirmed_key_file(home: &Path) -> Option<Digest> {
+    Some(KitProof::read(home)?.key_file.unwrap_or_default())
+}
+
+/// See [`LocationFindings::holds_kit`](zoneward_model::health::safety_rating::LocationFindings::holds_kit).
+fn holds_kit(home: &Path, state: &State) -> bool {
+    let Some(zone) = &state.zone else { return false };
+    // Each backup reports a list of kits that cannot be read. Until it is repaired, the kit may be here.
+    kits::is_on_device(home, zone.id).unwrap_or(true) && !passphrase_opens_targets(home, state)
+}
+
+fn passphrase_opens_targets(home: &Path, state: &State) -> bool {
+    let Ok(bytes) = files::OWNER_KEY.read(home) else { return false };
+    let hash = sha256(&[&bytes]);
+    state.targets.values().any(|target| target.owner_key_hash == Some(hash))
+        && OwnerKeyFile::from_bytes(&bytes).is_ok_and(|file| file.has_passphrase())
 }
 
 #[cfg(test)]

@@ -50,7 +50,6 @@ const PSEUDO: [&str; 22] = [
 /// File systems that may give a file another inode number with each mount. So may all that run through FUSE.
 const RENUMBERING: [&str; 8] = ["vfat", "msdos", "exfat", "cifs", "smb3", "9p", "vboxsf", "virtiofs"];
 
-/// One mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     pub id: u64,
@@ -60,7 +59,6 @@ pub struct Mount {
     pub number: String,
     /// The folder of the file system that is mounted: `/`, or another one for a bind mount or a subvolume.
     pub root: PathBuf,
-    /// The mount point.
     pub point: PathBuf,
     pub fs_type: String,
     /// The underlying device, as the file system reports it.
@@ -122,7 +120,7 @@ impl Mount {
 /// All mounts, in the order in which they were made.
 pub fn mounts() -> io::Result<Vec<Mount>> {
     let mut text = Vec::new();
-    // Such a file does not say how long it is.
+    // A procfs file does not report its length.
     fsx::open_read(Path::new("/proc/self/mountinfo"))?.take(LIST_LEN_MAX).read_to_end(&mut text)?;
     Ok(text.split(|b| *b == b'\n').filter_map(parse).collect())
 }
@@ -133,12 +131,10 @@ pub fn mount_of(all: &[Mount], path: &Path) -> Option<Mount> {
     above.max_by_key(|m| m.point.components().count()).cloned()
 }
 
-/// The first mount point below a path.
 pub fn first_below(all: &[Mount], path: &Path) -> Option<PathBuf> {
     all.iter().map(|m| &m.point).find(|p| p.starts_with(path) && *p != path).cloned()
 }
 
-/// Parses one line of the list.
 pub fn parse(line: &[u8]) -> Option<Mount> {
     let mut fields = line.split(|b| *b == b' ');
     let mut text = || str::from_utf8(fields.next()?).ok();

@@ -118,16 +118,15 @@ pub enum Command {
         target: TargetId,
         swap_s: Option<u32>,
     },
-    /// Adds a source, or changes the settings of one.
     PutSource {
         source: Source,
     },
     RemoveSource {
         source: SourceId,
     },
-    /// Lets several devices have sources of one path ([`crate::sources::path_clashes`]).
+    /// Lets several nodes have sources of one path ([`crate::sources::path_clashes`]).
     SeparateDevices {
-        /// Names of devices outside the zone that sources may belong to. An export has such sources.
+        /// Names of nodes outside the zone that sources may belong to. An export has such sources.
         former_nodes: Vec<(NodeId, String)>,
     },
     /// Lets checkpoints of different sources run at once ([`crate::planning::parallel`]).
@@ -136,13 +135,13 @@ pub enum Command {
     RaiseLevel {},
     /// Only earlier releases send it, to raise a zone to level 3.
     AllowPatches {
-        /// The number of devices that its proposer knew to speak that level.
+        /// The number of nodes that its proposer knew to support that level.
         devices: u32,
     },
     /// Raises a zone to a level from 4 on, and needs that level.
     Upgrade {
         level: u32,
-        /// The number of devices that its proposer knew to speak that level.
+        /// The number of nodes that its proposer knew to support that level.
         devices: u32,
     },
     /// Sets how a source is read. [`Command::PutSource`] does so for a new source only.
@@ -150,7 +149,7 @@ pub enum Command {
         source: SourceId,
         reading: ReadOptions,
     },
-    /// Begins a checkpoint of these sources. It takes all others over from the checkpoint before.
+    /// Begins a checkpoint of these sources. All others are carried over from the previous one.
     OpenCheckpoint {
         checkpoint: CheckpointId,
         checkpoint_kind: CheckpointKind,
@@ -181,7 +180,7 @@ pub enum Command {
         chains: Vec<RebasedChain>,
     },
     /// Marks checkpoints, which are deleted when the grace period is over. With `now` there is no grace period; only
-    /// the owner may say that.
+    /// the owner may request that.
     Forget {
         checkpoints: Vec<CheckpointId>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -197,15 +196,14 @@ pub enum Command {
         checkpoint: CheckpointId,
         tags: BTreeSet<String>,
     },
-    /// Sets the rules by which the zone keeps checkpoints. Without rules it keeps all.
+    /// Sets the retention policy. Without one, the zone keeps all checkpoints.
     SetRetention {
         rules: Option<RetentionPolicy>,
     },
-    /// Sets whether the zone prunes by itself.
     SetAutoPrune {
         on: bool,
     },
-    /// Sets for how long a forgotten checkpoint can be taken back. A shorter time needs the owner's signature.
+    /// Sets for how long a forgotten checkpoint can be undeleted. A shorter time needs the owner's signature.
     SetGrace {
         grace_s: u32,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -232,7 +230,7 @@ pub enum Command {
         checkpoint: CheckpointId,
         source: SourceId,
     },
-    /// Puts that layer in the place of consecutive layers of its task's chain, which say the same together.
+    /// Replaces consecutive layers of its task's chain with that layer, which is equivalent to them.
     FinishMerge {
         layer: LayerId,
         replaces: Vec<LayerId>,
@@ -310,11 +308,11 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         older: bool,
     },
-    /// Gives up an open copy. Sent again once the copy's file is deleted, it removes the copy from the state.
+    /// Abandons an open copy. Sent again once the copy's file is deleted, it removes the copy from the state.
     AbandonCopy {
         copy: CopyId,
     },
-    /// The files of these given-up copies are deleted, so they leave the state.
+    /// The files of these abandoned copies are deleted, so they leave the state.
     RemovedCopies {
         copies: Vec<CopyId>,
     },
@@ -332,8 +330,8 @@ pub enum Command {
         copy: CopyId,
         state: CopyState,
     },
-    /// Reports copies that were found whole. Always their metadata was checked; with `sampled` also some segments, with
-    /// `read` all.
+    /// Reports copies that were found intact. Their metadata was always checked; with `sampled` also some segments,
+    /// with `read` all.
     Verified {
         copies: Vec<CopyId>,
         read: bool,
@@ -428,7 +426,7 @@ pub enum Command {
         name: Option<String>,
         standing: Option<MemberState>,
     },
-    /// Sets the house in which a node stands; `None` for the zone's site.
+    /// Sets the site of a node; `None` for the zone's main site.
     SetNodeDomain {
         node: NodeId,
         domain: Option<String>,
@@ -487,7 +485,7 @@ pub enum Command {
         incarnation: u64,
         work: Vec<Work>,
     },
-    /// Ends a lease, because its holder is done or the leader no longer hears it. Sectors that are not sealed are
+    /// Ends a lease, because its holder is done or the leader lost contact with it. Sectors that are not sealed are
     /// abandoned.
     EndLease {
         epoch: u64,
@@ -521,13 +519,12 @@ pub enum Command {
         checkpoint: CheckpointId,
         refused: RefusedSource,
     },
-    /// Lets the owner continue with the sender alone, because the majority of the zone is lost for good.
+    /// Lets the owner continue with the sender alone, because the quorum is permanently lost.
     RecoverQuorum {
         generation: u32,
         /// Base64 of the owner's signature over [`crate::commands::owner_approval::first_voter_message`].
         signature: String,
     },
-    /// Adds a schedule, or changes one.
     PutSchedule {
         name: String,
         schedule: Schedule,
@@ -546,7 +543,7 @@ pub enum Command {
     SetLimits {
         limits: Vec<WorkLimit>,
     },
-    /// Sets where a dfs name lies, on one node or on all nodes that have no path of their own. Without a path, it is
+    /// Maps a dfs name to a path, on one node or on all nodes that have no path of their own. Without a path, it is
     /// unset.
     MapName {
         name: String,
@@ -558,11 +555,11 @@ pub enum Command {
         name: String,
         bucket: crate::sources::names::NamedBucket,
     },
-    /// Begins the checkpoint that a schedule asks for at this moment of its calendar. Without `checkpoint`, the moment
-    /// only counts as done.
+    /// Begins the checkpoint for this occurrence of a schedule. Without `checkpoint`, the occurrence only counts as
+    /// done.
     RunSchedule {
         name: String,
-        /// The last moment that the schedule began, as the proposer saw it.
+        /// The last occurrence begun, as the proposer saw it.
         after_ms: u64,
         due_ms: u64,
         checkpoint: Option<CheckpointId>,
@@ -607,7 +604,7 @@ pub enum Command {
     Redate {
         to_ms: u64,
     },
-    /// Brings in a backup that was made outside the log ([`crate::planning::offline_backup`]).
+    /// Imports a backup that was made outside the log ([`crate::planning::offline_backup`]).
     Adopt {
         parcel: Box<OfflineImportBatch>,
     },
@@ -622,12 +619,12 @@ pub enum Command {
         source: SourceId,
         change: crate::sources::workloads::DrillsChange,
     },
-    /// Ends the waiting period of rules that keep less ([`crate::retention::previous_policy`]).
+    /// Ends the waiting period of a policy that keeps less ([`crate::retention::previous_policy`]).
     ConfirmRetention {
         confirmed: crate::retention::previous_policy::ConfirmedChanges,
         owner: OwnerApproval,
     },
-    /// Says "that was me" of a source's alarms, or that its corruption is undone.
+    /// Marks a source's alarms as intended changes, or its corruption as undone.
     AnswerAlarm {
         source: SourceId,
         until_seq: u64,
@@ -640,7 +637,7 @@ pub enum Command {
         change: crate::retention::unreferenced::MarkChange,
         owner: Option<OwnerApproval>,
     },
-    /// Changes the records of journals, or folds some ([`crate::sources::journals`]).
+    /// Changes the records of journals, or compacts some ([`crate::sources::journals`]).
     Journals {
         change: crate::sources::journals::JournalChange,
     },
@@ -649,7 +646,7 @@ pub enum Command {
         source: SourceId,
         change: mirrors::MirrorChange,
     },
-    /// Makes the mirrors on one device live. Each source has the turn in which that was decided.
+    /// Makes the mirrors on one node live. Each source has the turn in which that was decided.
     MoveSources {
         sources: Vec<(SourceId, u64)>,
         to: NodeId,
@@ -665,7 +662,7 @@ pub enum Command {
         source: SourceId,
         step: crate::sources::continuous::ContinuousStep,
     },
-    /// Sets for how long moments are kept.
+    /// Sets how long recovery points are kept.
     KeepMoments {
         seconds: u32,
     },

@@ -14,7 +14,7 @@ pub const SNAPSHOT_LEN_MAX: u64 = EXPORT_LEN_MAX;
 pub const CHUNK_LEN_MAX: u64 = 1 << 20;
 /// Warnings kept for one task; the rest are counted.
 pub const WARNINGS_MAX: usize = 1000;
-/// Bytes of one command. It must pass a slow line between two heartbeats of a leader, or nearly so.
+/// Bytes of one command. It must cross a slow link between two heartbeats of a leader, or nearly so.
 pub const COMMAND_LEN_MAX: usize = 2 << 20;
 /// Bytes of a target's sealed credentials, in base64: 64 KiB of JSON, nonce and tag.
 pub const CREDENTIALS_LEN_MAX: usize = 88 << 10;
@@ -24,9 +24,9 @@ pub const WARNINGS_LEN_MAX: usize = 512 << 10;
 pub const WARNING_LEN_MAX: usize = 1 << 10;
 /// Mount points that are remembered for a source.
 pub const MOUNTS_MAX: usize = 64;
-/// Copies that one command reports as whole, and sectors for which one command asks for more copies.
+/// Copies that one command reports as intact, and sectors for which one command asks for more copies.
 pub const VERIFIED_MAX: usize = 10_000;
-/// Sectors, or leftovers, in one piece of an adoption. A sector with its copies takes some 10 KiB.
+/// Sectors, or leftovers, in one batch of an import. A sector with its copies takes some 10 KiB.
 pub const ADOPT_MAX: usize = 64;
 /// Sectors whose keys one command deletes.
 pub const FORGET_KEYS_MAX: usize = 1000;
@@ -85,7 +85,7 @@ pub const HOOK_S_MAX: u32 = 24 * 3600;
 pub const PATH_LEN_MAX: usize = 4096;
 /// `dfs://` names of a zone.
 pub const DFS_NAMES_MAX: usize = 64;
-/// Disks of the store on one device.
+/// Disks of the store on one node.
 pub const STORE_DISKS_MAX: usize = 32;
 /// Bytes of a disk of the store, at least: one block.
 pub const STORE_DISK_LEN_MIN: u64 = 1 << 20;
@@ -119,55 +119,55 @@ pub const PLAN_STAGE_MAX: usize = 16;
 pub const STAGED_MAX: usize = 2;
 /// Bytes of an exported state.
 pub const EXPORT_LEN_MAX: u64 = 1 << 30;
-/// Hashes of sealed key files that a zone remembers. A node that was away for more changes keeps the file that it has.
+/// Hashes of sealed key files that a zone remembers. A node that was offline for more changes keeps its file.
 pub const OWNER_FILES_MAX: usize = 64;
 /// Bytes of a name that a person gives.
 pub const NAME_LEN_MAX: usize = 200;
 /// Copies of one sector that a person can ask for.
 pub const COPIES_MAX: u8 = 3;
 
-/// Milliseconds between two heartbeats of a leader. openraft gives up on an answer after this time, so it is longer
-/// than the way between two homes and back.
+/// Milliseconds between two heartbeats of a leader. openraft times out after this time, so it is longer than the round
+/// trip between two sites.
 pub const HEARTBEAT_MS: u64 = 150;
 /// Milliseconds without a leader's heartbeat until an election. The upper end is also the leader's lease.
 pub const ELECTION_MS: (u64, u64) = (350, 650);
-/// Milliseconds without news after which a leader rests: it sends heartbeats rarely.
+/// Milliseconds without activity after which a leader idles: it sends heartbeats rarely.
 pub const REST_AFTER_MS: u64 = 60_000;
-/// Milliseconds between two heartbeats of a leader that rests.
+/// Milliseconds between two heartbeats of an idle leader.
 pub const REST_BEAT_MS: u64 = 4_000;
 /// Milliseconds for which such a heartbeat, and its answer, count as a sign of life.
 pub const REST_MS: u64 = 5_000;
-/// Milliseconds between two looks for work on a node that dozes. A schedule or a disk that is plugged in waits so long.
+/// Milliseconds between two polls for work on an idle node. A schedule or a newly attached disk waits this long.
 pub const IDLE_MS: u64 = 10_000;
-/// Milliseconds between two calls of a dozing leader to a node that is off. One that comes back calls by itself.
+/// Milliseconds between two calls of an idle leader to a node that is off. One that comes back calls by itself.
 pub const RAFT_IDLE_MS: u64 = 3 * IDLE_MS;
-/// Milliseconds for which a node stays awake after it was roused: each of its loops gets a turn.
+/// Milliseconds for which a node stays awake after a wake-up: each of its loops gets a turn.
 pub const ROUSED_MS: u64 = 2_000;
-/// Milliseconds without a leader after which a node asks a voter that hears one to take the lead.
+/// Milliseconds without a leader after which a node asks a voter that reaches one to take over.
 pub const STRANDED_MS: u64 = 5_000;
-/// Milliseconds for which a leader keeps a lead that it got or gave for such a node. Two nodes may ask in turn.
+/// Milliseconds for which a leader keeps leadership transferred for such a node. Two nodes may ask in turn.
 pub const LEAD_KEPT_MS: u64 = 300_000;
 /// Milliseconds between two signs of life of a node that waits for its disk.
 pub const PULSE_MS: u64 = 100;
-/// Milliseconds that others wait for one write of a node. After that it counts as silent.
+/// Milliseconds that others wait for one write of a node. Then it counts as unresponsive.
 pub const WRITE_MS_MAX: u64 = 10_000;
 /// Milliseconds until the outcome of a proposal counts as unknown: time for two elections.
 pub const WAIT_MS: u64 = 10_000;
-/// Milliseconds that voters have to answer before a person is told that there is no majority. A command may spend a
-/// second on reports first, and must end within five.
+/// Milliseconds that voters have to respond before the lack of a quorum is reported. A command may spend a second on
+/// reports first, and must end within five.
 pub const ROLL_CALL_MS: u64 = 3_000;
 /// Milliseconds that a node has to answer before another machine may fetch the state in its name.
 pub const OTHER_START_MS: u64 = 3_000;
 /// Starts that are skipped when a node refetches. Other nodes may have seen starts that the leader has not.
 pub const STARTS_SKIPPED: u64 = 1_000;
-/// Milliseconds for one piece of a snapshot, long enough for slow lines at home.
+/// Milliseconds for one chunk of a snapshot, enough for slow home connections.
 pub const CHUNK_WAIT_MS: u64 = 30_000;
 /// Commands under way at once.
 pub const PROPOSALS_MAX: usize = 256;
 /// Entries sent together.
 pub const APPEND_ENTRIES_MAX: u64 = 256;
-/// Bytes of entries sent together; one entry may be longer. openraft gives up on them after one heartbeat. A line of 10
-/// Mbit/s carries this much in that time.
+/// Bytes of entries sent together; one entry may be longer. openraft times out after one heartbeat. A 10 Mbit/s
+/// connection carries this much in that time.
 pub const APPEND_LEN_MAX: usize = 128 << 10;
 /// Bytes of one message between nodes: the longest entry, and space for what surrounds it.
 pub const FRAME_LEN_MAX: usize = COMMAND_LEN_MAX + (2 << 20);

@@ -1,9 +1,9 @@
-//! Mistakes that the simulator plants into this crate, one at a time, to check that its invariants find them.
+//! Bugs that the simulator injects into this crate, one at a time, to check that its invariants find them.
 //!
-//! A mistake is in force while a [`Planted`] lives, and only on its thread. A program built without the simulator has
-//! neither the switch nor the branches behind it.
+//! A bug is active while a [`Planted`] lives, and only on its thread. A program built without the simulator has neither
+//! the switch nor the branches behind it.
 
-/// A mistake, named by the wrong behaviour.
+/// A bug, named by the wrong behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(not(any(test, feature = "sim")), allow(dead_code))]
 pub enum Bug {
@@ -47,7 +47,7 @@ pub enum Bug {
     MuteWhileWriting,
     /// A candidate does not wait for a vote that is being synced.
     SlowVotesDropped,
-    /// A device that sleeps gets its vote back as soon as it is awake.
+    /// A node that sleeps gets its vote back as soon as it is awake.
     SleepersPromoted,
     /// A leader reads the note on the targets as rarely as a follower.
     NoteReadRarely,
@@ -55,31 +55,31 @@ pub enum Bug {
     AddressNotRecorded,
     /// The latest of all clocks counts.
     LatestClockCounts,
-    /// A node that has heard no other clock yet stamps commands with its own.
+    /// A node that knows no other clock yet stamps commands with its own.
     LoneClockStamps,
-    /// A node keeps to the time of its own wrong clock after it has heard the others.
+    /// A node keeps the time of its own wrong clock after it has received the others.
     WrongTimeKept,
     /// When the zone's time goes back, copies keep their dates.
     CopiesStayAhead,
-    /// A node that was never heard counts as one of this release.
+    /// A node that never responded counts as one of this release.
     SilentCountsAsNew,
     /// The rise of the feature level is marked with the previous release's level.
     NewCommandAtOldLevel,
-    /// A device reads its own folder as another device's source of the same path.
+    /// A node reads its own folder as another node's source of the same path.
     ReadsAnySource,
-    /// A backup waits for the open checkpoint of another device.
+    /// A backup waits for the open checkpoint of another node.
     WaitsForSleeper,
-    /// The checkpoint of a sleeping device is abandoned, although it holds up nobody.
+    /// The checkpoint of a sleeping node is abandoned, although it blocks nothing.
     SleeperGivenUp,
     /// A checkpoint keeps its number although a later one was stored before it.
     OvertakenKeepsNumber,
     /// The sectors of an open checkpoint are freed when another one is stored.
     OpenCheckpointFreed,
-    /// A member may say the owner's commands without a signature.
+    /// A member may send the owner's commands without a signature.
     OwnerNotAsked,
     /// A member may change who is a witness.
     WitnessPromoted,
-    /// A witness may say a member's commands.
+    /// A witness may send a member's commands.
     WitnessObeyed,
     /// Any signature of a roster counts.
     RosterSignatureUnchecked,
@@ -97,7 +97,7 @@ pub enum Bug {
     CutOffNodeReturns,
     /// Raft's membership alone decides who is talked to.
     StrangerLinked,
-    /// A node that stays on signs a head by which another one speaks alone.
+    /// A node that stays on signs a head that makes another the sole voter.
     VoteSignedAway,
     /// A node signs a head with a voter that is not on the roster.
     StrangerVotes,
@@ -107,9 +107,9 @@ pub enum Bug {
     SnapshotDropsBackups,
     /// A snapshot may say that any time has passed.
     SnapshotTimeBelieved,
-    /// Any signature of the owner's last word counts in a snapshot.
+    /// Any signature of the owner's last approval counts in a snapshot.
     LastWordUnchecked,
-    /// A node that was removed comes in by the door, with a roster that still has it.
+    /// A removed node rejoins by a bootstrap request, with a roster that still has it.
     OldRosterSeats,
     /// A node that lost its state gets a snapshot that no majority of the others has confirmed.
     RefetchUnconfirmed,
@@ -117,57 +117,56 @@ pub enum Bug {
     CloneRefetches,
     /// A leader sends its log to a node without comparing their histories.
     HistoryUnchecked,
-    /// A node keeps its state although the owner has reunited the zone.
+    /// A node keeps its state although the owner has merged the fork.
     ReunionIgnored,
-    /// A node that hears a voter, and not the leader, asks nobody to take the lead.
+    /// A node that reaches a voter, but not the leader, asks nobody to take over.
     NeighbourUnused,
-    /// A rewrite replaces the chain of an absent device.
+    /// A rewrite replaces the chain of an absent node.
     HoldPruned,
     /// An offline backup builds on a chain that the zone may be replacing.
     UnsureChainUsed,
-    /// A record counts although its device was removed, or the source is another's.
+    /// A record counts although its node was removed, or the source is another's.
     AnyRecordAdopted,
-    /// An offline backup is adopted again after it was forgotten.
+    /// An offline backup is imported again after it was forgotten.
     AdoptedTwice,
-    /// An adopted backup becomes the newest although the zone has a later reading.
+    /// An imported backup becomes the newest although the zone has a later reading.
     OlderReadingWins,
     /// A target gets no head while it lacks a copy that only an absent target could give it.
     HeadWaitsForAbsent,
     /// A backup builds on sectors that only an absent disk has.
     BuildsOnAbsent,
-    /// The rules forget the last backup that an absent disk has whole.
+    /// Retention forgets the last complete backup on an absent disk.
     DiskHoldIgnored,
-    /// The copies of a target that went back count as before.
+    /// The copies of a rolled-back target count as before.
     OldTargetBelieved,
-    /// The live device's right to run its program is renewed although a mirror has challenged it.
+    /// The live node's right to run its program is renewed although a mirror has challenged it.
     ChallengeOverlooked,
     /// A mirror counts its wait from a challenge that was answered.
     OldChallengeCounts,
-    /// A move still counts after the live device has started its program again.
+    /// A move still counts after the live node has started its program again.
     HoldKeepsTurn,
     /// A switch goes to a mirror that lacks the last backup.
     StaleMirrorSwitched,
-    /// A writer tells the zone of each moment.
+    /// A writer reports each recovery point.
     EachMomentNoted,
-    /// A journal that was begun without a majority gets no record.
+    /// A journal that was begun without a quorum gets no record.
     UnknownJournalPassed,
     /// The backup that a journal builds on is forgotten and dropped.
     JournalBaseForgotten,
     /// A target is removed with the only copy of a journal that waits.
     JournalNotCounted,
-    /// A run counts although the targets at hand lack its base.
+    /// A run counts although the available targets lack its base.
     RunWithoutBase,
-    /// Nobody folds the journal of a silent device.
+    /// Nobody compacts the journal of a silent node.
     DeadJournalWaits,
-    /// All that a removed device appends to its journal counts.
+    /// All that a removed node appends to its journal counts.
     RemovedWriterCounts,
-    /// A device that an older release removed may write on.
+    /// A node that an older release removed may keep writing.
     FormerWriterNotEnded,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
-    /// All of them.
     pub const ALL: [Self; 78] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
@@ -260,7 +259,7 @@ mod switch {
         static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
     }
 
-    /// Keeps a mistake in force.
+    /// Keeps a bug active.
     #[derive(Debug)]
     pub struct Planted(());
 
@@ -277,7 +276,7 @@ mod switch {
         }
     }
 
-    /// Whether a mistake is in force on this thread, or in the whole process.
+    /// Whether a bug is active on this thread, or in the whole process.
     pub fn planted(bug: Bug) -> bool {
         PLANTED.get() == Some(bug) || zoneward_base::planted::name().is_some_and(|name| name == format!("{bug:?}"))
     }

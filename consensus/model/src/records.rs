@@ -56,7 +56,6 @@ pub(crate) use zoneward_base::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId, ZoneAlias, ZoneId,
 };
 
-/// All records of a zone.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct State {
     pub zone: Option<ZoneRecord>,
@@ -76,7 +75,6 @@ pub struct State {
     /// Tokens of programs that use the REST API.
     #[serde(default)]
     pub tokens: BTreeMap<TokenId, Token>,
-    /// The users, each with their sources.
     #[serde(default)]
     pub users: BTreeMap<UserId, User>,
     /// Work that nodes hold, by the lease's epoch.
@@ -85,7 +83,6 @@ pub struct State {
     pub policy: Policy,
     /// Index of the last entry applied.
     pub revision: u64,
-    /// Number of the next checkpoint.
     pub next_seq: u64,
     /// Latest time that any command carried, in milliseconds since 1970.
     pub last_time_ms: u64,
@@ -147,13 +144,13 @@ pub struct ZoneRecord {
     /// The last of them, in a zone with a roster. It proves the act to a node that gets a snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_word: Option<UsedApproval>,
-    /// Names of devices that are not in the zone, while sources still belong to them.
+    /// Names of nodes that are not in the zone, while sources still belong to them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_nodes: BTreeMap<NodeId, String>,
     /// Several checkpoints may run at once ([`crate::planning::parallel`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub parallel: bool,
-    /// Several devices may have sources of one path ([`crate::sources::path_clashes`]).
+    /// Several nodes may have sources of one path ([`crate::sources::path_clashes`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate: bool,
     /// The list of nodes and keys that the owner signed last.
@@ -165,13 +162,13 @@ pub struct ZoneRecord {
     /// The nodes' mandates since that signature.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mandates: Vec<Mandate>,
-    /// Sectors of a backup that is being adopted. They stay although no checkpoint needs them yet.
+    /// Sectors of a backup that is being imported. They stay although no checkpoint needs them yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited: BTreeSet<SectorId>,
-    /// Backups that are not adopted yet, although a later one has brought some of their sectors.
+    /// Backups not imported yet, although a later one has brought some of their sectors.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub overtaken: BTreeSet<CheckpointId>,
-    /// Set in the private state of a device that backs up without its zone.
+    /// Set in the private state of a node that backs up without its zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub departure: Option<Departure>,
     /// The owner's last signed decision that ended a fork.
@@ -186,7 +183,7 @@ pub struct ZoneRecord {
     /// The sources whose next part is not begun yet, each with its last one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts_due: BTreeMap<SourceId, CheckpointId>,
-    /// The number of given-up checkpoints that have left the state.
+    /// The number of abandoned checkpoints that have left the state.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub given_up: u64,
 }
@@ -215,7 +212,6 @@ pub struct Node {
     pub incarnation: u64,
     #[serde(default)]
     pub standing: MemberState,
-    /// The release that the node runs.
     #[serde(default)]
     pub version: String,
     /// Time that passed by the node's own steady clock, as the node reports it, ms.
@@ -227,7 +223,7 @@ pub struct Node {
     /// Whether the node is to delete what it has of the zone, or did so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wipe: Option<WipeState>,
-    /// The house in which the device stands, if that is not the zone's site. Targets of this domain are there too.
+    /// The node's site, if that is not the zone's main site. Targets of this domain are there too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
 }
@@ -239,7 +235,6 @@ pub struct Invite {
     pub expires_ms: u64,
     /// The invite is for a witness, which has a vote and no data.
     pub witness: bool,
-    /// The new node's name.
     pub name: Option<String>,
     /// The node that opened the invite.
     pub by: NodeId,
@@ -260,7 +255,6 @@ pub struct Token {
     pub by: NodeId,
 }
 
-/// The permissions that a token can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TokenScope {
     #[serde(rename = "status:read")]
@@ -278,7 +272,6 @@ pub enum TokenScope {
     /// To forget checkpoints, and to undo that. Acts that need the owner are not included.
     #[serde(rename = "delete")]
     Delete,
-    /// Everything.
     #[serde(rename = "admin")]
     Admin,
 }
@@ -314,7 +307,6 @@ impl TokenScope {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberState {
-    /// The node takes part.
     #[default]
     Member,
     /// The node finishes the work that it holds, and claims nothing new.
@@ -327,7 +319,6 @@ pub enum MemberState {
     Standby,
 }
 
-/// How far a node is with deleting the zone's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WipeState {
@@ -427,7 +418,6 @@ impl TargetRecord {
     }
 }
 
-/// The head that a target shows.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HeadPointer {
     pub n: u64,
@@ -469,7 +459,7 @@ pub struct Source {
     pub continuous: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<crate::sources::workloads::DrillRecord>,
-    /// The drills that the source's device makes by itself.
+    /// The drills that the source's node runs automatically.
     #[serde(default, skip_serializing_if = "crate::sources::workloads::AutomaticDrills::is_empty")]
     pub drills: Box<crate::sources::workloads::AutomaticDrills>,
     #[serde(default, skip_serializing_if = "Mirrors::is_empty")]

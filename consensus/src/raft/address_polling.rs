@@ -1,4 +1,4 @@
-//! Decides how often a node reads the note with the members' addresses on its targets: only while it misses a member.
+//! Decides how often a node polls its targets for the members' addresses: only while a member is unreachable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +10,21 @@ use zoneward_model::records::MemberState;
 
 use super::{Consensus, RaftRole};
 
-/// The first visit comes this long after a member's link has ended. The other hints cost nothing, so they go first.
+/// The first poll comes this long after a member's link has ended. The other hints cost nothing, so they go first.
 const MISSED: Duration = Duration::from_secs(5);
-/// Visits are frequent for this long after a change. Later they are rarer, because each may cost money.
+/// Polls are frequent for this long after a change. Later they are rarer, because each may cost money.
 const EAGER: Duration = Duration::from_secs(60);
 const PAUSE_EAGER: Duration = Duration::from_secs(3);
-/// A device that wakes up needs 15 s to give up its links and leave its address. It must be found within 30 s.
+/// A node that wakes up needs 15 s to drop its links and publish its address. It must be found within 30 s.
 const PAUSE: Duration = Duration::from_secs(10);
 /// A follower gets new addresses from its leader.
 const PAUSE_OF_FOLLOWER: Duration = Duration::from_secs(60);
-/// After so long without a change, a leader visits as rarely as a follower.
+/// After this long without a change, a leader polls as rarely as a follower.
 const CALM: Duration = Duration::from_secs(15 * 60);
-/// After so long, the device is off for the night or on a trip. A bucket would bill each visit.
+/// After this long, the node is off for the night or on a trip. A bucket would bill each poll.
 const GONE: Duration = Duration::from_secs(3600);
 const PAUSE_GONE: Duration = Duration::from_secs(15 * 60);
 
-/// The pace of one node's visits.
 #[derive(Debug, Default)]
 pub struct AddressPollPace {
     /// Since when each member has had no link.
@@ -34,12 +33,11 @@ pub struct AddressPollPace {
 }
 
 impl AddressPollPace {
-    /// Records that this node's addresses have changed.
     pub fn moved(&mut self) {
         self.moved = Some(Instant::now());
     }
 
-    /// The pause between two visits to a target. `None` if nobody is missed.
+    /// The interval between two polls of a target. `None` if no member is missing.
     pub fn pause(&mut self, node: &Consensus, is_linked: impl Fn(NodeId) -> bool) -> Option<Duration> {
         let view = node.view();
         let led = node.takes_part();

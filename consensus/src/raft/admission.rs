@@ -1,8 +1,8 @@
 //! The nodes that this one talks to: those of raft's membership that are on the owner's roster.
 //!
-//! A leader can write any membership, so the membership alone proves nothing. A node that slept may not know the roster
-//! that lets its new leader in. So it also takes a newer one from any member, and checks the signature itself.
-//! If no member that it knows is left, a newcomer shows that roster at the door (decision 0135).
+//! A leader can write any membership, so the membership alone proves nothing. A node that was offline may lack the
+//! roster that admits its new leader. So it also accepts a newer one from any member, and checks the signature itself.
+//! If it knows no remaining member, a newcomer presents that roster in a bootstrap request (decision 0135).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use zoneward_model::records::{MemberState, State};
 
 use crate::raft_types::Peer;
 
-/// Lets everybody pass until the node is in a zone with a roster.
+/// Admits everybody until the node is in a zone with a roster.
 #[derive(Default)]
 pub(crate) struct RosterAdmission(Mutex<Option<List>>);
 
@@ -24,12 +24,12 @@ struct List {
     roster: Roster,
     /// Nodes that were removed, and that the roster may still have.
     cut_off: BTreeSet<NodeId>,
-    /// Nodes that came in by the door, until this node's own log tells of them.
+    /// Nodes admitted by a bootstrap request, until this node's own log has them.
     newcomers: BTreeMap<NodeId, Peer>,
 }
 
-/// True unless the state shows that the node has been in raft's membership. From then on, only that membership lets it
-/// in: the roster still has a node that was abandoned, or that waits for its wipe.
+/// True unless the state shows that the node has been in raft's membership. From then on, only that membership admits
+/// it: the roster still has a node that was abandoned, or that waits for its wipe.
 pub(super) fn is_newcomer(state: &State, node: NodeId) -> bool {
     state.nodes.get(&node).is_none_or(|n| n.incarnation == 0 && n.standing != MemberState::Faulty && n.wipe.is_none())
 }
@@ -63,7 +63,7 @@ impl RosterAdmission {
         list.newcomers.retain(|id, _| is_newcomer(state, *id));
     }
 
-    /// Takes a roster that another node shows, if it is newer and the owner's.
+    /// Accepts a roster from another node, if it is newer and signed by the owner.
     pub fn hear(&self, roster: &Roster) {
         if let Some(list) = self.list().as_mut()
             && roster.serial > list.roster.serial
@@ -73,7 +73,7 @@ impl RosterAdmission {
         }
     }
 
-    /// Lets in the holder of a key, if the newest roster has it and this node's state does not know better. `shown`
+    /// Admits the holder of a key, if the newest roster has it and this node's state does not contradict that. `shown`
     /// counts only if it has both nodes.
     pub fn meet(&self, state: &State, me: NodeId, visitor: Peer, shown: &Roster) -> Option<NodeId> {
         let seat_in = |roster: &Roster| {
@@ -93,7 +93,7 @@ impl RosterAdmission {
         Some(node)
     }
 
-    /// The nodes that came in by the door.
+    /// The nodes admitted by a bootstrap request.
     pub fn newcomers(&self) -> BTreeMap<NodeId, Peer> {
         self.list().as_ref().map(|list| list.newcomers.clone()).unwrap_or_default()
     }
@@ -112,11 +112,11 @@ impl RosterAdmission {
         self.list().as_ref().is_none_or(is_listed) || planted(Bug::StrangerLinked)
     }
 
-    /// Those of these nodes that are let in, each with the key that the owner signed.
+    /// Filters these nodes to the admitted ones, each with the key that the owner signed.
     pub fn sift(&self, me: NodeId, mut nodes: BTreeMap<NodeId, Peer>) -> BTreeMap<NodeId, Peer> {
         nodes.retain(|id, _| self.lets_in(*id));
         for seat in self.list().iter().flat_map(|list| &list.roster.seats) {
-            // A node has to see a wrong key of its own, so that it puts it right.
+            // A node has to see that its own key is wrong, so that it corrects it.
             if seat.node != me
                 && let Some(peer) = nodes.get_mut(&seat.node)
             {

@@ -1,5 +1,5 @@
-//! The door: where a node asks that can have no link. It is a newcomer that this node has not heard of (decision 0135),
-//! or a member that has lost its state (decision 0136). The transport proves the visitor's key.
+//! Bootstrap requests, from a node that cannot get a link: a newcomer that this node does not know (decision 0135), or
+//! a member that has lost its state (decision 0136). The transport authenticates the caller's key.
 
 use std::collections::BTreeMap;
 
@@ -13,65 +13,60 @@ use super::upgrade::{UpgradeObstacle, UpgradeStatus};
 use super::wire::Base64Bytes;
 use crate::raft_types::{LogId, Peer, SnapshotMeta};
 
-/// Somebody who knocks.
+/// The sender of a request.
 #[derive(Clone, Debug)]
 pub struct BootstrapPeer {
-    /// The key that was proved, and the address of the knock.
+    /// The authenticated key, and the sender's address.
     pub peer: Peer,
     /// The node that has this key in the membership.
     pub member: Option<NodeId>,
 }
 
-/// A question at the door.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum BootstrapRequest {
-    /// Asks to be let in, by a roster that has the visitor. `generation` is that of the visitor's zone.
+    /// Asks for admission, with a roster that has the caller. `generation` is that of the caller's zone.
     Meet { roster: Roster, generation: u32 },
-    /// Asks for a state that has all that the visitor may have forgotten. Its state directory has counted `starts`
-    /// starts.
+    /// Asks for a state that covers all that the caller may have lost. Its state directory has counted `starts` starts.
     Refetch { starts: u64 },
-    /// Asks whether the zone has had the visitor's start with this number already.
+    /// Asks whether the zone has already seen this incarnation of the caller.
     Start { incarnation: u64 },
-    /// Says that the visitor is a second machine of its node, and still runs.
+    /// Reports that the caller is a duplicate of its node, and still runs.
     Double,
     /// Asks for a piece of the snapshot that was offered.
     Read { snapshot: String, offset: u64 },
-    /// Asks where the node stands in an upgrade.
     UpgradeStatus,
     /// Asks the node with the newest log to carry out `zone upgrade`.
     Upgrade { without_absent: bool },
-    /// Asks for the promise to wait for the visitor's store, whose log ends with `last`.
+    /// Asks for a promise to wait for the caller's store, whose log ends with `last`.
     Promise { last: Option<LogId> },
-    /// Asks for a snapshot of all that the node has applied. The visitor has forgotten nothing.
+    /// Asks for a snapshot of all that the node has applied. The caller has lost no state.
     Snapshot,
 }
 
-/// An answer at the door.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum BootstrapResponse {
     Welcome,
-    /// The visitor does not belong to the zone, as far as this node knows.
+    /// The caller does not belong to the zone, as far as this node knows.
     Stranger,
-    /// A snapshot from after the visitor's question.
+    /// A snapshot taken after the request.
     Offer(SnapshotMeta),
-    /// A machine with the visitor's key takes part in the zone.
+    /// A machine with the caller's key is active in the zone.
     Doubled,
-    /// Another process has used the number of the visitor's start.
+    /// Another process has used the caller's incarnation number.
     Counted,
     /// This node does not lead a majority.
     NoLead {
         members: BTreeMap<NodeId, Peer>,
-        /// False if the nodes that answer it are too few to choose a leader.
+        /// False if it reaches too few nodes to elect a leader.
         has_majority: bool,
         /// The end of its log. A witness names none, because it cannot go on alone.
         last: Option<LogId>,
     },
-    /// Only the last piece of a snapshot is short.
+    /// Only the last chunk of a snapshot is short.
     Piece(Base64Bytes),
     UpgradeStatus(UpgradeStatus),
-    /// The outcome of [`BootstrapRequest::Upgrade`].
     Upgrade(Result<(), UpgradeObstacle>),
-    /// The question should be asked again, from the beginning.
+    /// The caller should retry from the beginning.
     Later,
 }
 
@@ -80,7 +75,7 @@ fn generation(state: &State) -> u32 {
 }
 
 impl Consensus {
-    /// True if a stranger may knock. Without a roster it could prove nothing, and a leader knows all members.
+    /// True if unknown nodes may ask. Without a roster they could prove nothing, and a leader knows all members.
     pub fn accepts_unauthenticated(&self) -> bool {
         self.0.storage.admission().has_roster() && !self.leads_majority()
     }
@@ -89,7 +84,7 @@ impl Consensus {
         self.must_lead().is_ok() && self.0.contacts.has_majority(self.0.me, &self.members_now())
     }
 
-    /// The question with which this node meets one that refuses its key.
+    /// The request that introduces this node to one that refuses its key.
     pub fn introduction(&self) -> Option<BootstrapRequest> {
         Some(BootstrapRequest::Meet {
             roster: self.0.storage.admission().roster()?,
@@ -97,12 +92,12 @@ impl Consensus {
         })
     }
 
-    /// The member that knocks. A newcomer counts as none until this node's own log has it.
+    /// The member that sent the request. A newcomer is none until this node's own log has it.
     pub fn bootstrap_member(&self, visitor: &BootstrapPeer) -> Option<NodeId> {
         visitor.member.filter(|id| self.admits(*id) && self.view().nodes.contains_key(id))
     }
 
-    /// Answers a visitor. `time_ms` is the time for a command.
+    /// `time_ms` is the timestamp for a command.
     pub async fn answer_bootstrap(
         &self,
         visitor: BootstrapPeer,
@@ -118,7 +113,7 @@ impl Consensus {
                 Some(known) if known.incarnation >= incarnation => BootstrapResponse::Counted,
                 _ => BootstrapResponse::Welcome,
             },
-            // The election of an upgrade needs the state directory, so the caller answers those questions.
+            // The election of an upgrade needs the state directory, so the caller handles those requests.
             (
                 BootstrapRequest::UpgradeStatus | BootstrapRequest::Upgrade { .. } | BootstrapRequest::Promise { .. },
                 Some(_),

@@ -1,7 +1,7 @@
-//! Nodes that this one heard recently, and the watchdog that replaces a pre-vote.
+//! Recent contacts with other nodes, and the watchdog that replaces a pre-vote.
 //!
-//! openraft 0.9 begins an election by raising the term. So a node that was cut off would unseat a good leader when it
-//! comes back. Here, a node may stand for election only after a majority of the voters say that they hear no leader
+//! openraft 0.9 begins an election by raising the term. So a partitioned node would depose a good leader when it comes
+//! back. Here, a node may stand for election only after a majority of the voters report that they reach no leader
 //! either. This does not change raft's safety. It only prevents needless elections.
 //!
 //! Among the nodes that may stand, the one with the longest log stands first, and the others wait for it. If two stand
@@ -30,11 +30,11 @@ use super::storage::RaftStorage;
 use super::wire::{PreVoteAnswer, RaftRequest, RaftResponse};
 use crate::raft_types::{IdleTimer, LogId, Peer, RaftTypes, Vote};
 
-/// The nodes that this one heard, and when.
+/// When each node was last in contact.
 #[derive(Debug)]
 pub(crate) struct Contacts {
     seen: Mutex<Seen>,
-    /// A leader counts as heard for this long.
+    /// A leader counts as reachable for this long.
     lease: Duration,
     pub histories: Histories,
     pub doze: Arc<IdleTimer>,
@@ -42,30 +42,30 @@ pub(crate) struct Contacts {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// The leader that last spoke to this node, and when.
+    /// The leader that last contacted this node, and when.
     leader: Option<(NodeId, Instant)>,
     /// When a leader last asked this node to take over.
     called: Option<Instant>,
     /// When each other node last answered this one as its leader.
     answers: BTreeMap<NodeId, Instant>,
     vouched: ReportedMembership,
-    /// When each node last said that it waits for its disk.
+    /// When each node last reported that it waits for its disk.
     writing: BTreeMap<NodeId, Instant>,
-    /// True if this node stood since it last heard a leader, and met a newer log.
+    /// True if this node has stood since its last leader contact, and met a newer log.
     outdone: bool,
     /// The last entry that each other node acknowledged to this one, and this one's vote then.
     acknowledged: BTreeMap<NodeId, (Vote, Option<LogId>)>,
     /// True once it is known that this node's store lacks something that the node promised.
     forgot: bool,
-    /// True while this node leads and rests.
+    /// True while this node is an idle leader.
     rests: bool,
     /// How often a leader was needed, here or by a node that asked this one.
     calls: u64,
-    /// True from when a resting leader is needed until it speaks.
+    /// True from when an idle leader is needed until it responds.
     awaits_leader: bool,
-    /// When a voter last answered the question whether it hears a leader.
+    /// When a voter last answered a pre-vote request.
     voter_answered: Option<Instant>,
-    /// When this node last gave up the lead for a stranded one.
+    /// When this node last gave up leadership for a partitioned one.
     yielded: Option<Instant>,
 }
 
@@ -82,12 +82,12 @@ impl Contacts {
         Self { seen: Mutex::default(), lease, histories, doze: Arc::default() }
     }
 
-    /// Records that a leader spoke to this node.
+    /// Records a message from a leader.
     pub fn led(&self, leader: NodeId) {
         self.led_for(leader, Duration::ZERO);
     }
 
-    /// Like [`Self::led`], and the leader counts as heard for so much longer.
+    /// Like [`Self::led`], and extends the leader's lease by this much.
     pub fn led_for(&self, leader: NodeId, promised: Duration) {
         let mut seen = self.seen.lock();
         seen.leader = Some((leader, Instant::now() + promised));
@@ -98,13 +98,13 @@ impl Contacts {
         }
     }
 
-    /// For how long a heartbeat that this node sends now counts.
+    /// How long a heartbeat that this node sends now is valid.
     pub fn promised(&self) -> Duration {
         Duration::from_millis(if self.seen.lock().rests { REST_MS } else { 0 })
     }
 
-    /// Records that a leader is needed. A leader ends its rest. A follower calls a resting leader, and waits for it
-    /// only as long as for one at work.
+    /// Records that a leader is needed. A leader leaves idle mode. A follower wakes an idle leader, and waits for it
+    /// only as long as for an active one.
     pub fn need_leader(&self) {
         let mut seen = self.seen.lock();
         seen.calls += 1;
@@ -118,7 +118,7 @@ impl Contacts {
         self.doze.rouse();
     }
 
-    /// True unless the lead has moved to or from this node a short time ago. It then counts as moved.
+    /// True unless leadership has recently moved to or from this node. It then counts as moved.
     pub fn may_yield(&self) -> bool {
         let mut seen = self.seen.lock();
         let may = seen.yielded.max(seen.called).is_none_or(|at| at.elapsed() >= Duration::from_millis(LEAD_KEPT_MS));
@@ -143,7 +143,7 @@ impl Contacts {
     }
 
     /// True while an election may still wait for a disk. Afterwards the nodes stand in their order again. One that met
-    /// a newer log comes last: otherwise its own slow tries would hold the others back for ever.
+    /// a newer log comes last: otherwise its own slow attempts would block the others for ever.
     fn awaits_disk(&self, ahead: usize) -> bool {
         let seen = self.seen.lock();
         let place = if seen.outdone { NODES_MAX } else { ahead.min(NODES_MAX) };
@@ -151,7 +151,7 @@ impl Contacts {
         seen.writing.values().any(|at| at.elapsed() < wait)
     }
 
-    /// The leader that spoke to this node last, and how long ago.
+    /// The leader that last contacted this node, and how long ago.
     pub fn last_leader(&self) -> Option<(NodeId, Duration)> {
         self.seen.lock().leader.map(|(id, at)| (id, at.elapsed()))
     }
@@ -161,7 +161,7 @@ impl Contacts {
         self.answered_for(node, Duration::ZERO);
     }
 
-    /// Like [`Self::answered`], and the node counts as heard for so much longer.
+    /// Like [`Self::answered`], and the node counts as reachable for this much longer.
     pub fn answered_for(&self, node: NodeId, promised: Duration) {
         self.seen.lock().answers.insert(node, Instant::now() + promised);
     }
@@ -215,7 +215,7 @@ impl Contacts {
         majority(membership, fresh)
     }
 
-    /// How long no leader must have spoken before a node may stand, if `ahead` other nodes go first. The first one
+    /// How long leaders must have been silent before a node may stand, if `ahead` other nodes go first. The first one
     /// stands at once. Its election has begun by the time two leases are over.
     fn turn(&self, ahead: usize) -> Duration {
         match ahead {
@@ -232,7 +232,7 @@ impl Contacts {
     }
 }
 
-/// True if a majority, with this node, hears no leader.
+/// True if a majority, including this node, reaches no leader.
 fn agree(me: NodeId, membership: &Membership<NodeId, Peer>, answers: &BTreeMap<NodeId, PreVoteAnswer>) -> bool {
     majority(membership, |id| *id == me || answers.get(id).is_some_and(|h| !h.leader))
 }
@@ -248,7 +248,6 @@ pub(super) fn majority(membership: &Membership<NodeId, Peer>, is: impl Fn(&NodeI
     !configs.is_empty() && configs.iter().all(|c| c.iter().filter(|id| is(id)).count() * 2 > c.len())
 }
 
-/// Watches over the elections of one node.
 pub(crate) struct ElectionWatchdog {
     pub me: NodeId,
     pub raft: Raft<RaftTypes>,
@@ -259,13 +258,12 @@ pub(crate) struct ElectionWatchdog {
 }
 
 impl ElectionWatchdog {
-    /// Runs until the node stops.
     pub async fn run(self) {
         let began = Instant::now();
         let mut rest = HeartbeatPace::default();
         let mut stranded = None;
         loop {
-            // A leader without a vote falls silent, so that the voters elect another one.
+            // A non-voting leader stops its heartbeats, so that the voters elect another one.
             let speaks = !leads_without_a_vote(&self.raft.metrics().borrow());
             let rests = rest.look(self.scene());
             self.contacts.seen.lock().rests = rests;
@@ -283,7 +281,7 @@ impl ElectionWatchdog {
         self.contacts.doze.rouse();
     }
 
-    /// Waits for the next look. The node dozes during a rest, and while it is cut off from all voters.
+    /// Waits for the next check. The node idles while its leader does, and while it is cut off from all voters.
     async fn pause(&self, rest: &HeartbeatPace, began: Instant) {
         let doze = &self.contacts.doze;
         if let Some(until) = rest.next_beat().or_else(|| self.promised_until()) {
@@ -304,20 +302,20 @@ impl ElectionWatchdog {
         sleep(self.period).await;
     }
 
-    /// The moment by which a resting leader will have spoken again, if that lies ahead.
+    /// When an idle leader's next heartbeat is due, if that is in the future.
     fn promised_until(&self) -> Option<Instant> {
         let until = self.contacts.seen.lock().leader?.1;
         (until > Instant::now()).then_some(until)
     }
 
-    /// True if this node does not lead, and has long heard neither a leader nor a voter.
+    /// True if this node does not lead, and has long reached neither a leader nor a voter.
     fn is_cut_off(&self, began: Instant) -> bool {
         let leads = self.raft.metrics().borrow().current_leader == Some(self.me);
         let unanswered = self.contacts.seen.lock().voter_answered.unwrap_or(began).elapsed();
         !leads && unanswered.min(self.quiet(began)) >= Duration::from_millis(REST_AFTER_MS)
     }
 
-    /// Asks the voters at each look of the doze, until one answers. They get the time that a new link needs.
+    /// Polls the voters at each idle tick, until one answers. They get the time that a new link needs.
     async fn await_voter(&self) {
         loop {
             self.contacts.doze.nap(self.period).await;
@@ -328,7 +326,7 @@ impl ElectionWatchdog {
         }
     }
 
-    /// `None` unless this node leads, no work runs, and all that answer can rest.
+    /// `None` unless this node leads, no work runs, and all responding nodes can idle.
     fn scene(&self) -> Option<IdleScene> {
         let last_log =
             Some(&*self.raft.metrics().borrow()).filter(|m| m.current_leader == Some(self.me))?.last_log_index;
@@ -338,7 +336,7 @@ impl ElectionWatchdog {
         is_idle.then(|| IdleScene { last_log, answering: answering.collect(), calls: seen.calls })
     }
 
-    /// Asks a voter that hears the leader to take the lead, if that has been so for a while.
+    /// Asks a voter that reaches the leader to take over, if this has lasted for a while.
     fn ask_for_help(
         &self,
         membership: &Membership<NodeId, Peer>,
@@ -361,7 +359,7 @@ impl ElectionWatchdog {
         }
     }
 
-    /// How long no leader has spoken to this node.
+    /// The time since a leader last contacted this node.
     fn quiet(&self, began: Instant) -> Duration {
         self.contacts.last_leader().map_or_else(|| began.elapsed(), |(_, since)| since)
     }
@@ -380,7 +378,7 @@ impl ElectionWatchdog {
             *stranded = None;
             let awaits_leader = self.contacts.seen.lock().awaits_leader;
             if awaits_leader && !leads {
-                // The question ends the leader's rest, and has the other voters call it too.
+                // The request wakes an idle leader, and makes the other voters call it too.
                 self.ask_all(membership, last, self.period).await;
             }
             return false;
@@ -395,7 +393,7 @@ impl ElectionWatchdog {
                 ReportedMembership { nodes: newest.members.clone(), since: newest.since };
         }
         let ahead = if self.contacts.is_called() { 0 } else { ahead(self.me, last, &answers) };
-        // A leader may have spoken while the others answered.
+        // A leader may have made contact while the others answered.
         !self.contacts.reaches_leader()
             && membership.voter_ids().any(|id| id == self.me)
             && agree(self.me, membership, &answers)
@@ -424,7 +422,7 @@ impl ElectionWatchdog {
         let mut answers = BTreeMap::new();
         while let Some(done) = asked.join_next().await {
             if let Ok(Some((id, mut heard))) = done {
-                // This node led before its start. The heartbeat of a rest would keep all waiting for it.
+                // This node led before its restart. An idle heartbeat would keep all waiting for it.
                 heard.leader &= heard.follows != Some(self.me) || heard.last > last;
                 answers.insert(id, heard);
                 self.contacts.seen.lock().voter_answered = Some(Instant::now());

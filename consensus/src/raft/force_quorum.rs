@@ -1,7 +1,7 @@
-//! Continuing without a majority: turns a node's store into that of a zone with one voter.
+//! Continuing without a quorum: turns a node's store into that of a zone with one voter.
 //!
-//! If the majority of a zone is lost for good, the other nodes can decide nothing. They must not continue by
-//! themselves, because the lost nodes may be alive behind a broken line. So the owner signs for the node that
+//! If the majority of a zone is lost for good, the other nodes can decide nothing. They must not continue
+//! automatically, because the lost nodes may be alive behind a broken connection. So the owner signs for the node that
 //! continues, once for each generation of the zone ([`message`]).
 
 use std::collections::{BTreeMap, BTreeSet};

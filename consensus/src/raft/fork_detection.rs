@@ -1,7 +1,8 @@
 //! Forks: a leader compares its log with a node's before it sends any entry (decision 0138).
 //!
-//! Raft takes two entries with one id for the same. A voter that was put back to an earlier state writes others under
-//! the ids that it has used. A true leader has every entry that any node applied, so the end of a log tells.
+//! Raft treats two entries with one id as equal. A voter that was rolled back to an earlier state writes other entries
+//! under ids that it has used. A true leader has every entry that any node applied, so comparing the log's end is
+//! enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,11 +26,11 @@ use crate::raft_types::{LogEntry, LogId, Peer, Vote};
 
 /// Applied entries that are compared. Two histories may both end in the same blank entry or change of members.
 const LOOK_BACK: u64 = 16;
-/// Entries that are compared beyond those. A leader without a majority logs far fewer before its callers give up.
+/// Entries that are compared beyond those. A leader without a majority logs far fewer before its callers time out.
 const LOOK_AHEAD: u64 = 1024;
-/// After so long without its leader, a node has the histories compared again: the leader may have been put back.
+/// After this long without its leader, a node has the histories compared again: the leader may have been rolled back.
 const GAP: Duration = Duration::from_secs(2);
-/// The pause between two comparisons with a node of another history.
+/// The interval between two comparisons with a forked node.
 const AGAIN: Duration = Duration::from_secs(2);
 
 /// One entry of a log.
@@ -55,7 +56,7 @@ impl Mark {
         Self { id: entry.log_id, hash: Some(hash) }
     }
 
-    /// True if raft would take the two entries for the same, and they are not.
+    /// True if raft would treat the two entries as equal, although they differ.
     fn is_mistaken_for(&self, other: &Self) -> bool {
         self.id == other.id && self.differs(other)
     }
@@ -79,7 +80,7 @@ pub struct HistoryMarks {
     reunion: Option<ForkMerge>,
 }
 
-/// How a node's history stands to its leader's.
+/// How a node's history relates to its leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryVerdict {
     Same,
@@ -89,11 +90,10 @@ pub enum HistoryVerdict {
     Diverged,
 }
 
-/// The way in which a leader sends its log to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicationMode {
     Compared,
-    /// Without a comparison. Only a planted bug chooses this.
+    /// Without a comparison. Only an injected bug chooses this.
     Plain,
     Never,
 }
@@ -108,7 +108,7 @@ struct Known {
     compared_by: Option<(Vote, Instant)>,
     /// The last comparison showed that this node's history is not its leader's.
     is_forked: bool,
-    /// The owner has put another state in the place of this node's.
+    /// The owner has replaced this node's state.
     yields: bool,
     followers: BTreeMap<NodeId, (Vote, ReplicationMode, Instant)>,
     /// Each is held while its node is compared.
@@ -126,12 +126,12 @@ impl Histories {
         self.0.lock()
     }
 
-    /// Has the next call compare again.
+    /// Makes the next call compare again.
     pub fn doubt(&self, node: NodeId) {
         self.known().followers.retain(|id, (_, manner, _)| *id != node || *manner == ReplicationMode::Never);
     }
 
-    /// True if this leader has compared, and has not been silent since. That then counts for `promised` and a little
+    /// True if this leader has compared, and has not been silent since. That then holds for `promised` and a little
     /// more.
     pub fn goes_on(&self, leader: Vote, promised: Duration) -> bool {
         let mut known = self.known();
@@ -155,7 +155,7 @@ impl Histories {
 async fn marks_of(storage: &RaftStorage, from: u64, to: u64) -> Option<BTreeMap<u64, Mark>> {
     let mut marks = BTreeMap::new();
     let to = to.min(from.saturating_add(LOOK_BACK + LOOK_AHEAD));
-    // In pieces, because commands may be long.
+    // In batches, because commands may be long.
     for first in (from..=to).step_by(LOOK_BACK as usize) {
         let entries = storage.entries(first, to.min(first.saturating_add(LOOK_BACK - 1))).await?;
         marks.extend(entries.iter().map(|entry| (entry.log_id.index, Mark::of(entry))));
@@ -164,7 +164,7 @@ async fn marks_of(storage: &RaftStorage, from: u64, to: u64) -> Option<BTreeMap<
 }
 
 impl RaftLinks {
-    /// How to send to a node. The comparison goes on if the caller gives up, because openraft waits for one heartbeat
+    /// How to send to a node. The comparison continues if the caller cancels, because openraft waits for one heartbeat
     /// only.
     pub(super) async fn manner(&self, to: NodeId, peer: &Peer, vote: Vote) -> ReplicationMode {
         let histories = &self.contacts.histories;
@@ -209,7 +209,7 @@ impl RaftLinks {
             self.contacts.yield_to_reunion();
             return Some(ReplicationMode::Never);
         }
-        // A later leader has spoken to it, so its log may rightly have more. It will say so.
+        // A later leader has contacted it, so its log may rightly have more. It will report that.
         if marks.vote.is_some_and(|theirs| theirs > vote) {
             return Some(ReplicationMode::Compared);
         }
@@ -286,7 +286,7 @@ impl Consensus {
         };
         let vote = storage.writes().now().vote;
         let mut known = histories.known();
-        // A leader that was deposed must not push out the one that leads.
+        // A deposed leader must not displace the current one.
         if !leads && known.compared_by.is_none_or(|(known, until)| leader >= known || until < Instant::now()) {
             known.compared_by = Some((leader, Instant::now() + GAP));
         }
@@ -332,7 +332,7 @@ impl Consensus {
         known.others.clone()
     }
 
-    /// True if the owner has put another state in the place of this node's. [`Self::has_forgotten`] is true then too.
+    /// True if the owner has replaced this node's state. [`Self::has_forgotten`] is true then too.
     pub fn yields(&self) -> bool {
         self.0.contacts.histories.known().yields
     }

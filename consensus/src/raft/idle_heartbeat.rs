@@ -1,4 +1,4 @@
-//! A leader without news sends its heartbeats rarely, and says so (decision 0139).
+//! An idle leader sends heartbeats rarely, and announces that (decision 0139).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,16 +16,15 @@ pub(super) struct IdleScene {
     pub calls: u64,
 }
 
-/// The pace of one node's heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatPace {
-    /// The scene, and since when it is so.
+    /// The scene, and since when it is unchanged.
     still: Option<(IdleScene, Instant)>,
     beaten: Option<Instant>,
 }
 
 impl HeartbeatPace {
-    /// True if the leader may rest. `scene` is `None` while it cannot.
+    /// True if the leader may idle. `scene` is `None` while it cannot.
     pub fn look(&mut self, scene: Option<IdleScene>) -> bool {
         let since = self.still.take().filter(|(before, _)| Some(before) == scene.as_ref()).map(|(_, since)| since);
         self.still = scene.map(|scene| (scene, since.unwrap_or_else(Instant::now)));
@@ -36,12 +35,12 @@ impl HeartbeatPace {
         rests
     }
 
-    /// When the next heartbeat is due; `None` outside a rest.
+    /// When the next heartbeat is due; `None` unless idle.
     pub fn next_beat(&self) -> Option<Instant> {
         self.beaten.map(|at| at + Duration::from_millis(REST_BEAT_MS))
     }
 
-    /// True if a resting leader's next heartbeat is due. It then counts as sent.
+    /// True if an idle leader's next heartbeat is due. It then counts as sent.
     pub fn beats(&mut self) -> bool {
         let is_due = self.next_beat().is_none_or(|at| at <= Instant::now());
         self.beaten = if is_due { Some(Instant::now()) } else { self.beaten };

@@ -1,7 +1,7 @@
-//! Signs of life of a node that waits for its disk.
+//! Keep-alives of a node that waits for its disk.
 //!
-//! openraft waits for each write in the loop that also sends heartbeats and answers them. So this task speaks for the
-//! node meanwhile. It never acknowledges an entry or grants a vote. On a fast disk it has next to nothing to say.
+//! openraft waits for each write in the loop that also sends heartbeats and answers them. So this task sends
+//! keep-alives meanwhile. It never acknowledges an entry or grants a vote. On a fast disk it sends almost nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,9 @@ use super::writes::CoreWrites;
 use crate::raft_types::{Peer, RaftTypes, Vote};
 
 const PERIOD: Duration = Duration::from_millis(PULSE_MS);
-/// Signs that are under way to one node at most.
+/// Maximum keep-alives in flight to one node.
 const UNDER_WAY_MAX: u32 = 3;
 
-/// Speaks for one node.
 pub(crate) struct Liveness {
     pub me: NodeId,
     pub raft: Raft<RaftTypes>,
@@ -68,7 +67,7 @@ impl Liveness {
                 self.send(*id, peer, RaftRequest::Writing(vote));
             }
         } else if votes {
-            // An election waits for this write. Nobody should begin the next one, this node either.
+            // An election waits for this write. No node should begin the next one, not even this one.
             self.contacts.writes(self.me);
             self.raft.runtime_config().elect(false);
             for (id, peer) in others {

@@ -18,13 +18,13 @@ use super::node::{Consensus, ProposeError, refused};
 use super::wire::RaftRequest;
 use crate::raft_types::Peer;
 
-/// How often a leader looks how far its heir is.
+/// How often a leader polls its successor's progress.
 const LOOK: Duration = Duration::from_millis(20);
 
 impl Consensus {
-    /// True if a node belongs to the zone, by the last entry applied here, by the word of members, or otherwise. This
+    /// True if a node belongs to the zone, by the last entry applied here, by members' reports, or otherwise. This
     /// node's log may be too old to know a new leader. A node that knows of no zone yet admits everybody whom the
-    /// transport let in.
+    /// transport accepted.
     pub(super) fn admits(&self, from: NodeId) -> bool {
         let members = self.membership();
         let is_member = match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
@@ -34,8 +34,8 @@ impl Consensus {
         (is_member || self.ahead_of_log().contains_key(&from)) && self.0.storage.admission().lets_in(from)
     }
 
-    /// Members that this node's log may not have yet: those that came in by the door, and those that let this node
-    /// join. A joiner applies the zone's past first, and the members of that time may all be gone.
+    /// Members that this node's log may not have yet: those admitted by a bootstrap request, and those that let this
+    /// node join. A joiner applies the zone's history first, and the members of that time may all be gone.
     fn ahead_of_log(&self) -> BTreeMap<NodeId, Peer> {
         let members = self.membership();
         let mut ahead = self.0.storage.admission().newcomers();
@@ -131,7 +131,7 @@ impl Consensus {
         self.change(|_| (ChangeMembers::SetNodes(BTreeMap::from([(node, peer)])), true)).await
     }
 
-    /// Makes one change at a time. If an earlier change was cut halfway, with two sets of voters in force, it is
+    /// Makes one change at a time. If an earlier change was interrupted, with two sets of voters in force, it is
     /// finished first. Only then does `change` see the voters: a voter whose removal was interrupted is a learner by
     /// then.
     async fn change(

@@ -1,4 +1,4 @@
-//! The way to other nodes: the interface of the transport, and openraft's calls over it.
+//! The transport interface to other nodes, and openraft's calls over it.
 
 use std::future::Future;
 use std::io;
@@ -44,11 +44,9 @@ pub enum SendError {
 /// A future answer to a request.
 pub type PeerAnswer<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, SendError>> + Send + 'a>>;
 
-/// A way to the other nodes of the zone. It proves to them which node this is, and to this node that the answer comes
-/// from the node with `peer`'s key. Each side limits frames to `limits::FRAME_LEN_MAX`. Dropping the answer ends the
-/// waiting.
+/// The transport to the other nodes. It authenticates this node to them, and proves that the answer comes from the node
+/// with `peer`'s key. Each side limits frames to `limits::FRAME_LEN_MAX`. Dropping the answer cancels the wait.
 pub trait PeerNetwork: Send + Sync + 'static {
-    /// Sends a request to a node and waits for its answer.
     fn send<'a>(&'a self, to: NodeId, peer: &'a Peer, request: Vec<u8>) -> PeerAnswer<'a>;
 }
 
@@ -70,7 +68,6 @@ pub(crate) async fn ask(
     }
 }
 
-/// Makes the connections for openraft.
 #[derive(Clone)]
 pub(crate) struct RaftLinks {
     pub peers: Arc<dyn PeerNetwork>,
@@ -95,7 +92,7 @@ impl RaftLinks {
                 ReplicationMode::Never => break,
             };
             let answer = ask(self.peers.as_ref(), to, peer, &request).await;
-            // It may have been started again, also with another release.
+            // It may have been restarted, perhaps with another release.
             if !matches!(answer, Ok(RaftResponse::Append(_))) {
                 self.contacts.histories.doubt(to);
             }
@@ -107,7 +104,6 @@ impl RaftLinks {
     }
 }
 
-/// A connection of openraft to one node.
 pub(crate) struct Link {
     links: RaftLinks,
     to: NodeId,
@@ -115,10 +111,10 @@ pub(crate) struct Link {
     under_way: Option<UnderWay>,
 }
 
-/// Entries that are being sent to a node.
+/// Entries in flight to a node.
 ///
-/// openraft gives up on a call after one heartbeat, and then repeats it. Over a slow or long line that would never end,
-/// and the node would not hear its leader meanwhile.
+/// openraft cancels a call after one heartbeat, and then repeats it. Over a slow or high-latency connection that would
+/// never end, and the node would get no heartbeats meanwhile.
 struct UnderWay {
     vote: Vote,
     prev: Option<LogId>,
@@ -155,14 +151,14 @@ impl Drop for UnderWay {
 /// Longest time for sending entries.
 const APPEND_WAIT: Duration = Duration::from_millis(CHUNK_WAIT_MS);
 
-/// Longest time for telling a node that it has lost entries.
+/// Timeout for notifying a node that it has lost entries.
 const REPORT_WAIT: Duration = Duration::from_secs(2);
 
 fn last_of(rpc: &AppendEntriesRequest<RaftTypes>) -> Option<LogId> {
     rpc.entries.last().map(|e| e.log_id)
 }
 
-/// Tells a node that its leader is alive. Ends only when that is no longer true.
+/// Sends heartbeats to a node. Ends only when this node no longer leads.
 fn alive(
     links: RaftLinks,
     to: NodeId,
@@ -197,8 +193,8 @@ impl Link {
         ask(self.links.peers.as_ref(), self.to, &self.peer, request).await.map_err(|e| Unreachable::new(&e))
     }
 
-    /// Sends entries and waits for the answer. If openraft repeats the call, this waits for the first answer, and
-    /// meanwhile tells the node that its leader is alive.
+    /// Sends entries and waits for the answer. If openraft repeats the call, this waits for the first answer, and sends
+    /// the node heartbeats meanwhile.
     async fn send_entries(
         &mut self,
         rpc: AppendEntriesRequest<RaftTypes>,
@@ -211,7 +207,7 @@ impl Link {
         }
         let Some(way) = self.under_way.as_mut() else { return Err(self.odd()) };
         let sent = way.last;
-        // The entries stay under way if openraft gives up on this call.
+        // The entries stay in flight if openraft cancels this call.
         let answer = tokio::select! {
             biased;
             answer = &mut way.answer => answer,
@@ -232,7 +228,7 @@ impl Link {
         let peers = Arc::clone(&self.links.peers);
         let to = self.to;
         let peer = self.peer.clone();
-        // If this is lost, the next try of openraft says it again.
+        // If this is lost, openraft's next attempt repeats it.
         tokio::spawn(
             async move { drop(timeout(REPORT_WAIT, ask(peers.as_ref(), to, &peer, &RaftRequest::Forgot)).await) },
         );
@@ -283,7 +279,7 @@ impl RaftNetwork<RaftTypes> for Link {
         }
         match self.ask(&RaftRequest::Chunk(rpc.into())).await? {
             RaftResponse::Chunk(answer) => {
-                // A leader that dozed would pause before each piece.
+                // An idle leader would pause before each chunk.
                 self.links.contacts.need_leader();
                 if answer <= vote {
                     self.links.contacts.acknowledges(self.to, vote, installed);

@@ -28,7 +28,7 @@ use crate::store::{LogPosition, Store, StoreError};
 
 /// A node's own measure of time, which no leader can change.
 pub trait OwnClock: std::fmt::Debug + Send + Sync {
-    /// The most trusted time that the zone can have by now. `None` if the node cannot tell.
+    /// The upper bound of the zone's trusted time by now. `None` if the node does not know.
     fn credit_max_ms(&self) -> Option<u64>;
 }
 
@@ -51,11 +51,11 @@ pub struct RaftSettings {
     pub log_kept: u64,
     /// Runs calls of the store in place, in one order. Only for simulations: a slow disk then stops heartbeats.
     pub inline: bool,
-    /// Without one, the time in a snapshot is believed.
+    /// Without one, the time in a snapshot is trusted.
     pub clock: Option<Arc<dyn OwnClock>>,
     /// The members at the time when this node joined.
     pub introduced: BTreeMap<NodeId, Peer>,
-    /// True if an earlier start was told that its history is not its leader's.
+    /// True if an earlier run learned that its history is not its leader's.
     pub is_forked: bool,
 }
 
@@ -96,7 +96,6 @@ impl RaftSettings {
     }
 }
 
-/// Why a node cannot start.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -137,7 +136,6 @@ fn whom(leader: &Option<NodeId>) -> Text {
     leader.map_or(t!("no leader is known: try again in a moment"), |id| t!("ask {id}"))
 }
 
-/// The role of a node in its zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaftRole {
     /// Receives the log, and has no vote.
@@ -148,7 +146,6 @@ pub enum RaftRole {
     Stopped,
 }
 
-/// The condition of a node, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsensusMetrics {
     pub node: NodeId,
@@ -162,7 +159,7 @@ pub struct ConsensusMetrics {
     pub learners: BTreeSet<NodeId>,
     /// On the leader: the number of entries that each other node lacks; `None` if it never answered.
     pub lag: BTreeMap<NodeId, Option<u64>>,
-    /// Files that were found damaged at the start and made again. The disk needs attention.
+    /// Files that were found damaged at startup and rebuilt. The disk needs attention.
     pub repaired: Option<Text>,
     /// Why the node stopped.
     pub stopped: Option<String>,
@@ -270,12 +267,10 @@ impl Consensus {
         Ok(Self(Arc::new(inner)))
     }
 
-    /// The id of this node.
     pub fn node(&self) -> NodeId {
         self.0.me
     }
 
-    /// The doze of this node.
     pub fn doze(&self) -> Arc<IdleTimer> {
         Arc::clone(&self.0.contacts.doze)
     }
@@ -289,7 +284,7 @@ impl Consensus {
     /// refused before it is logged.
     pub async fn propose_entry(&self, entry: CommandEntry) -> Result<EntryResult, ProposeError> {
         entry.command()?;
-        // A node that is cut off repeats its proposals for days, and must doze meanwhile.
+        // A partitioned node repeats its proposals for days, and must idle meanwhile.
         if self.takes_part() {
             self.0.contacts.need_leader();
         }
@@ -365,7 +360,6 @@ impl Consensus {
         self.0.storage.members()
     }
 
-    /// The condition of this node.
     pub fn metrics(&self) -> ConsensusMetrics {
         let metrics = self.0.raft.metrics();
         let m = metrics.borrow();
@@ -394,12 +388,12 @@ impl Consensus {
         self.0.contacts.silence(node)
     }
 
-    /// The leader that last spoke to this node, and how long ago; `None` if none ever did.
+    /// The leader that last contacted this node, and how long ago; `None` if none ever did.
     pub fn last_leader(&self) -> Option<(NodeId, Duration)> {
         self.0.contacts.last_leader()
     }
 
-    /// True if this node takes part now: it leads and a majority answers, or a leader spoke to it a moment ago.
+    /// True if this node takes part now: it leads and a majority answers, or a leader has just contacted it.
     pub fn takes_part(&self) -> bool {
         let metrics = self.0.raft.metrics();
         let m = metrics.borrow();

@@ -1,4 +1,4 @@
-//! A node that reaches a voter, and not the leader, has that voter take the lead (decision 0138).
+//! A node that reaches a voter, but not the leader, asks that voter to take over (decision 0138).
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::node::{Consensus, has_vote};
 use super::wire::{RaftRequest, RaftResponse};
 
 impl Consensus {
-    /// Asks the leader for the lead, because this node is reached by one that the leader does not reach.
+    /// Requests leadership, because a node that cannot reach the leader reaches this one.
     pub(super) fn stand_in_for(&self, stranded: NodeId) -> RaftResponse {
         let votes = has_vote(&self.0.raft.metrics().borrow(), self.0.me);
         let leader = self.leader().filter(|id| votes && *id != self.0.me && self.0.contacts.reaches_leader());
@@ -27,10 +27,10 @@ impl Consensus {
         RaftResponse::Noted
     }
 
-    /// Hands the lead to a voter, if the stranded node is silent here too, and the lead has not just moved for that.
+    /// Hands over to a voter, if the stranded node is unreachable here too, and leadership has not just moved for that.
     pub(super) fn yield_for(&self, successor: NodeId, stranded: NodeId) -> RaftResponse {
         let is_silent = self.silence(stranded).is_none_or(|s| s >= Duration::from_millis(STRANDED_MS));
-        // A node of another history hears no leader either, and none can help it.
+        // A forked node reaches no leader either, and none can help it.
         let is_cut_off = is_silent && self.known().contains_key(&stranded) && self.forked_members().is_empty();
         let may_lead = self.leads_majority() && has_vote(&self.0.raft.metrics().borrow(), successor);
         if !is_cut_off || !may_lead || !self.0.contacts.may_yield() {

@@ -1,7 +1,7 @@
-//! The roll call: it finds out whether a majority of the voters is there.
+//! The quorum probe: finds out whether a majority of the voters is reachable.
 //!
 //! A node answers without its disk and without a leader. So neither an election nor a slow disk looks like a lost
-//! majority.
+//! quorum.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::node::Consensus;
 use super::wire::{PreVoteAnswer, RaftRequest, RaftResponse};
 use crate::raft_types::Peer;
 
-/// The wait is counted in steps of this length, ms. If this process stands still, the others lose only one step.
+/// The wait is counted in steps of this length, ms. If this process stalls, the others lose only one step.
 const STEP_MS: u64 = 100;
-/// A question is asked again after this time, because the node may have a new link by then.
+/// A request is repeated after this time, because the node may have a new link by then.
 const ASK: Duration = Duration::from_millis(ROLL_CALL_MS / 3);
 
 impl Consensus {
-    /// Returns as soon as a majority is known to be there. The error has the voters that did not answer.
+    /// Returns as soon as a majority has answered. The error has the voters that did not answer.
     pub async fn roll_call(&self) -> Result<(), BTreeSet<NodeId>> {
         self.0.contacts.doze.rouse();
         let members = self.members_now();
@@ -45,7 +45,7 @@ impl Consensus {
             tokio::select! {
                 biased;
                 Some(Ok((id, heard))) = asked.join_next() => {
-                    // The leader may hear voters that this node cannot reach, or does not know of yet.
+                    // The leader may reach voters that this node cannot, or does not know of yet.
                     if heard.leader && self.leader() == Some(id) {
                         break;
                     }
@@ -65,7 +65,7 @@ impl Consensus {
     }
 }
 
-/// Asks a node until it answers. The end of the roll call ends this too.
+/// Asks a node until it answers, or until the probe ends.
 async fn call(peers: Arc<dyn PeerNetwork>, id: NodeId, peer: Peer) -> (NodeId, PreVoteAnswer) {
     loop {
         if let Ok(Ok(RaftResponse::Heard(heard))) =

@@ -108,7 +108,7 @@ impl Consensus {
         }
     }
 
-    /// Takes entries or a heartbeat. A leader that compares histories says for how long the heartbeat counts.
+    /// Accepts entries or a heartbeat. A leader that compares histories says how long the heartbeat is valid.
     async fn follow(&self, rpc: AppendEntriesRequest<RaftTypes>, promised: Option<Duration>) -> RaftResponse {
         let contacts = &self.0.contacts;
         let writing = self.0.storage.writes().now();
@@ -129,7 +129,7 @@ impl Consensus {
             }
             return RaftResponse::Uncompared;
         }
-        // The core gets to this request only after its write, but the leader is heard now.
+        // The core gets to this request only after its write, but the contact counts now.
         if writing.is_busy() && is_current {
             contacts.led(leader);
         }

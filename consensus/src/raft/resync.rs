@@ -1,8 +1,8 @@
-//! A node that may have forgotten a vote or an entry gets a new store from the leader (decision 0136).
+//! A node that may have lost a vote or an entry gets a new store from the leader (decision 0136).
 //!
 //! The node takes no part in raft meanwhile. The leader first commits an entry, so a majority of the *others* has
-//! confirmed that it leads, and that its log has everything that counts. A snapshot from after that entry makes up for
-//! all that the node promised. The membership never changes.
+//! confirmed that it leads, and that its log has everything that counts. A snapshot from after that entry covers all
+//! that the node promised. The membership never changes.
 
 use std::fs::File;
 use std::io::Write;
@@ -25,7 +25,7 @@ use crate::raft_types::{SnapshotMeta, Vote};
 use crate::store::snapshot::Snapshots;
 use crate::store::{LogPosition, Store, StoreError};
 
-/// How often a leader looks whether its snapshot is made.
+/// How often a leader checks whether its snapshot is ready.
 const LOOK: Duration = Duration::from_millis(100);
 
 impl Consensus {
@@ -75,7 +75,7 @@ impl Consensus {
         BootstrapResponse::NoLead { members, has_majority, last }
     }
 
-    /// Commits a start of the node that is later than all before. Their work is free then, and they get no new link.
+    /// Commits a new incarnation of the node. The work of earlier ones is released, and they get no new link.
     async fn end_starts(&self, node: NodeId, starts: u64, time_ms: u64) -> Option<u64> {
         let record = self.view().nodes.get(&node)?.clone();
         let incarnation = record.incarnation.max(starts).checked_add(STARTS_SKIPPED)?;
@@ -198,7 +198,7 @@ impl ResyncState<'_> {
             let read = BootstrapRequest::Read { snapshot: meta.snapshot_id.clone(), offset };
             let Some(BootstrapResponse::Piece(piece)) = knock(read).await else { break };
             file.write_all(&piece.0).map_err(failed)?;
-            // Only the last piece is short, so their number is bounded too.
+            // Only the last chunk is short, so their number is bounded too.
             if (piece.0.len() as u64) < CHUNK_LEN_MAX {
                 return Ok(file);
             }

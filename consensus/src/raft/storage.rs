@@ -148,9 +148,8 @@ impl RaftStorage {
         Ok(Self(Arc::new(inner)))
     }
 
-    /// Lets a node that led start as one that was not elected. openraft would go on in the old term. If the disk was
-    /// put back, it would then write other entries under ids that it has used, and the others would take them for the
-    /// same.
+    /// Makes a former leader start as not elected. openraft would continue in the old term. If the disk was rolled
+    /// back, it would then write other entries under ids that it has used, and the others would treat them as equal.
     ///
     /// The only voter keeps its term, in which it also writes without raft. So does a leader that has given up its
     /// vote: it writes nothing, and the others may need its last entry.
@@ -169,7 +168,7 @@ impl RaftStorage {
         Ok(())
     }
 
-    /// Has the time in snapshots checked by this clock.
+    /// Sets the clock that checks the time in snapshots.
     pub(crate) fn use_clock(&self, clock: &Arc<dyn OwnClock>) {
         self.0.clock.get_or_init(|| Arc::clone(clock));
     }
@@ -179,7 +178,6 @@ impl RaftStorage {
         Arc::clone(&self.0.state.lock())
     }
 
-    /// Waits for an entry after `applied`.
     pub(crate) async fn applied_beyond(&self, applied: Option<u64>) -> Option<u64> {
         self.0.progress.until(|p| p.applied > applied).await?.applied
     }
@@ -199,7 +197,7 @@ impl RaftStorage {
         self.0.ledger.lock().write(Durability::Immediate, |_| Ok(()))
     }
 
-    /// Files that were found damaged at the start and made again.
+    /// Files that were found damaged at startup and rebuilt.
     pub(crate) fn repaired(&self) -> Option<Text> {
         self.0.repaired.clone()
     }
@@ -209,12 +207,11 @@ impl RaftStorage {
         Arc::clone(&self.0.members.lock())
     }
 
-    /// The nodes that the owner let in.
+    /// The nodes that the owner admitted.
     pub(crate) fn admission(&self) -> &Arc<RosterAdmission> {
         &self.0.admission
     }
 
-    /// The raft core's writes in progress.
     pub(crate) fn writes(&self) -> &Arc<CoreWrites> {
         &self.0.writes
     }
@@ -239,25 +236,23 @@ impl RaftStorage {
         self.run(|inner| tables::last_index(&inner.db.begin_read().map_err(unreadable)?)).await.ok()
     }
 
-    /// The snapshot that counts now.
+    /// The current snapshot.
     pub(crate) async fn snapshot(&self) -> Option<SnapshotMeta> {
         self.head(|h| h.snapshot.clone()).await.ok().flatten()
     }
 
-    /// A piece of the snapshot with this id; `None` if another one counts by now, or its file cannot be read.
+    /// A chunk of the snapshot with this id; `None` if it was replaced, or its file cannot be read.
     pub(crate) async fn snapshot_piece(&self, id: String, offset: u64) -> Option<Vec<u8>> {
         let meta = self.snapshot().await.filter(|meta| meta.snapshot_id == id)?;
         // A file that was just replaced is no failure of the store.
         self.run(move |inner| Ok(inner.snapshots.piece(&meta, offset).ok())).await.ok().flatten()
     }
 
-    /// The ledger, for tests.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn ledger(&self) -> parking_lot::MutexGuard<'_, StoreLedger> {
         self.0.ledger.lock()
     }
 
-    /// The speed of the simulated disk.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn slowness(&self) -> &DiskLatency {
         &self.0.slowness
@@ -308,7 +303,7 @@ impl RaftStorage {
         call: impl FnOnce(&mut StoreLedger) -> Result<(), StoreError> + Send + 'static,
     ) -> Result<(), RaftStorageError> {
         let write = self.run(move |inner| call(&mut inner.ledger.lock()));
-        // No other task runs during a call in place.
+        // No other task runs during an inline call.
         let done = if self.0.inline { write.await } else { self.0.writes.during(write).await };
         done.map_err(write_failed)
     }

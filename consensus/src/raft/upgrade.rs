@@ -1,7 +1,7 @@
 //! Raft's side of an upgrade from below the previous feature level (`docs/dev/upgrades.md`).
 //!
-//! A node whose store is that old stays out of raft, so its log and its vote stand still. And no node replays a log
-//! from that time: this release would apply it by other rules than its peers did.
+//! A node whose store is that old stays out of raft, so its log and its vote are frozen. And no node replays a log from
+//! that time: this release would apply it by other rules than its peers did.
 
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,6 @@ use super::wire::{RaftRequest, RaftResponse};
 use crate::raft_types::LogId;
 use crate::store::{LogPosition, snapshot};
 
-/// Where a node stands in an upgrade.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum UpgradeStatus {
     /// `elected` is the node whose store this one has promised to wait for.
@@ -41,12 +40,10 @@ impl Consensus {
         self.0.waits_at
     }
 
-    /// The last entry that this node has applied.
     pub fn last_applied(&self) -> Option<LogId> {
         self.0.raft.metrics().borrow().last_applied
     }
 
-    /// True if these nodes are a majority of the voters.
     pub fn is_majority(&self, is_counted: impl Fn(&NodeId) -> bool) -> bool {
         majority(&self.members_now(), is_counted)
     }

@@ -1,4 +1,4 @@
-//! Messages between nodes: JSON in one bounded frame each way. The transport proves which node speaks.
+//! Messages between nodes: JSON in one bounded frame each way. The transport authenticates the sender.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,19 @@ use zoneward_model::membership::roster::Roster;
 use super::fork_detection::{HistoryMarks, HistoryVerdict};
 use crate::raft_types::{LogId, Peer, RaftTypes, SnapshotMeta, Vote};
 
-/// A request to another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum RaftRequest {
     Append(AppendEntriesRequest<RaftTypes>),
     Vote(VoteRequest<NodeId>),
     Chunk(Chunk),
-    /// Asks whether the node hears a leader. This comes before an election, because a node that was cut off must not
-    /// unseat a good leader.
+    /// Asks whether the node reaches a leader. This comes before an election, because a partitioned node must not
+    /// depose a good leader.
     Hear,
     /// The leader asks the node to stand for election now.
     Lead,
     /// Asks the leader up to which entry a reader must have applied the log, to see everything acknowledged so far.
     ReadIndex,
-    /// Says that the sender lives, has this vote, and waits for its disk.
+    /// Reports that the sender is alive, has this vote, and waits for its disk.
     Writing(Vote),
     /// The leader says that the node lacks entries which it has acknowledged.
     Forgot,
@@ -41,13 +40,12 @@ pub enum RaftRequest {
     Next(AppendEntriesRequest<RaftTypes>),
     /// Like `Next`, from a leader whose next heartbeat comes much later.
     Rest(AppendEntriesRequest<RaftTypes>),
-    /// The sender hears no leader, and asks a voter that hears one to take the lead.
+    /// The sender reaches no leader, and asks a voter that does to take over.
     Stranded,
-    /// The sender asks its leader for the lead, because this node does not hear that one.
+    /// The sender requests leadership, because the given node cannot reach the leader.
     Yield(NodeId),
 }
 
-/// A piece of a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Chunk {
     pub vote: Vote,
@@ -61,7 +59,6 @@ pub struct Chunk {
 #[derive(Debug)]
 pub struct Base64Bytes(pub Vec<u8>);
 
-/// An answer.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum RaftResponse {
     Append(AppendEntriesResponse<NodeId>),
@@ -87,7 +84,7 @@ pub enum RaftResponse {
 /// The answer of a node before an election.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreVoteAnswer {
-    /// True if the node hears a leader that has a majority.
+    /// True if the node reaches a leader that has a majority.
     pub leader: bool,
     /// The leader that it knows of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,7 +104,6 @@ pub struct PreVoteAnswer {
 /// How every release begins its refusal of a request that it does not know.
 pub const NOT_UNDERSTOOD: &str = "a message cannot be understood";
 
-/// Why a frame cannot be used.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RaftWireError {
@@ -117,7 +113,6 @@ pub enum RaftWireError {
     Body(Text),
 }
 
-/// Encodes a message.
 pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, RaftWireError> {
     let bytes = serde_json::to_vec(message).map_err(|e| RaftWireError::Body(Text::of(&e)))?;
     if bytes.len() > FRAME_LEN_MAX { Err(RaftWireError::TooLong(bytes.len())) } else { Ok(bytes) }

@@ -20,7 +20,7 @@ pub(crate) struct CoreWrites {
 /// The writes at one moment.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WriteStats {
-    /// When the write began that is under way.
+    /// When the write in progress began.
     since: Option<Instant>,
     /// The node's newest vote. It may not be on disk yet.
     pub vote: Option<Vote>,

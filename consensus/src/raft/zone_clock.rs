@@ -10,7 +10,7 @@ use zoneward_model::records::time::{AgreedTime, ClockAnswer, Clocks, LocalClocks
 
 use super::Consensus;
 
-/// The clocks that one node has heard.
+/// The clock readings that one node has received.
 #[derive(Debug, Default)]
 pub struct ZoneClock(Mutex<Clocks>);
 
@@ -28,7 +28,7 @@ impl ZoneClock {
         self.clocks().hear(answers, here);
     }
 
-    /// The time by all clocks that the node hears.
+    /// The time by all clocks that the node knows.
     pub fn time(&self, node: &Consensus, here: LocalClocks) -> AgreedTime {
         let last_ms = node.view().last_time_ms;
         let unchecked = self.is_unchecked(node);
@@ -45,7 +45,7 @@ impl ZoneClock {
         if unchecked && now_ms > last_ms.saturating_add(SLACK_MS) { last_ms } else { now_ms }
     }
 
-    /// True if the node should ask the others now: they are there, and it knows none of their clocks.
+    /// True if the node should ask the others now: they are online, and it knows none of their clocks.
     pub fn should_ask(&self, node: &Consensus) -> bool {
         self.is_unchecked(node) && node.takes_part()
     }
@@ -60,7 +60,7 @@ impl ZoneClock {
         !is_alone(node) && !self.clocks().has_asked()
     }
 
-    /// True if every node of the zone said that it speaks this feature level. Nobody waits for one that is abandoned.
+    /// True if every node of the zone reported support for this feature level. An abandoned node is not waited for.
     pub fn all_speak(&self, node: &Consensus, level: u32) -> bool {
         let view = node.view();
         let mut others = view.nodes.values().filter(|n| n.id != node.node() && n.standing != MemberState::Faulty);

@@ -1,8 +1,8 @@
 //! Lets the polling loops of an idle node sleep (decision 0436).
 //!
-//! A node has many loops that look for work several times a second. While it dozes, they all wait for one slow timer,
-//! or until something rouses the node. Only the election watchdog begins a doze. A missed event delays work by one
-//! period of that timer, so nothing may depend on being roused for its safety.
+//! A node has many loops that poll for work several times a second. While it is idle, they all wait for one slow timer,
+//! or until something wakes the node. Only the election watchdog enters idle mode. A missed event delays work by one
+//! period of that timer, so safety must never depend on a wake-up.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 use zoneward_model::limits::{IDLE_MS, ROUSED_MS};
 
-/// Whether one node dozes.
+/// Whether one node is idle.
 #[derive(Debug)]
 pub struct IdleTimer {
     phase: Mutex<Phase>,
@@ -35,13 +35,13 @@ impl IdleTimer {
         matches!(*self.phase.lock(), Phase::DozingSince(_))
     }
 
-    /// Ends the doze, and keeps the next one off for a moment. Other nodes are not told.
+    /// Ends idle mode, and blocks it briefly. Other nodes are not notified.
     pub fn rouse(&self) {
         *self.phase.lock() = Phase::RousedAt(Instant::now());
         self.roused.notify_waiters();
     }
 
-    /// Begins or continues the doze. False if the node was roused a moment ago.
+    /// Enters or continues idle mode. False if the node was just woken.
     pub(crate) fn begin(&self) -> bool {
         let mut phase = self.phase.lock();
         if let Phase::RousedAt(at) = *phase {
@@ -61,7 +61,7 @@ impl IdleTimer {
         }
     }
 
-    /// The time until all loops look next; zero while the node is awake.
+    /// The time until all loops poll next; zero while the node is awake.
     pub fn next_look(&self) -> Duration {
         self.rest_of_period(IDLE_MS)
     }
@@ -71,7 +71,7 @@ impl IdleTimer {
         Duration::from_millis(period_ms - since.elapsed().as_millis() as u64 % period_ms)
     }
 
-    /// The pause of a polling loop: `pause`, or longer while the node dozes.
+    /// The pause of a polling loop: `pause`, or longer while the node is idle.
     pub async fn nap(&self, pause: Duration) {
         self.nap_until(Instant::now() + pause, IDLE_MS).await;
     }

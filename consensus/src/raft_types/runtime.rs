@@ -12,12 +12,12 @@ use zoneward_model::limits::{ELECTION_MS, RAFT_IDLE_MS, WRITE_MS_MAX};
 
 use super::IdleTimer;
 
-/// tokio, except for the random numbers, the wait for votes, and the pauses of a node that dozes.
+/// tokio, except for the random numbers, the wait for votes, and the pauses of an idle node.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RaftRuntime;
 
 tokio::task_local! {
-    /// The doze of the node that a task of openraft belongs to. The tasks that it spawns inherit it.
+    /// The idle timer of the node that an openraft task belongs to. The tasks that it spawns inherit it.
     pub(crate) static IDLE: Arc<IdleTimer>;
 }
 
@@ -30,7 +30,6 @@ pub fn load_dice(seed: Option<u64>) {
     SEED.set(seed);
 }
 
-/// A random number generator of this thread.
 #[derive(Debug)]
 pub struct ThreadRandom;
 
@@ -95,7 +94,7 @@ impl AsyncRuntime for RaftRuntime {
         Self::sleep_until(TokioInstant::now() + duration)
     }
 
-    /// openraft sleeps between its ticks, before it tries an absent node again, and between the pieces of a snapshot.
+    /// openraft sleeps between its ticks, before it retries an offline node, and between the chunks of a snapshot.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
         match IDLE.try_with(Arc::clone) {
             Ok(doze) => Box::pin(async move { doze.nap_until(deadline, RAFT_IDLE_MS).await }),

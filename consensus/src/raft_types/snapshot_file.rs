@@ -1,4 +1,4 @@
-//! The file of a snapshot, which openraft moves piece by piece, never in one buffer.
+//! The file of a snapshot, which openraft transfers in chunks, never in one buffer.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-/// A file whose calls run on tokio's threads, or in place for simulations, which need the same order in each run.
+/// A file whose calls run on tokio's threads, or inline for simulations, which need the same order in each run.
 #[derive(Debug)]
 pub enum SnapshotFile {
     Threads(tokio::fs::File),

@@ -9,12 +9,10 @@ use zoneward_base::fsx::{self, FileCall, LockedFile};
 
 use super::StoreError;
 
-/// A redb storage in a file.
 #[derive(Debug)]
 pub struct FileBackend(LockedFile);
 
 impl FileBackend {
-    /// Opens an existing file.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let fail = |source| StoreError::Open { path: path.to_owned(), source };
         match fsx::size(path).map_err(fail)? {
@@ -33,7 +31,7 @@ impl FileBackend {
         Ok(backend)
     }
 
-    /// Locks the file, because two processes that write would ruin it.
+    /// Locks the file, because two writing processes would corrupt it.
     fn locked(path: &Path, file: File) -> Result<Self, StoreError> {
         let file = LockedFile::take(file).map_err(|source| StoreError::Open { path: path.to_owned(), source })?;
         file.map(Self).ok_or(StoreError::Busy)

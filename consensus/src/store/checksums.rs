@@ -1,5 +1,5 @@
 //! Checksums of the store's rows. redb checks its own pages only after a crash, and an outdated page has a valid
-//! checksum. The checksums here include a row's place, and the tally shows if a row is missing or outdated.
+//! checksum. The checksums here include a row's location, and the tally shows if a row is missing or outdated.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;

@@ -15,7 +15,7 @@ use zoneward_model::records::{Checkpoint, CopyState, RefusedSource, State, TaskS
 
 /// Older entries are logged at `debug` only: a node that was off applies all that it missed.
 static SINCE_MS: AtomicU64 = AtomicU64::new(0);
-/// Keeps messages in check that may come a thousand times at once, as when a target loses all its copies.
+/// Throttles messages that may come a thousand times at once, as when a target loses all its copies.
 static SAID: LogThrottle = LogThrottle::new();
 
 /// From now on, only entries that were proposed at this time or later are logged above `debug`.
@@ -23,7 +23,6 @@ pub fn report_since(ms: u64) {
     SINCE_MS.store(ms, Ordering::Relaxed);
 }
 
-/// An entry that was applied.
 pub(crate) struct AppliedEntry<'a> {
     pub revision: u64,
     pub time_ms: u64,
@@ -297,7 +296,7 @@ fn of_copies(state: &State, a: &AppliedEntry<'_>, command: &Command) -> bool {
     true
 }
 
-/// Logs a copy that no longer counts, and the number `left` of whole copies of its sector.
+/// Logs a copy that no longer counts, and the number `left` of intact copies of its sector.
 fn bad_copy(state: &State, a: &AppliedEntry<'_>, copy: CopyId, what: &'static str) {
     let Some(c) = state.copies.get(&copy) else { return };
     let Some(more) = SAID.say((what, c.target), copy, a.time_ms) else { return };

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 
-/// How slow a simulated disk is.
 #[derive(Default)]
 pub(crate) struct DiskLatency {
     pub sync_ms: AtomicU64,
@@ -15,7 +14,6 @@ pub(crate) struct DiskLatency {
     pub cut: AtomicBool,
 }
 
-/// A disk that knows which bytes were not synced, and can fail at a chosen call.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) live: Vec<u8>,

@@ -35,7 +35,6 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Adds the changes to a transaction.
     pub fn put(self, batch: &mut StoreBatch) -> Result<(), StoreError> {
         batch.put_records(&self.state, self.rows.iter().copied())?;
         self.advance(&mut batch.head);
@@ -113,7 +112,7 @@ fn apply_one(
     outcome
 }
 
-/// A clock that differs between nodes. Only a planted mistake uses it.
+/// A clock that differs between nodes. Only an injected bug uses it.
 fn clock_of(node: Option<NodeId>, time_ms: u64) -> u64 {
     time_ms + node.map_or(0, |n| u64::from(n.0[15]))
 }
@@ -161,7 +160,7 @@ impl StoreLedger {
         Ok(())
     }
 
-    /// Goes back by this many entries, but leaves the records as they are. Only a planted mistake does this.
+    /// Goes back by this many entries, but leaves the records as they are. Only an injected bug does this.
     fn forget_applied(&mut self, by: u64) -> Result<(), StoreError> {
         let first = self.head.purged.map_or(1, |id| id.index + 1);
         let Some(index) = self.head.applied.map(|id| id.index.saturating_sub(by).max(first)) else { return Ok(()) };
@@ -266,7 +265,7 @@ impl StoreLedger {
         }
     }
 
-    /// Names the snapshot that counts from now on. Its file is durable already.
+    /// Makes this the current snapshot. Its file is durable already.
     pub fn publish(&mut self, meta: SnapshotMeta) -> Result<(), StoreError> {
         self.write(Durability::Immediate, |batch| {
             batch.head.snapshot = Some(meta);

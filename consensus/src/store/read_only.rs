@@ -43,7 +43,7 @@ struct Overlay {
 
 #[derive(Debug)]
 struct Written {
-    /// By their offsets.
+    /// Keyed by offset.
     pages: BTreeMap<u64, Vec<u8>>,
     len: u64,
     /// The file shows through up to here, and zeros follow.
@@ -122,7 +122,7 @@ impl StorageBackend for Overlay {
 }
 
 /// Copies the file as the last commit left it. A commit does not change the pages of the one before, so the copy is
-/// whole if no further commit came meanwhile.
+/// intact if no further commit came meanwhile.
 fn copy(path: &Path) -> io::Result<Option<InMemoryBackend>> {
     let file = fsx::open_read(path)?;
     let memory = InMemoryBackend::new();

@@ -15,7 +15,6 @@ use zoneward_model::records::{
     Checkpoint, Copy, Invite, Layer, Lease, Node, RawSector, Source, State, TargetRecord, Token,
 };
 
-/// The key of a record.
 pub fn key(row: &StateRow) -> String {
     match row {
         StateRow::Zone => "zone".into(),
@@ -64,7 +63,6 @@ pub fn value(state: &State, row: &StateRow) -> serde_json::Result<Option<Vec<u8>
     }
 }
 
-/// The rows of all records.
 pub fn all(state: &State) -> Vec<StateRow> {
     between(&State::default(), state)
 }

@@ -21,7 +21,7 @@ impl Store {
     /// Like [`Self::seed`], in a new store, and with these members. Only `node` has a vote.
     pub fn seeded(self, state: State, node: NodeId, mut members: BTreeMap<NodeId, Peer>) -> Result<Self, StoreError> {
         let mut store = self;
-        // The state was changed without commands, so no difference may build on its system data.
+        // The state was changed without commands, so no delta may build on its zone metadata.
         let mut state = State { changes: Default::default(), ..state };
         if let Some(zone) = &mut state.zone {
             zone.awaits_upgrade = false;

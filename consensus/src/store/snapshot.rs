@@ -1,4 +1,4 @@
-//! Snapshots: all records at one moment, in a file for nodes that are too far behind the log (`docs/dev/state.md`).
+//! Snapshots: all records at one point, in a file for nodes that are too far behind the log (`docs/dev/state.md`).
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Read, Seek, Write};
@@ -98,7 +98,7 @@ impl Snapshots {
         Ok(file)
     }
 
-    /// Reads a piece of a snapshot, unchecked. Only the last one is short.
+    /// Reads a chunk of a snapshot, unchecked. Only the last one is short.
     pub fn piece(&self, meta: &SnapshotMeta, offset: u64) -> std::io::Result<Vec<u8>> {
         let mut piece = vec![0; CHUNK_LEN_MAX as usize];
         let len = fsx::read_full_at(&fsx::open_read(&self.path(meta))?, &mut piece, offset.min(SNAPSHOT_LEN_MAX))?;
@@ -126,7 +126,7 @@ impl Snapshots {
         Ok(Some(why))
     }
 
-    /// Writes all records of this moment to a new file, which is durable when this returns.
+    /// Writes all current records to a new file, which is durable when this returns.
     pub fn build(&self, db: &Database, n: u64) -> Result<SnapshotMeta, StoreError> {
         let read = db.begin_read().map_err(unreadable)?;
         let head = tables::head(&read)?;
@@ -161,8 +161,8 @@ impl Snapshots {
         Ok(meta)
     }
 
-    /// Copies a received snapshot to a file of this node, checks it, and makes it the state. It replaces all older
-    /// records and snapshots, unless it does to the `known` state what only the owner may.
+    /// Copies a received snapshot to a local file, checks it, and makes it the state. It replaces all older records and
+    /// snapshots, unless it changes the `known` state as only the owner may.
     pub fn install(
         &self,
         ledger: &mut StoreLedger,
@@ -226,7 +226,7 @@ impl Snapshots {
     }
 }
 
-/// No command of a snapshot is checked, so its records are.
+/// A snapshot's commands are not checked, so its records are.
 fn is_owners(ledger: &StoreLedger, known: &State, new: &State, credit_max_ms: Option<u64>) -> Result<(), StoreError> {
     let checked = follows(known, new).and_then(|()| keeps_history(known, new, credit_max_ms));
     let Err(why) = checked else { return Ok(()) };

@@ -184,7 +184,6 @@ pub fn entries(
     Ok(out)
 }
 
-/// The number of the last entry that the log has.
 pub fn last_index(read: &ReadTransaction) -> Result<Option<u64>, StoreError> {
     match read.open_table(LOG) {
         Ok(table) => Ok(table.last().map_err(unreadable)?.map(|(key, _)| key.value())),
@@ -207,7 +206,7 @@ fn entry(index: u64, row: &[u8]) -> Result<LogEntry, StoreError> {
     Ok(entry)
 }
 
-/// Tells why an older file cannot be read. Schema 1 had numbers in `meta`.
+/// The error for an older file. Schema 1 had numbers in `meta`.
 fn older(read: &ReadTransaction) -> StoreError {
     let schema = read.open_table(META_1).ok().and_then(|t| t.get("schema").ok().flatten().map(|v| v.value()));
     match schema {
@@ -288,7 +287,6 @@ impl StoreBatch {
         Ok(batch)
     }
 
-    /// Writes these rows of a state.
     pub fn put_records(
         &mut self,
         state: &State,
@@ -332,7 +330,6 @@ impl StoreBatch {
         Ok(())
     }
 
-    /// Deletes all records.
     pub fn clear_rows(&mut self) -> Result<(), StoreError> {
         self.tx.delete_table(ROWS).map_err(write_error)?;
         self.head.rows = TableChecksum::default();

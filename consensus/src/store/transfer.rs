@@ -1,4 +1,4 @@
-//! The state on its way from the daemon to a typed command: only the rows that the command does not have yet.
+//! Transfers the state from the daemon to a CLI command: only the rows that the command does not have yet.
 //!
 //! Each line is a key, a space and the record's JSON. A key alone removes its record. The last line has the key `end`.
 

@@ -131,7 +131,7 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
     Page::new(MenuEntry::Activity, say!(v, "Activity"), body).busy(busy)
 }
 
-/// When the next backup comes, or what it waits for.
+/// When the next backup runs, or what it waits for.
 fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
     let first = |state: &str| schedules.iter().filter(|s| s.state == state && s.drill.is_none()).min_by_key(|s| &s.at);
     let when = |s: &ScheduleView| s.at.as_ref().map(|at| v.when(at)).unwrap_or_default();

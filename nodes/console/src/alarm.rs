@@ -26,10 +26,10 @@ use crate::widgets::{addresses, failures};
 
 /// The files of each list on one page.
 const FILES_MAX: usize = 20;
-/// The alarms that another page tells of.
+/// The alarms that another page shows.
 const NOTICES_MAX: usize = 5;
 
-/// The search for corrupted files. `None` if the source can only go back as a whole.
+/// The search for corrupted files. `None` if the source can only be restored as a whole.
 type Search = Option<Result<RuinView, Problem>>;
 
 #[get("/sources/{id}/alarm")]
@@ -79,7 +79,7 @@ fn page(v: &Visit, s: &AlarmedSource, search: &Search) -> Page {
         section #corrupted data-live { @if let Some(found) = found { (affected_files::lists(v, s, found)) } }
         section #whole data-live { @if found.is_some() { (whole(v, s, true)) } }
     };
-    // Each look reads the source, so the page is live only until it has its answer.
+    // Each refresh reads the source, so the page is live only until it has its answer.
     Page { still: !waits, busy: waits, ..Page::new(MenuEntry::Files, say!(v, "Alarm"), body) }
 }
 
@@ -124,7 +124,7 @@ fn last_good(v: &Visit, alarm: &AlarmView) -> String {
     }
 }
 
-/// The way to all of the source as it was. `is_second`: the page offers an undo first.
+/// The link to restore the entire source. `is_second`: the page offers an undo first.
 fn whole(v: &Visit, s: &AlarmedSource, is_second: bool) -> Markup {
     let Some(alarm) = &s.alarm else { return html! {} };
     let Some(good) = &alarm.last_good else {
@@ -177,12 +177,12 @@ fn own_doing(v: &Visit, s: &AlarmedSource) -> Markup {
     } }
 }
 
-/// The way to the first page of a source's corrupted files, whatever its alarm says.
+/// The link to the first page of a source's corrupted files, whatever its alarm says.
 pub fn search_button(v: &Visit, source: &str) -> Markup {
     html! { a.button.quiet href=(v.to(address(source) + "?after=0")) { (say!(v, "Scan for damaged files")) } }
 }
 
-/// The words of the link to an alarm's page.
+/// The text of the link to an alarm's page.
 pub fn label(v: &Visit, is_of_corruption: bool) -> String {
     if is_of_corruption { say!(v, "View affected files") } else { say!(v, "See what happened") }
 }
@@ -192,7 +192,7 @@ pub fn sentences(v: &Visit, alarm: &AlarmView) -> Markup {
     html! { p { strong { (named(cause(v, alarm), &[&alarm.name])) (say!(v, ". ")) } (last_good(v, alarm)) } }
 }
 
-/// Warns whoever gets suspect files, and leads to the good ones.
+/// Warns whoever gets suspect files, and links to the good ones.
 pub fn notices(v: &Visit, all: &[AlarmView]) -> Markup {
     let way = |alarm: &AlarmView| match (alarm.answer, &alarm.last_good) {
         // The source is repaired, so its page has no files.

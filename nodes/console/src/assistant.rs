@@ -36,20 +36,20 @@ pub struct Computer {
     /// Computers that were lost, and whose folders wait for a new one.
     pub lost: Vec<String>,
     pub folders: Vec<String>,
-    /// The list of what is not back yet has rows.
+    /// Some items are not yet restored.
     pub misses: bool,
     /// Users' folders that have no backup.
     pub suggestions: Vec<String>,
     pub has_target: bool,
     /// A kit is in its state directory.
     pub has_kit: bool,
-    /// The paper lists other targets than the zone has.
+    /// The printed kit lists other targets than the zone has.
     pub is_kit_outdated: bool,
     /// Without one, only the 24 words open the owner's keys.
     pub has_passphrase: bool,
     /// Its daemon runs.
     pub runs: bool,
-    /// No channel of notifications can be used.
+    /// No notification channel can be used.
     pub has_no_recipient: bool,
 }
 
@@ -94,7 +94,7 @@ fn missing(v: &Visit) -> (String, String, Markup) {
     )
 }
 
-/// The field that opens the owner's keys.
+/// The field that unlocks the owner's keys.
 fn secret(v: &Visit, c: &Computer, retry: &FormRetry) -> Markup {
     let fault = retry.fault(v, "secret", say!(v, "This does not unlock the backups."));
     if !c.has_passphrase {

@@ -1,4 +1,4 @@
-//! `checks`: can the backups be read? A check or a drill now, and how often the zone checks by itself.
+//! `checks`: can the backups be read? A check or a drill now, and how often the zone checks automatically.
 
 use std::sync::atomic::Ordering;
 

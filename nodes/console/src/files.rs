@@ -1,6 +1,6 @@
-//! `files`: a folder at one moment, or the hits of a search.
+//! `files`: a folder at one point in time, or search hits.
 //!
-//! The list is live only until it is there. A new backup must not take away what a person has ticked.
+//! The list is live only until it has loaded. A new backup must not clear what a person has ticked.
 
 pub mod archive;
 pub mod content_preview;
@@ -40,7 +40,6 @@ const COUNT_TIMEOUT: Duration = Duration::from_millis(25);
 /// Folders above this one that are linked.
 const CRUMBS_MAX: usize = 6;
 
-/// The page's parameters.
 #[derive(Clone, Debug, Default)]
 struct FilesQuery {
     /// The folder; `/` is the top.
@@ -49,13 +48,13 @@ struct FilesQuery {
     q: String,
     /// The number of a chosen checkpoint. Without one, links lead to the newest.
     on: Option<u64>,
-    /// A chosen time, in RFC 3339. It comes before `on`.
+    /// A chosen time, in RFC 3339. It overrides `on`.
     time: Option<String>,
     deleted: bool,
     only_deleted: bool,
     /// The visitor's choice between the grid and the table.
     is_grid: Option<bool>,
-    /// Continuous folders are shown at their newest moment.
+    /// Continuous folders are shown at their newest recovery point.
     moments: bool,
     /// It is not the first page of its folder.
     is_further: bool,
@@ -114,7 +113,7 @@ impl FilesQuery {
     }
 }
 
-/// The folder around a path, and the path's last name.
+/// The parent folder of a path, and its last component.
 pub fn parted(path: &str) -> (&str, &str) {
     let is_scheme = |above: &str| SourceName::parse(path.as_bytes()).has_scheme() && !above.contains("//");
     match path.rsplit_once('/') {
@@ -131,7 +130,7 @@ fn manner(v: &Visit, own: &SignedIn, fields: &Fields) -> Result<BrowseOptions, P
     let before_ms = end.map(|end| end.timestamp().as_millisecond().max(0).unsigned_abs());
     Ok(BrowseOptions {
         share: own.share(),
-        // Without `on`, the page has the newest moments too, and reads only their names.
+        // Without `on`, the page has the newest recovery points too, and reads only their names.
         on: exact(fields, "on").filter(|on| on != "latest"),
         before_ms,
         deleted: fields.has("deleted"),
@@ -303,7 +302,7 @@ fn search_field(v: &Visit, a: &FilesQuery) -> Markup {
     }
 }
 
-/// The ways to other moments, and to deleted files.
+/// The links to other times, and to deleted files.
 fn moments(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let link = |to: FilesQuery, label: String| html! { a.button.quiet.small href=(v.to(to.address())) { (label) } };
     let toggle = if a.deleted { say!(v, "Hide deleted files") } else { say!(v, "Show deleted files") };
@@ -311,7 +310,7 @@ fn moments(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let day = started.map(|at| at.to_zoned(v.time_zone.clone()).date().to_string());
     // A search without hits in this backup would go on in the earlier ones again.
     let may_toggle = !a.deleted || a.q.is_empty() || f.items.iter().any(|file| file.last_seen.is_none());
-    // The newest backup is before the newest moment.
+    // The newest backup precedes the newest recovery point.
     let earlier = if a.moments { &f.on } else { &f.earlier };
     let has_newer = f.later.is_some() || (a.on.is_some() && !f.continuous.is_empty());
     html! {
@@ -340,7 +339,7 @@ fn moments(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     }
 }
 
-/// The ways to the moments between backups.
+/// The links to recovery points between backups.
 fn continuous(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let time = a.time.as_ref().map(|time| format!("?time={}", encoded(time))).unwrap_or_default();
     html! {
@@ -377,7 +376,7 @@ pub fn restore_command(v: &Visit, seq: u64, path: &str) -> Markup {
     }
 }
 
-/// Tells of a write-only source, with the command that opens it.
+/// A note on a write-only source, with the command that opens it.
 pub fn owner_only(v: &Visit, first: impl maud::Render, command: Markup) -> Markup {
     callout(
         StatusColor::Warn,

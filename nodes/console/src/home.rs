@@ -22,7 +22,7 @@ use crate::widgets::{days, frame, work};
 
 /// Sources that Home lists. Setup has all.
 const SOURCES_MAX: usize = 12;
-/// A paid time that ends within so many days matters more than space.
+/// A paid period that ends within this many days matters more than space.
 const PAID_DAYS: i64 = 120;
 
 #[get("/")]
@@ -42,12 +42,12 @@ pub async fn later(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     Ok(v.redirect(""))
 }
 
-/// The finding of a level that the first line stands for.
+/// The cause of the rating that the first line shows.
 fn finding(o: &OverviewView) -> Option<&RatingCause> {
     o.headline.reason(&o.reliability.cause, &o.availability.as_ref().unwrap_or(&o.reliability).cause)
 }
 
-/// On a bad day, and while nothing is backed up, the cause and its cure stand in the first lines, and not again below.
+/// On a bad day, and while nothing is backed up, the cause and its fix are in the first lines, and not again below.
 fn cured(o: &OverviewView) -> Option<&TroubleView> {
     let finding = finding(o)?;
     let first = o.to_do.first()?;
@@ -61,7 +61,7 @@ fn action(v: &Visit, o: &OverviewView) -> Markup {
             o.can_back_up && o.running.is_empty() && !o.empty && o.availability.as_ref().is_none_or(|a| a.number < 5);
         return html! { @if is_idle { (post(v, "backups", say!(v, "Back up now"), true, &[])) } };
     };
-    // No backup helps while none can be made. The button is then that of the problem which hinders it.
+    // No backup helps while none can be made. The button is then that of the blocking problem.
     let first = o.to_do.iter().find(|t| Some(&t.key) == cured.trouble.hindered_by.as_ref()).unwrap_or(cured);
     let details = || html! { a.button href=(v.to("safety")) { (say!(v, "See what to do")) } };
     html! { div.stack { (to_do::button(v, first, false).unwrap_or_else(details)) @if o.may_put_off { (to_do::later(v, first)) } } }
@@ -130,7 +130,7 @@ fn family_page(v: &Visit, o: &OverviewView) -> Page {
     Page::new(MenuEntry::Home, v.shown(sentences::headline(o.headline)), body)
 }
 
-/// The reason of the first line, unless a box below tells it.
+/// The reason for the first line, unless a box below gives it.
 fn why(v: &Visit, o: &OverviewView) -> Markup {
     let Some(finding) = finding(o) else {
         return html! { @if o.needs_attention { (to_do::reason(v, None)) } };

@@ -1,4 +1,4 @@
-//! `jobs/ID`: a drill, a private copy, a load, an undo or the change of a mirror, while it runs and afterwards.
+//! `jobs/ID`: a drill, a test instance, a load, an undo or the change of a mirror, while it runs and afterwards.
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
@@ -56,7 +56,6 @@ pub async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> PageResult {
     Ok(v.redirect(format!("jobs/{}", jobs::stop(&api, Caller::Browser, &id).await?.id)))
 }
 
-/// The name of the work.
 fn title(v: &Visit, action: &JobAction) -> String {
     match action {
         JobAction::Drill {} => say!(v, "Drill"),
@@ -150,7 +149,7 @@ fn verdict(v: &Visit, job: &JobView) -> (StatusColor, Markup, String) {
     }
 }
 
-/// The command that opens a private copy.
+/// The command that connects to a test instance.
 fn client(source: &str, socket: &str) -> String {
     match source.split_once("://").unwrap_or_default().0 {
         "postgres" | "postgresql" => {

@@ -16,7 +16,7 @@ pub fn cookie(v: &Visit) -> Option<HeaderValue> {
     if v.path.contains('/') { None } else { cookie.parse().ok() }
 }
 
-/// Leads a deeper page by the top, and back.
+/// Redirects a deeper page via the top, and back.
 pub fn detour(v: &Visit) -> Option<HttpResponse> {
     let by = || format!("language?lang={}&next={}", v.lang.tag(), encoded(v.address()));
     (v.path.contains('/') && !v.path.starts_with("assets/")).then(|| v.redirect(by()))

@@ -76,7 +76,6 @@ pub fn mount(config: &mut ServiceConfig) {
     );
 }
 
-/// Registers every page.
 fn configure(config: &mut ServiceConfig) {
     config.service(crate::widgets::assets::asset);
     config.service((

@@ -1,4 +1,4 @@
-//! The stream of a live page. It says only "look again", or "out" when the browser is signed out or locked.
+//! The stream of a live page. It sends only "look" (refresh), or "out" when the browser is signed out or locked.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use zoneward_http::console_auth::watchers::BrowserStream;
 
 use crate::access::signed_in::{SignedIn, secrets};
 
-/// A page is told to look at most so often.
+/// A page refreshes at most this often.
 const TICK: Duration = Duration::from_secs(1);
 /// Something is sent at least so often: proxies close a silent stream, and only a write finds a closed one.
 const BEAT: Duration = Duration::from_secs(15);
 
-/// Something may have changed between the page and its stream, so a stream begins with a look.
+/// Something may have changed between the page and its stream, so a stream begins with a refresh.
 const FIRST: &str = "retry: 3000\ndata: look\n\n";
 const LOOK: &str = "data: look\n\n";
 const OUT: &str = "data: out\n\n";
-/// Ends a stream that a newer one has replaced. A page that is still shown comes back for its turn.
+/// Ends a stream that a newer one has replaced. A page that is still shown reconnects later.
 const LATER: &str = "retry: 10000\n\n";
 const NOTHING: &str = ":\n\n";
 
@@ -33,7 +33,7 @@ pub fn events() -> HttpResponseBuilder {
     answer
 }
 
-/// The answer to a browser that is not let in.
+/// The response to an unauthorized browser.
 pub fn out() -> HttpResponse {
     events().body(OUT)
 }
@@ -45,7 +45,7 @@ struct Feed {
     seen: (u64, u64),
 }
 
-/// Differs after each change that is worth a look.
+/// Differs after each change that is worth a refresh.
 fn moment(api: &Api) -> (u64, u64) {
     (api.node.cluster.view().revision, api.console_auth.watchers.changes())
 }
@@ -82,7 +82,7 @@ pub async fn listen(api: Data<Api>, req: HttpRequest, browser: ReqData<SignedIn>
     events().streaming(stream::iter([FIRST]).chain(rest).map(|piece| Ok::<_, Infallible>(Bytes::from(piece))))
 }
 
-/// A page says that a person types or scrolls in it. The request itself counts as use, and keeps the lock open.
+/// A page reports typing or scrolling. The request itself counts as use, and defers the automatic lock.
 #[post("/live")]
 pub async fn in_use() -> HttpResponse {
     HttpResponse::NoContent().finish()

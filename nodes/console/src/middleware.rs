@@ -76,7 +76,6 @@ pub async fn read_body(req: &mut ServiceRequest, len_max: usize) -> Result<(), P
     Ok(())
 }
 
-/// The verdict on a request for a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
     Granted,
@@ -105,7 +104,7 @@ fn signed_in(api: &Data<Api>, req: &HttpRequest, v: &Visit, is_use: bool) -> Opt
     Some(SignedIn { id, person })
 }
 
-/// Decides whether the handler may run. `Some` is the answer, in the place of the handler's.
+/// Decides whether the handler may run. `Some` replaces the handler's response.
 async fn check(
     req: &mut ServiceRequest,
     api: &Data<Api>,
@@ -114,7 +113,7 @@ async fn check(
 ) -> Result<Option<HttpResponse>, Problem> {
     let is_open = need == RouteNeed::Anybody;
     let is_stream = v.path == "live" && !v.posted;
-    // Another page can make a browser ask here, and must not keep the lock open by that.
+    // Another page can make a browser send this, and must not defer the lock by that.
     let is_foreign = matches!(header(req.request(), "sec-fetch-site"), Some("same-site" | "cross-site"));
     let is_use = !is_stream && !v.is_automatic && !is_foreign;
     if !is_open && let Some(own) = signed_in(api, req.request(), v, is_use) {
@@ -197,7 +196,6 @@ pub async fn front(
     Ok(with_headers(res, &v))
 }
 
-/// Adds the headers that every page has.
 pub fn with_headers(mut res: ServiceResponse<BoxBody>, v: &Visit) -> ServiceResponse<BoxBody> {
     if chooses_language(res.request(), v)
         && let Some(cookie) = language::cookie(v)
@@ -206,7 +204,7 @@ pub fn with_headers(mut res: ServiceResponse<BoxBody>, v: &Visit) -> ServiceResp
     }
     let headers = res.headers_mut();
     for (name, value) in HEADERS.lines().filter_map(|line| line.split_once(": ")) {
-        // A browser obeys all policies of an answer, so one that a handler has set only narrows ours.
+        // A browser obeys all policies of a response, so one that a handler has set only narrows ours.
         headers.append(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
     if !headers.contains_key(CACHE_CONTROL) {
@@ -225,7 +223,7 @@ async fn failure(api: &Data<Api>, v: &Visit, problem: &Problem, is_in: bool) -> 
     answer
 }
 
-/// The answer where no handler takes a request.
+/// The response if no handler matches.
 pub async fn nothing() -> PageResult {
     Err(addresses::no_page())
 }

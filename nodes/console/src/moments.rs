@@ -1,4 +1,4 @@
-//! `sources/ID/moments`: the covered times of a continuous source as a line, and the way back to one of them.
+//! `sources/ID/moments`: the covered times of a continuous source as a timeline, and restoring one of them.
 
 mod changes;
 
@@ -23,10 +23,10 @@ use crate::widgets::form::{Field, Fields};
 use crate::widgets::parts::{StatusColor, back, callout, command, english_sentence, name, state};
 use crate::widgets::time::PointInTime;
 
-/// The width of the line in its own units, and the number of its links.
+/// The width of the timeline in its own units, and the number of its links.
 const WIDTH: u64 = 1200;
 const LINKS: u64 = 48;
-/// The newest stretches that the table lists, and the newest gaps that the line shows.
+/// The newest ranges that the table lists, and the newest gaps that the timeline shows.
 const ROWS_MAX: usize = 12;
 const GAPS_MAX: usize = 200;
 const HOUR_MS: u64 = 3_600_000;
@@ -39,7 +39,6 @@ struct Asked {
     range: TimelineRange,
 }
 
-/// The times that the line shows.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum TimelineRange {
     #[default]
@@ -100,7 +99,7 @@ fn page(v: &Visit, asked: &Asked, view: &CoveredView) -> Page {
         (say!(v, "Click the timeline, or enter a time such as “yesterday 18:00” or “2h ago”. The time zone is "))
         (name(format!("UTC{}", v.zoned(v.now_ms).strftime("%:z")))) (say!(v, "."))
     };
-    // Each look asks the targets, so the page is live only until it has its answer.
+    // Each refresh queries the targets, so the page is live only until it has its answer.
     let waits = view.reading.is_some();
     let above = if v.is_owner() { format!("sources/{}", view.id) } else { format!("files?at={}", encoded(&view.name)) };
     let body = html! {

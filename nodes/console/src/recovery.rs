@@ -1,4 +1,5 @@
-//! `recovery`: the repairs under way, the steps after a loss, and going back to a moment. It never has the kit's words.
+//! `recovery`: running repairs, the steps after a loss, and going back to a point in time. It never has the kit's
+//! words.
 
 #[cfg(test)]
 mod examples;

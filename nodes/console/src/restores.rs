@@ -67,7 +67,7 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
     let (tone, first, second) = summary(v, r);
     let again = |label| button(v, &format!("restores/{}/retry", r.id), label, false, &[]);
     let action = match r.state {
-        // Only its own device stops or repeats it.
+        // Only its own node stops or repeats it.
         _ if r.elsewhere.is_some() => html! {},
         "incomplete" if r.failed > 0 => again(say!(v, "Retry failed files")),
         "failed" => again(say!(v, "Try again")),
@@ -121,7 +121,7 @@ fn summary(v: &Visit, r: &RestoreView) -> (StatusColor, String, Markup) {
                 ),
                 _ => say!(v, "The reasons are listed below."),
             };
-            // A failed path may be a whole folder or source, so only the files that came back are counted.
+            // A failed path may be a whole folder or source, so only the restored files are counted.
             match r.files + r.kept {
                 0 => (StatusColor::Bad, say!(v, "The files could not be restored"), why),
                 n => (

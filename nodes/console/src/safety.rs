@@ -1,4 +1,4 @@
-//! Safety: why the levels are as they are, and everything that can be done about it.
+//! Safety: the reasons for the ratings, and everything that can be done about them.
 
 #[cfg(test)]
 mod examples;
@@ -58,7 +58,7 @@ fn ladder(v: &Visit, which: RatingKind, current: u8) -> Markup {
         RatingKind::Reliability => (say!(v, "Safety rating: what you could lose"), 'R'),
         RatingKind::Availability => (say!(v, "Availability rating: what works now"), 'A'),
     };
-    // One device is at availability 3 for ever, and that is no warning.
+    // A single node always has availability 3, and that is no warning.
     let tone = if which == RatingKind::Availability && current == 3 {
         StatusColor::Plain
     } else {

@@ -1,4 +1,4 @@
-//! Setup: the lists of sources, targets and devices, and when backups run. Each entry has its page below `setup/`.
+//! Setup: the lists of sources, targets and nodes, and when backups run. Each entry has its page below `setup/`.
 
 mod applications;
 mod device;
@@ -69,7 +69,6 @@ fn up(v: &Visit) -> Markup {
     back(v, "setup", say!(v, "Setup"))
 }
 
-/// One entry of a list.
 struct Row {
     page: String,
     name: String,
@@ -197,7 +196,7 @@ fn devices(v: &Visit, setup: &Setup) -> Vec<Row> {
 }
 
 impl SetupStatus {
-    /// Its place in a list: the worst first.
+    /// Its sort order: the worst first.
     fn rank(&self) -> u8 {
         match self.tone {
             StatusColor::Bad => 0,

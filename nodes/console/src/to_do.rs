@@ -23,7 +23,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Remedy> {
     let open_alarm =
         |is_of_corruption| open(&alarm::address(t.subject_id.as_ref()?), alarm::label(v, is_of_corruption));
     match &t.trouble.kind {
-        // The problem that hinders its backup has the button.
+        // The problem that blocks its backup has the button.
         _ if t.trouble.hindered_by.is_some() => return None,
         HealthIssueKind::Level(cause) => match cause.next() {
             NextStep::AddSource => return open("sources/new", say!(v, "Choose a folder")),
@@ -58,7 +58,7 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Remedy> {
         HealthIssueKind::TakeoverWaits { .. } => {
             return open(&addresses::mirrors(t.subject_id.as_ref()?), say!(v, "Show the mirrors"));
         }
-        // No page helps with these, and a button would fold their commands away.
+        // No page helps with these, and a button would hide their commands.
         HealthIssueKind::Rollback { .. }
         | HealthIssueKind::RollbackUnreadable { .. }
         | HealthIssueKind::RollbackUnreported {}
@@ -120,7 +120,7 @@ fn text(v: &Visit, t: &TroubleView, (what, advice): (Text, Option<Text>)) -> Mar
     html! { p { (sentence(v, &what, t.subject.name())) @if let Some(advice) = advice { (gap(v)) (sentence(v, &advice, "")) } } }
 }
 
-/// The button that puts a problem off.
+/// The button that snoozes a problem.
 pub fn later(v: &Visit, t: &TroubleView) -> Markup {
     html! {
         form method="post" action=(v.to("later")) {
@@ -129,7 +129,7 @@ pub fn later(v: &Visit, t: &TroubleView) -> Markup {
     }
 }
 
-/// On Home: one button, and perhaps a way to put it off.
+/// On Home: one button, and perhaps one to snooze it.
 pub fn short(v: &Visit, t: &TroubleView, may_put_off: bool) -> Markup {
     let tone = if t.severity == Severity::Error { StatusColor::Bad } else { StatusColor::Warn };
     let details = || html! { a.button.quiet href=(v.to("safety")) { (say!(v, "See what to do")) } };
@@ -160,7 +160,7 @@ pub fn commands(v: &Visit, t: &HealthIssue) -> Option<Markup> {
         ([], _) => return None,
         ([one, other], Some([first, second])) => html! {
             div.stack.ways {
-                // The second way of a silent device is typed on another.
+                // The second option for an offline node is typed on another.
                 @let is_one_place = !matches!(t.kind, HealthIssueKind::Level(_));
                 @if is_one_place { (lead) }
                 p {

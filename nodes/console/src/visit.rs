@@ -1,4 +1,4 @@
-//! One request for a page: its language, its time, and the way from its address to all others.
+//! One request for a page: its language, its time, and relative links to all other pages.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -20,24 +20,22 @@ use crate::access::signed_in::{SignedIn, cookies};
 
 /// How long a page waits for its list, before it says that this is being read.
 pub const TIMEOUT: Duration = Duration::from_millis(1000);
-/// The cookie that keeps the language that was last chosen.
 pub const LANG_COOKIE: &str = "zoneward-lang";
 
 /// Everything about a request that a page is drawn by.
 #[derive(Clone, Debug)]
 pub struct Visit {
     pub lang: Lang,
-    /// The moment of the request. Pages read no clock.
+    /// The time of the request. Pages read no clock.
     pub now_ms: u64,
-    /// The time zone of this device.
+    /// The time zone of this node.
     pub time_zone: TimeZone,
     /// The path below the console's own address, without a leading slash.
     pub path: String,
     /// The query as it came, without `lang` and `auto`.
     pub query: String,
-    /// The request is a form's POST.
     pub posted: bool,
-    /// A page asks by itself, and says so with `auto`. That does not count as use.
+    /// An automatic refresh, marked with `auto`. That does not count as use.
     pub is_automatic: bool,
     /// It decides what a page offers. What is allowed is decided before, by `rights`.
     pub role: PersonRole,
@@ -78,7 +76,7 @@ impl Visit {
         }
     }
 
-    /// Sends the browser on to another page, as after every form.
+    /// Redirects to another page, as after every form.
     pub fn redirect(&self, page: impl AsRef<str>) -> HttpResponse {
         HttpResponse::SeeOther().insert_header((LOCATION, self.to(page))).finish()
     }
@@ -114,12 +112,11 @@ pub fn header<'a>(req: &'a HttpRequest, name: &str) -> Option<&'a str> {
     req.headers().get(name)?.to_str().ok()
 }
 
-/// The language that `?lang=` names.
 pub fn asked_lang(req: &HttpRequest) -> Option<Lang> {
     req.query_string().split('&').find_map(|pair| Lang::parse(pair.strip_prefix("lang=")?).ok())
 }
 
-/// The spoken language with the highest weight in `Accept-Language`.
+/// The supported language with the highest weight in `Accept-Language`.
 fn preferred(header: &str) -> Option<Lang> {
     let weighed = header.split(',').filter_map(|entry| {
         let (name, weight) = entry.split_once(';').unwrap_or((entry, "q=1"));

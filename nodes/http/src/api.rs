@@ -18,12 +18,12 @@ pub mod queries;
 mod registry;
 pub mod routes;
 pub mod share;
-mod source_warnings;
 pub mod steps;
 pub mod views;
 pub mod waits;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,8 +31,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zoneward_actors::node::RunningNode;
 use zoneward_base::message::Text;
-use zoneward_model::records::State;
+use zoneward_model::records::{Source, State};
 use zoneward_ops::NodeReports;
+use zoneward_sectors::ids::SourceId;
 
 pub use crate::api::protocol::middleware::{ForPage, names_no_host, problem_of};
 pub use crate::api::protocol::openapi::document;
@@ -77,7 +78,7 @@ pub struct Api {
     downloads: download::Downloads,
     pictures: pictures::Pictures,
     jobs: registry::JobRegistry,
-    noticed: source_warnings::SourceWarnings,
+    noticed: SourceWarnings,
     drafts: actions::drafts::Drafts,
 }
 
@@ -102,7 +103,7 @@ impl Api {
             levels: crate::api::routes::safety_rating::Kept::default(),
             file_jobs: file_jobs::FileJobs::default(),
             downloads: download::Downloads::default(),
-            noticed: source_warnings::SourceWarnings::default(),
+            noticed: SourceWarnings::default(),
             pictures: Default::default(),
             jobs: Default::default(),
             drafts: Default::default(),
@@ -114,7 +115,7 @@ impl Api {
         self.events.stopped()
     }
 
-    /// The state for an answer. An event ends at its revision, so a listener hears of each change to what it has read.
+    /// The state for a response. An event ends at its revision, so a listener receives each change to what it has read.
     fn now(&self) -> Arc<State> {
         self.events.advance(&self.node)
     }
@@ -133,9 +134,9 @@ impl Api {
         tokio::time::timeout(BEHIND_WAIT, wait).await.ok().flatten().ok_or_else(|| Problem::behind(min))
     }
 
-    /// How all nodes do: asked at most once a second, however many want to know.
+    /// The status of all nodes: fetched at most once a second, for all callers.
     async fn reports(self: &Arc<Self>) -> Result<NodeReports, Problem> {
-        // A node that is off takes a second not to answer, and no page is to wait for that.
+        // An offline node takes a second to time out, and no page should wait for that.
         let age = if self.marks.is_visited() { WATCHED_AGE } else { REPORTS_AGE };
         if let Some(reports) = self.kept_reports(age) {
             return Ok(reports);
@@ -161,7 +162,7 @@ impl Api {
         })
     }
 
-    /// A message without the place of the state directory.
+    /// A message without the path of the state directory.
     fn outside(&self, text: &Text) -> Text {
         text.map_plain(&|plain| self.without_state_dir(plain))
     }
@@ -171,5 +172,36 @@ impl Api {
             Some(home) if home.len() > 1 => plain.replace(home, "(home)"),
             _ => plain.to_owned(),
         }
+    }
+}
+
+// Warnings from when a source was set on this node. They are sent with the source until its patterns change, so a
+// repeated request gets the same answer.
+
+/// Warnings, and the patterns that they are about.
+struct Note {
+    excludes: Vec<String>,
+    warnings: Vec<Text>,
+}
+
+#[derive(Default)]
+pub struct SourceWarnings(Mutex<BTreeMap<SourceId, Note>>);
+
+impl SourceWarnings {
+    /// Replaces the warnings of a source. They hold for its current patterns.
+    pub fn put(&self, state: &State, id: SourceId, warnings: Vec<Text>) {
+        let mut all = self.0.lock();
+        all.retain(|known, _| *known != id && state.sources.contains_key(known));
+        if !warnings.is_empty()
+            && let Some(s) = state.sources.get(&id)
+        {
+            all.insert(id, Note { excludes: s.excludes.clone(), warnings });
+        }
+    }
+
+    pub fn of(&self, source: &Source) -> Vec<Text> {
+        let all = self.0.lock();
+        let said = all.get(&source.id).filter(|note| note.excludes == source.excludes);
+        said.map(|note| note.warnings.clone()).unwrap_or_default()
     }
 }

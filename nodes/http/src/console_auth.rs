@@ -4,7 +4,7 @@
 //! the codes, the sign-ins, the people and the limits on guessing. Sign-ins and people are saved in a file of the state
 //! directory.
 //!
-//! Nothing here is part of the zone's state, which any device can change. Of each code, cookie and password only a hash
+//! Nothing here is part of the zone's state, which any node can change. Of each code, cookie and password only a hash
 //! is kept. The caller passes the time of each request, so the rules can be tested without a clock.
 
 pub mod audit_log;
@@ -38,19 +38,17 @@ use self::watchers::BrowserStreams;
 /// An idle browser is locked after this part of a day: 15 minutes.
 const LOCKS_A_DAY: u64 = 96;
 
-/// The addresses at which the console listens.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ConsoleAddresses {
     pub local: Option<SocketAddr>,
     pub tls: Option<SocketAddr>,
     /// The names of `--host`, in lower case.
     pub hosts: Vec<String>,
-    /// Of the device's own certificate. `None` if one was given, or without TLS.
+    /// Of the node's own certificate. `None` if one was given, or without TLS.
     pub fingerprint: Option<Digest>,
 }
 
 impl ConsoleAddresses {
-    /// The console's address on this device.
     pub fn local_url(&self) -> Option<String> {
         self.local.map(|address| format!("http://{address}/"))
     }
@@ -91,7 +89,7 @@ pub enum LoginAccount {
 }
 
 pub struct ConsoleAuth {
-    /// The cookie's name. Browsers do not keep ports apart, so each device has its own.
+    /// The cookie's name. Browsers do not keep ports apart, so each node has its own.
     pub cookie: String,
     pub watchers: BrowserStreams,
     pub audit_log: AuditLog,
@@ -207,7 +205,7 @@ impl ConsoleAuth {
         Ok(())
     }
 
-    /// Takes in the people of a lost device for good. Returns the names of those who are new.
+    /// Permanently imports the people of a lost node. Returns the names of those who are new.
     pub fn inherit(&self, lost: serde_json::Value) -> io::Result<Vec<String>> {
         let names = self.browsers().inherit(serde_json::from_value(lost)?)?;
         self.save()?;
@@ -221,7 +219,7 @@ impl ConsoleAuth {
         }
     }
 
-    /// Makes a code, and tells where it can be used.
+    /// Makes a code, and says where it can be used.
     pub fn invite(&self, now_ms: u64) -> Invitation {
         let places = self.places.borrow().clone().unwrap_or_default();
         Invitation { code: self.codes().make(now_ms), expires_ms: now_ms + codes::VALID_MS, places }

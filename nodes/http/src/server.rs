@@ -16,7 +16,7 @@ pub fn join<T>(thread: JoinHandle<T>) -> Option<T> {
     thread.join().inspect_err(|_| error!("thread {name} ended with a panic")).ok()
 }
 
-/// A server at work. Dropping it stops it, and waits until the requests under way are answered.
+/// Dropping it stops it, and waits until the requests in progress are answered.
 pub struct RunningServer(ServerHandle, Option<JoinHandle<io::Result<()>>>);
 
 impl Drop for RunningServer {

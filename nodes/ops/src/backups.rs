@@ -1,7 +1,7 @@
 //! Where daemons run, they make the backups. A request only opens checkpoints, and then has to find out when they are
-//! done, although devices may be off or busy.
+//! done, although nodes may be offline or busy.
 //!
-//! A program or a browser calls [`begin()`], which returns as soon as the checkpoints are open. A typed command calls
+//! A program or a browser calls [`begin()`], which returns as soon as the checkpoints are open. A CLI command calls
 //! [`run()`], which waits for them.
 
 mod begin;
@@ -33,7 +33,6 @@ use crate::OpContext;
 use crate::errors::convert::in_maintenance;
 use crate::errors::{Failure, table};
 
-/// The failure of a backup of all sources in a zone that has none.
 pub fn no_source() -> Failure {
     Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
         .why("no sources are configured yet")
@@ -46,7 +45,7 @@ pub fn all_sources(state: &State) -> Vec<SourceId> {
     state.sources.values().filter(|s| !s.is_read_on_request()).map(|s| s.id).collect()
 }
 
-/// Refuses to read this device's sources while a rollback has changed only a part of them.
+/// Refuses to read this node's sources while a rollback has changed only a part of them.
 pub fn refuse_in_maintenance(state: &State, me: NodeId) -> Result<(), Failure> {
     let Some((node, maintenance)) = state.in_maintenance().find(|(node, _)| *node == me) else { return Ok(()) };
     Err(in_maintenance(t!("{}: {} is in progress", node_name(state, node), maintenance.reason)))
@@ -60,14 +59,13 @@ fn node_name(state: &State, id: NodeId) -> String {
     }
 }
 
-/// Names a running checkpoint, and its devices.
+/// Names a running checkpoint, and its nodes.
 pub fn being_made(state: &State, checkpoint: &Checkpoint) -> Text {
     let devices = state.devices_in(checkpoint);
     let on = if devices.is_empty() { Text::default() } else { t!(" on {}", Text::join(devices.iter(), ", ")) };
     t!("checkpoint {} is being created{on}", checkpoint.seq)
 }
 
-/// The failure of a command whose daemon went away.
 pub fn daemon_stopped() -> Failure {
     Failure::new(table::NO_DAEMON, "the daemon has just stopped")
 }
@@ -77,12 +75,12 @@ fn removed() -> Failure {
     Failure::new(table::CHECKPOINT_GIVEN_UP, what).conflict(what)
 }
 
-/// Tells by the reports whether a device can back up now. One that was silent for `off_ms` is off.
+/// Decides by the reports whether a node can back up now. One that was silent for `off_ms` is offline.
 fn seen(state: &State, reports: &BTreeMap<NodeId, NodeReport>, off_ms: u64) -> impl Fn(NodeId) -> DeviceFitness {
     move |id| fit_of(state, reports, id, off_ms)
 }
 
-/// Ends the serial checkpoints of a zone of the previous release, so that no other device's work is in the way.
+/// Ends the serial checkpoints of a zone of the previous release, so that no other node's work is in the way.
 pub fn separate(cx: &OpContext) -> Result<(), Failure> {
     if let Some(command) = cx.state().separation() {
         cx.propose(command)?;

@@ -1,6 +1,6 @@
-//! Operations on the zone's own store: S3 buckets on the disks of its devices (decision 0192).
+//! Operations on the zone's own store: S3 buckets on the disks of its nodes (decision 0192).
 //!
-//! They change the state. The daemons bring the engines in line, and [`settle`] waits for that.
+//! They change the state. The daemons reconcile the engines, and [`settle`] waits for that.
 
 mod buckets;
 mod disks;
@@ -28,7 +28,7 @@ use crate::health::issues::{HealthIssue, HealthIssueKind, Severity, garage_issue
 use crate::text::units::count;
 use crate::{OpContext, OpOutcome};
 
-/// The pause between two looks at the devices.
+/// The interval between two polls of the nodes.
 const LOOK: Duration = Duration::from_millis(250);
 /// A problem that lasts so long ends a wait. An engine that starts again takes less.
 const HINDRANCE: Duration = Duration::from_secs(30);
@@ -66,12 +66,12 @@ fn change(cx: &OpContext, change: StoreChange) -> Result<Arc<State>, Failure> {
     cx.propose(Command::Store { change })
 }
 
-/// The problem of this device, if it has no Garage that can be used.
+/// The problem of this node, if it has no Garage that can be used.
 pub fn garage_lack(device: String) -> Option<HealthIssue> {
     GarageProgram::find().err().map(|unfit| garage_issue(device, unfit))
 }
 
-/// Fails unless this device can run the store.
+/// Fails unless this node can run the store.
 fn require_garage() -> Result<(), Failure> {
     let Err(unfit) = GarageProgram::find() else { return Ok(()) };
     let what = match &unfit.found {
@@ -102,7 +102,7 @@ pub fn init(cx: &OpContext, copies: u8) -> Result<OpOutcome<()>, Failure> {
     Ok(OpOutcome::new(()))
 }
 
-/// Takes back all that was counted, and waits until each device has checked its copy.
+/// Resets all counts, and waits until each node has checked its copy.
 pub fn check(cx: &OpContext, read_data: bool, watch: &StoreObserver) -> Result<OpOutcome<()>, Failure> {
     known(&cx.state())?;
     change(cx, StoreChange::Check { read_data })?;

@@ -1,4 +1,4 @@
-//! The surroundings of an operation: the zone's authority, the state directory, the nodes' reports, and who asks.
+//! The context of an operation: the zone's authority, the state directory, the nodes' reports, and the caller.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,23 +21,22 @@ use zoneward_zone::{Authority, Zone};
 
 use crate::errors::{Failure, table};
 
-/// Each node's own report.
 pub type NodeReports = Arc<BTreeMap<NodeId, NodeReport>>;
 
-/// Who asks for a change. A token's scopes hold in the whole zone, but the files and the network of one device open
-/// only to those whom somebody on that device let in (decision 0101).
+/// Who requests a change. A token's scopes apply to the whole zone, but a node's files and network are open only to
+/// callers that were authorized on that node (decision 0101).
 #[derive(Clone, Copy, Debug)]
 pub enum Caller {
-    /// A command that was typed on this device.
+    /// A command that was run on this node.
     Typed,
-    /// A browser that is signed in to this device's console.
+    /// A browser that is signed in to this node's console.
     Browser,
     /// A token by its hash; `None` if it was revoked meanwhile.
     Token(Option<Digest>),
 }
 
 impl Caller {
-    /// Whether a source that they name counts as typed on this device.
+    /// Whether a source that the caller names counts as entered on this node.
     pub fn is_of_this_device(self, consent: Consent<'_>) -> Result<bool, HomeError> {
         match self {
             Self::Typed | Self::Browser => Ok(true),
@@ -46,7 +45,7 @@ impl Caller {
     }
 }
 
-/// The result of an operation, and the warnings for the asker.
+/// The result of an operation, and the warnings for the caller.
 #[derive(Debug)]
 pub struct OpOutcome<T> {
     pub value: T,
@@ -63,7 +62,7 @@ impl<T> OpOutcome<T> {
     }
 }
 
-/// The way to the zone's authority.
+/// Access to the zone's authority.
 enum Access<'a> {
     /// A command's handle: on the state directory's own store, or on the daemon that serves the state directory.
     Zone(RefCell<&'a mut Zone>),
@@ -80,15 +79,13 @@ pub struct OpContext<'a> {
 }
 
 impl<'a> OpContext<'a> {
-    /// The context of a typed command. `reports` asks the state directory's daemon, and returns `None` if there is
-    /// none.
+    /// The context of a CLI command. `reports` asks the state directory's daemon, and returns `None` if there is none.
     pub fn of_zone(zone: &'a mut Zone, reports: impl Fn() -> Option<NodeReports> + 'a) -> Self {
         let me = zone.node();
         let home = zone.home.dir().to_owned();
         Self { caller: Caller::Typed, access: Access::Zone(RefCell::new(zone)), me, home, reports: Box::new(reports) }
     }
 
-    /// The context of a request to a running node.
     pub fn of_node(
         node: &'a Arc<RunningNode>,
         home: &Path,
@@ -99,7 +96,7 @@ impl<'a> OpContext<'a> {
         Self { caller, access: Access::Node(node), me: node.id(), home: home.to_owned(), reports }
     }
 
-    /// Refuses a token that was not made on this device with `--setup` (decision 0101).
+    /// Refuses a token that was not created on this node with `--setup` (decision 0101).
     pub fn require_setup(&self) -> Result<(), Failure> {
         match self.caller {
             Caller::Typed | Caller::Browser => Ok(()),
@@ -157,7 +154,7 @@ impl<'a> OpContext<'a> {
         })
     }
 
-    /// Whether the zone has stopped listening to a node for good, although its state still has it.
+    /// Whether the zone ignores a node permanently, although its state still lists it.
     pub fn has_given_up(&self, node: NodeId) -> Result<bool, Failure> {
         let members = match &self.access {
             Access::Zone(zone) => zone.borrow().members()?,
@@ -183,13 +180,13 @@ impl<'a> OpContext<'a> {
         self.rehearsal().is_some()
     }
 
-    /// The paths that this device lets the zone back up; `None` on a witness, and in a rehearsal.
+    /// The paths that this node lets the zone back up; `None` on a witness, and in a dry run.
     pub fn consent<'s>(&'s self, state: &'s State) -> Option<Consent<'s>> {
         let is_witness = matches!(self.access, Access::Node(node) if node.parts.is_none());
         (!is_witness && !self.is_rehearsal()).then_some(Consent { home: &self.home, state, me: self.me })
     }
 
-    /// Whether this device can use the target now, without the help of another one.
+    /// Whether this node can use the target now, without the help of another one.
     pub fn reaches(&self, target: TargetId) -> bool {
         match &self.access {
             Access::Zone(zone) => !zone.borrow().unavailable_targets().any(|u| u.target == target),
@@ -197,7 +194,7 @@ impl<'a> OpContext<'a> {
         }
     }
 
-    /// Commits a command, and returns a state that includes it. Only a typed command notes this device's consent to it.
+    /// Commits a command, and returns a state that includes it. Only a CLI command records this node's consent to it.
     pub fn propose(&self, command: Command) -> Result<Arc<State>, Failure> {
         match &self.access {
             Access::Zone(zone) => zone.borrow_mut().propose(command)?,
@@ -228,7 +225,7 @@ impl<'a> OpContext<'a> {
         })
     }
 
-    /// Tells the daemons that a person has waited for this work since that revision, so that they do not hold it back.
+    /// Informs the daemons that a user has waited for this work since that revision, so that they do not defer it.
     pub fn ask_for(&self, wanted: AwaitedWork, revision: u64) -> Result<(), Failure> {
         let request = WorkRequest { wanted, on: self.me, revision };
         match &self.access {
@@ -238,7 +235,7 @@ impl<'a> OpContext<'a> {
         Ok(())
     }
 
-    /// Runs work that reads the zone's keys or targets, and changes no state. It needs no majority.
+    /// Runs work that reads the zone's keys or targets, and changes no state. It needs no quorum.
     pub fn read_zone<T>(&self, work: impl FnOnce(&Zone) -> Result<T, Failure>) -> Result<T, Failure> {
         match &self.access {
             Access::Zone(zone) => work(&zone.borrow()),
@@ -254,7 +251,7 @@ impl<'a> OpContext<'a> {
         }
     }
 
-    /// Runs work that needs the zone's keys or targets. A node begins it only if the zone has a majority.
+    /// Runs work that needs the zone's keys or targets. A node starts it only if the zone has a quorum.
     pub fn with_zone<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Zone) -> Result<T, ZoneError> + Send + 'static,
@@ -266,7 +263,7 @@ impl<'a> OpContext<'a> {
     }
 }
 
-/// Hears what a long operation has to say while it runs.
+/// Receives the messages of a long operation while it runs.
 pub trait Reporter {
     fn say(&self, line: &Text);
     fn warn(&self, line: &Text);

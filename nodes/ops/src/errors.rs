@@ -53,7 +53,6 @@ impl FailureKind {
     }
 }
 
-/// An error with all that is shown of it.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// Stable number, searchable: `ZW-1001`.
@@ -70,7 +69,6 @@ impl Failure {
         Self { code: kind.number, exit: kind.exit, what: what.into(), why: None, help: None, fault: None }
     }
 
-    /// Whether the failure has this kind's number.
     pub fn is(&self, kind: FailureKind) -> bool {
         self.code == kind.number
     }
@@ -84,7 +82,7 @@ impl Failure {
         Self { help: Some(help.into()), ..self }
     }
 
-    /// Help with a command that is typed on another device.
+    /// Help with a command that must be run on another node.
     pub fn help_elsewhere(self, help: impl Into<Text>) -> Self {
         self.help(help.into().elsewhere())
     }

@@ -20,7 +20,6 @@ type Catalog = &'static [(&'static str, &'static [&'static str])];
 
 macro_rules! languages {
     ($($lang:ident: $tag:literal, $name:literal, $file:literal, $plural_form:expr;)*) => {
-        /// A language.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub enum Lang {
             #[default]
@@ -80,7 +79,7 @@ impl Lang {
         Self::parse(named?).ok()
     }
 
-    /// The one asked for, or that of the environment: `LC_ALL`, `LC_MESSAGES`, `LANG`, the first that is set.
+    /// The requested language, or that of the environment: the first of `LC_ALL`, `LC_MESSAGES`, `LANG` that is set.
     pub fn chosen(asked: Option<Self>) -> Self {
         let set = |name| std::env::var(name).ok().filter(|v| !v.is_empty());
         asked.unwrap_or_else(|| {
@@ -98,7 +97,6 @@ pub fn speak(lang: Lang) {
     SPOKEN.get_or_init(|| lang);
 }
 
-/// The language of this process.
 pub fn spoken() -> Lang {
     SPOKEN.get().copied().unwrap_or_default()
 }
@@ -124,21 +122,21 @@ pub fn capital(text: &str) -> String {
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
-/// Which of the two levels.
+/// Which of the two ratings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RatingKind {
     Reliability,
     Availability,
 }
 
-/// A level's name and what it means for the data, by number: always shown together.
+/// A rating's name and what it means for the data, by number: always shown together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RatingText {
     pub name: Text,
     pub consequence: Text,
 }
 
-/// The rung of this number, 1 to 7.
+/// The rating with this number, 1 to 7.
 pub fn rung(ladder: RatingKind, number: u8) -> RatingText {
     let all = match ladder {
         RatingKind::Reliability => &ratings::RELIABILITY,

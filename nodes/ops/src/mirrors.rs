@@ -1,6 +1,6 @@
-//! Operations on mirrors: folders on other devices that follow a source, and can take its place (decision 0150).
+//! Operations on mirrors: folders on other nodes that follow a source, and can take its place (decision 0150).
 //!
-//! Each operation is about this device's own folder, so only those who may set this device up call them, and the
+//! Each operation affects this node's own folder, so the only callers are those who may set this node up, and the
 //! daemon's [`MirrorKeeper`].
 
 mod last_moment;
@@ -40,7 +40,7 @@ use crate::OpContext;
 use crate::errors::{Failure, table};
 use crate::text::units::show_path;
 
-/// The pause between two looks at a lock or at the state.
+/// The polling interval for a lock or the state.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// The link to whoever waits for an operation.
@@ -100,7 +100,7 @@ pub(crate) fn path_of(folder: &MirrorFolder) -> &Path {
     Path::new(OsStr::from_bytes(&folder.path))
 }
 
-/// A source as a word of a command that is typed on its device.
+/// A source as an argument of a command that is run on its node.
 fn word(path: &[u8]) -> String {
     crate::i18n::next_commands::path(path)
 }
@@ -109,7 +109,7 @@ fn known(state: &State, id: SourceId) -> Result<&Source, Failure> {
     state.sources.get(&id).ok_or_else(|| crate::paths::source_paths::no_source(&id.to_string()))
 }
 
-/// The mirror of a source on this device. The failure says what the device has instead.
+/// The mirror of a source on this node. The failure says what the node has instead.
 fn own_mirror<'s>(state: &State, source: &'s Source, me: NodeId) -> Result<&'s MirrorFolder, Failure> {
     source.mirror_on(me).ok_or_else(|| match source.mirrors.folders.get(&me) {
         _ if source.is_live_on(me) => refused(t!("{} is live on this node", show_path(&source.path))),

@@ -1,8 +1,8 @@
-//! A continuous source can be restored at a *moment* between two backups, so `latest` and `--at TIME` do not always
-//! mean a checkpoint.
+//! A continuous source can be restored at a *recovery point* between two backups, so `latest` and `--at TIME` do not
+//! always mean a checkpoint.
 //!
-//! This file decides which state a request means. It also words the state that was taken of each source, because that
-//! may be older than the time that was asked for, or have corrupted or missing files.
+//! This file decides which state a request means. It also describes the state used for each source, because that may be
+//! older than the requested time, or have corrupted or missing files.
 
 pub mod changes;
 pub mod coverage;
@@ -31,7 +31,7 @@ pub fn when(state: &State, checkpoint: &str, at_ms: Option<u64>) -> Result<Resto
     }
 }
 
-/// The state that was taken of one source.
+/// The state that was used for one source.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 #[schema(as = Taken)]
 pub struct TakenView {
@@ -39,20 +39,20 @@ pub struct TakenView {
     /// The time of its content.
     #[schema(format = DateTime)]
     pub at: String,
-    /// The same in the local time of the device, with its offset.
+    /// The same in the node's local time, with its offset.
     #[schema(format = DateTime)]
     pub local: String,
-    /// The number of the backup that was taken, or that the moment builds on.
+    /// The number of the backup that was used, or that the recovery point builds on.
     pub checkpoint: u64,
     /// False if it is that backup as it was made.
     pub moment: bool,
     #[serde(skip)]
     pub is_emptied: bool,
-    /// Files of that backup that look corrupted in the moment, if they are enough for an alarm.
+    /// Files of that backup that look corrupted in the recovery point, if they are enough for an alarm.
     pub ruined: u64,
     #[serde(skip)]
     pub is_stray: bool,
-    /// Files whose last change the moment lacks, and the first of them.
+    /// Files whose last change the recovery point lacks, and the first of them.
     pub late_count: u64,
     pub late: Vec<String>,
 }
@@ -122,7 +122,7 @@ impl TakenView {
     }
 }
 
-/// The exit code of a command that would end with `code`. Damage may have cost it a newer moment.
+/// The exit code of a command that would end with `code`. Damage may have cost it a newer recovery point.
 pub fn exit_code(view: Option<&zoneward_restore::moment::ZoneAtTime>, code: i32) -> i32 {
     let Some(view) = view else { return code };
     let has_damage = view.doubts.iter().any(|doubt| doubt.damage);

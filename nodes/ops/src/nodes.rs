@@ -1,4 +1,4 @@
-//! Renames nodes, notes their houses, and changes whether they take work.
+//! Renames nodes, records their locations, and changes whether they take work.
 
 pub mod leaving;
 pub mod quorum;
@@ -21,9 +21,9 @@ pub struct ChangeNode {
     pub node: NodeId,
     pub name: Option<String>,
     pub standing: Option<MemberState>,
-    /// The house in which it stands. An empty one, or `site`, is the zone's site.
+    /// Its location. An empty one, or `site`, is the zone's site.
     pub domain: Option<String>,
-    /// The node's settings as the asker saw them.
+    /// The node's settings as the caller saw them.
     pub seen: Option<Digest>,
 }
 
@@ -63,7 +63,7 @@ fn fitting_member_state(state: &State, node: NodeId, asked: MemberState) -> Resu
     })
 }
 
-/// Refuses to wait for a node again that `recover-quorum` gave up. It is never heard again.
+/// Refuses to wait again for a node that `recover-quorum` abandoned. It is ignored permanently.
 fn refuse_given_up(cx: &OpContext, node: NodeId) -> Result<(), Failure> {
     let state = cx.state();
     let Some(broken) = state.nodes.get(&node).filter(|n| n.standing == MemberState::Faulty && n.wipe.is_none()) else {
@@ -89,12 +89,13 @@ pub fn refuse_witness(state: &State, node: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sets the standing as a step of removing, replacing or wiping a node. Unlike [`change`], this takes a witness too.
+/// Sets the member state as a step of removing, replacing or wiping a node. Unlike [`change`], this accepts a witness
+/// too.
 pub fn set_member_state(cx: &OpContext, node: NodeId, standing: MemberState) -> Result<(), Failure> {
     cx.propose(Command::SetNode { node, name: None, standing: Some(standing) }).map(drop)
 }
 
-/// Takes the name from a node that only waits for its wipe, because a new device is to have that name.
+/// Takes the name from a node that only waits for its wipe, because a new node is to have that name.
 pub fn free_name(cx: &OpContext, name: &str) -> Result<(), Failure> {
     let state = cx.state();
     let holder = state.nodes.values().find(|n| n.name == name && n.wipe.is_some()).map(|n| n.id);

@@ -1,10 +1,10 @@
-//! A restore writes over places that people care about, so a request must be checked before the first file is touched.
+//! A restore overwrites data that people care about, so a request must be checked before the first file is touched.
 //!
 //! [`CheckedRestore::new`] does that: it resolves the destination, and for a restore in place it refuses to mix the
-//! files of two devices, or to treat a database or a bucket as a folder. The plan can then be previewed, or run.
+//! files of two nodes, or to treat a database or a bucket as a folder. The plan can then be previewed, or run.
 //!
 //! A command runs its [`CheckedRestore`] itself. REST and the console hand theirs to the node's restorer, which
-//! outlasts them. Both ways end in one executor, which judges the [`destination`].
+//! outlives them. Both paths end in one executor, which validates the [`destination`].
 
 mod selection;
 
@@ -35,7 +35,6 @@ use crate::i18n::next_commands;
 use crate::paths::stored_names::{absolute, listed, name, one_name};
 use crate::text::units::{bytes, plural, show_path};
 
-/// A restore that was checked, and can be run or previewed.
 pub struct CheckedRestore {
     checkpoint: CheckpointId,
     selection: FileSelection,
@@ -44,18 +43,18 @@ pub struct CheckedRestore {
     /// The stored folder that `to` stands for, with [`RestorePlace::Instead`].
     base: Option<Vec<u8>>,
     options: RestoreOptions,
-    /// The buckets that go back in place. A plan that has any has nothing else.
+    /// The buckets to restore in place. A plan that has any has nothing else.
     pub buckets: Vec<HeldSource>,
 }
 
-/// The place where files go.
+/// The destination of the files.
 #[derive(Clone, Copy, Debug)]
 pub enum RestorePlace<'a> {
-    /// Each file goes back to its old place.
+    /// Each file is restored to its original path.
     Own,
-    /// Each file gets its whole path below this folder.
+    /// Each file gets its full path below this folder.
     Below(&'a Path),
-    /// The folder stands for a typed path of the backup, or for the folder around a file.
+    /// The folder stands for a typed path of the backup, or for a file's parent folder.
     Instead { to: &'a Path, of: &'a Path },
 }
 
@@ -108,7 +107,7 @@ impl CheckedRestore {
         })
     }
 
-    /// A dry run: tells what would happen to each path, and fails where the restore would.
+    /// A dry run: reports what would happen to each path, and fails where the restore would.
     pub fn predict(
         &self,
         zone: &Zone,
@@ -168,7 +167,6 @@ pub fn only_part(name: &str, rest: RemainingFiles) -> Text {
     t!("this checkpoint contains only part of {name}: it is missing {files} ({})", bytes(rest.bytes))
 }
 
-/// The exit code of a restore that ran to its end.
 pub fn exit_code(report: &RestoreReport) -> i32 {
     if report.damage_count > 0 {
         exit::DAMAGE
@@ -181,7 +179,7 @@ pub fn exit_code(report: &RestoreReport) -> i32 {
     }
 }
 
-/// The stored folder that `--to` stands for with `CP:PATH`: the path itself, or the folder around a file.
+/// The stored folder that `--to` stands for with `CP:PATH`: the path itself, or a file's parent folder.
 fn base(zone: &Zone, checkpoint: CheckpointId, path: &Path) -> Result<Vec<u8>, Failure> {
     let mut top = name(zone, &[checkpoint], one_name(zone, &[checkpoint], path)?)?;
     let leads_to_source = sources_of(zone, checkpoint).iter().any(|h| h.name != top && within(&h.name, &top));
@@ -194,13 +192,13 @@ fn base(zone: &Zone, checkpoint: CheckpointId, path: &Path) -> Result<Vec<u8>, F
     };
     if is_file && !(leads_to_source && has_more()) {
         top.truncate(top.iter().rposition(|b| *b == b'/').unwrap_or(0));
-        // The folder around `stream://NAME` is `stream:`.
+        // The parent of `stream://NAME` is `stream:`.
         top.pop_if(|last| *last == b'/');
     }
     Ok(top)
 }
 
-/// The buckets that these names mean. Programs may be using a bucket, so it is never restored in passing.
+/// The buckets that these names mean. Programs may be using a bucket, so it is never restored implicitly.
 fn buckets(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<Vec<HeldSource>, Failure> {
     let count = names.iter().filter(|name| zone.state().bucket_of(name).is_some()).count();
     if count == 0 {
@@ -214,8 +212,8 @@ fn buckets(zone: &Zone, checkpoint: CheckpointId, names: &[Vec<u8>]) -> Result<V
     Ok(all)
 }
 
-/// Names the sources of other devices that a restore in place leaves out. Refuses if nothing else is there, or if the
-/// files of two devices would go to one place.
+/// Names the sources of other nodes that a restore in place skips. Refuses if nothing else is there, or if the files of
+/// two nodes would go to one path.
 fn check_devices(
     reporter: &dyn Reporter,
     zone: &Zone,
@@ -229,7 +227,7 @@ fn check_devices(
             .why(listed(choice.colliding.iter().map(|h| &h.name)))
             .help("specify paths from only one node, or restore with --to DIR; nothing was changed"));
     }
-    // A source that cannot go back in place is an error if it was named, and a warning if everything was asked for.
+    // A source that cannot be restored in place is an error if it was named, and a warning if everything was requested.
     let wants_everything = paths.iter().all(|path| path == b"/");
     let is_named = |held: &HeldSource| paths.iter().any(|path| within(path, &held.name));
     if !choice.workloads.is_empty() {

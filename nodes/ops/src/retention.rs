@@ -35,12 +35,12 @@ pub use owner::{OwnerKeyPrompt, excuse, owner_word};
 pub use policy::{SetRetention, set};
 pub use tags::{TagChange, check_new_tags, check_tags, tag, tag_as_owner, that_was_me};
 
-/// The rules that `init` offers.
+/// The retention policy that `init` offers.
 pub fn standard() -> RetentionPolicy {
     RetentionPolicy { last: 10, daily: 7, weekly: 5, monthly: 12, ..RetentionPolicy::default() }
 }
 
-/// The command line that gives a zone the [`standard`] rules.
+/// The command line that gives a zone the [`standard`] policy.
 pub const SET_STANDARD: &str =
     "zoneward retention set --keep-last 10 --keep-daily 7 --keep-weekly 5 --keep-monthly 12 --prune auto";
 
@@ -49,7 +49,7 @@ pub fn records<'a>(state: &'a State, ids: &'a [CheckpointId]) -> impl Iterator<I
     ids.iter().filter_map(|id| state.checkpoints.get(id))
 }
 
-/// Forgotten checkpoints that can still be taken back, oldest first.
+/// Forgotten checkpoints that can still be undeleted, oldest first.
 fn in_grace(state: &State) -> Vec<CheckpointId> {
     let over = BTreeSet::from_iter(over(state));
     let forgotten = state.complete().into_iter().filter(|c| c.forgotten.is_some());
@@ -62,7 +62,7 @@ fn advance_trusted_time(cx: &OpContext) -> Result<(), Failure> {
     if cx.has_workers() { Ok(()) } else { cx.with_zone(zoneward_backup::work::foreground::advance_trusted_time) }
 }
 
-/// Queues a notice of a change to these checkpoints.
+/// Queues a notification of a change to these checkpoints.
 fn tell(cx: &OpContext, kind: ChangeKind, ids: &[CheckpointId]) {
     let mut seqs = Vec::from_iter(records(&cx.state(), ids).map(|c| c.seq));
     seqs.sort_unstable();

@@ -42,7 +42,7 @@ pub struct SetSchedule {
     pub kind: Option<CheckpointKind>,
     /// Whether it makes drills instead of backups.
     pub drills: Option<bool>,
-    /// The device that drills. `Some(None)`: each source's own.
+    /// The node that runs the drills. `Some(None)`: each source's own.
     pub drill_node: Option<Option<NodeId>>,
     pub idle_wait_min: Option<u32>,
     pub important_first: Option<bool>,
@@ -96,7 +96,7 @@ pub fn remove(cx: &OpContext, name: &str, seen: Option<Digest>) -> Result<OpOutc
     Ok(OpOutcome::with_warnings((), dropped_sources(&state, name, &old)))
 }
 
-/// Has the channels told if a schedule may make fewer backups than it did. One that runs once a year is as good as
+/// Notifies the channels if a schedule may make fewer backups than it did. One that runs once a year is as good as
 /// paused.
 fn tell(cx: &OpContext, state: &State, name: &str, old: &Schedule) {
     if !old.makes_backups() {
@@ -213,7 +213,6 @@ fn check_cron(cron: &str, time_zone: Option<&str>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Parses the window in a field of a request.
 fn window_at(text: &str, field: &str) -> Result<DailyWindow, Failure> {
     parse_window(text).map_err(|e| e.at(field, "a daily time window, such as 22:00-06:00"))
 }
@@ -234,7 +233,7 @@ fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<Text> {
     warnings
 }
 
-/// How all schedules stand now. Without a daemon there are no reports, and all nodes count as idle.
+/// The status of all schedules. Without a daemon there are no reports, and all nodes count as idle.
 pub fn stands(state: &State, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> BTreeMap<String, ScheduleStatus> {
     let loads = match reports {
         Some(reports) => {

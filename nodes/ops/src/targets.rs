@@ -54,7 +54,7 @@ fn check_name(state: &State, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A place as it is stored. `SITE` must not count as another house.
+/// A location as it is stored. `SITE` must not count as a separate location.
 pub fn stored_domain(typed: &str) -> String {
     let (house, rest) = typed.split_at(typed.find('/').unwrap_or(typed.len()));
     if house.eq_ignore_ascii_case("site") { format!("site{rest}") } else { typed.to_owned() }

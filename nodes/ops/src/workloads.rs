@@ -1,11 +1,10 @@
-//! A *workload* is a source that is no folder: a database, a Compose project, a disk or a machine. Its stored files are
-//! of little use until they run again.
+//! A *workload* is a source that is not a folder: a database, a Compose project, a disk or a machine. Its stored files
+//! are of little use until they run again.
 //!
-//! The operations here load one into a server or onto a disk, start a private copy of it, or *drill* it: start it only
-//! to prove that the backup works. Each kind of source does the work itself; this file finds the backup and words the
-//! errors.
+//! The operations here load one into a server or onto a disk, start a test instance of it, or *drill* it: start it only
+//! to verify the backup. Each kind of source does the work itself; this file finds the backup and words the errors.
 //!
-//! A backup can hold code. So a load or a start that was not typed on this device needs this device's consent to that
+//! A backup can hold code. So a load or a start that was not typed on this node needs this node's consent to that
 //! source.
 
 use std::path::Path;
@@ -99,7 +98,7 @@ pub(crate) fn restore_workload<T>(
     })
 }
 
-/// Refuses a request from a browser or a token, unless this device has allowed the workload's source.
+/// Refuses a request from a browser or a token, unless this node has allowed the workload's source.
 fn require_consent(
     cx: &OpContext,
     checkpoint: CheckpointId,
@@ -119,7 +118,7 @@ fn require_consent(
     Ok(())
 }
 
-/// The warning before another device's database is loaded into a live server here.
+/// The warning before another node's database is loaded into a live server here.
 pub fn load_warning(zone: &Zone, checkpoint: CheckpointId, stored: &str) -> Option<&'static str> {
     let is_foreign = |workload_restore: &WorkloadRestore<'_>| {
         let is_database = workload_restore.held.is_some_and(|(_, source)| source.is_database());
@@ -132,8 +131,8 @@ pub fn load_warning(zone: &Zone, checkpoint: CheckpointId, stored: &str) -> Opti
     Some("this node does not back up that server. Any code in its backup now runs in the live server")
 }
 
-/// Loads databases into the server of a source of this device, volumes into its Docker, a machine into its libvirt, or
-/// an image onto a disk.
+/// Loads databases into the server of a source of this node, volumes into its Docker, a machine into its libvirt, or an
+/// image onto a disk.
 pub fn restore_into(
     cx: &OpContext,
     request: &RestoreInto<'_>,
@@ -157,7 +156,7 @@ pub fn restore_into(
     })
 }
 
-/// Starts a private copy of a stored server, disk or machine in a new folder.
+/// Starts a test instance of a stored server, disk or machine in a new folder.
 pub fn start(
     cx: &OpContext,
     checkpoint: CheckpointId,
@@ -172,8 +171,8 @@ pub fn start(
     })
 }
 
-/// Starts a stored server under a user of its own, in a temporary folder whose disk must keep its reserve. Drop the
-/// copy before the folder.
+/// Starts a stored server under its own user, in a temporary folder whose disk must keep its reserve. Drop the instance
+/// before the folder.
 pub fn start_temporary(
     cx: &OpContext,
     checkpoint: CheckpointId,
@@ -198,7 +197,7 @@ pub fn start_temporary(
     }
 }
 
-/// The sources of a drill: those that are named, or else all databases and machines that this device has or allows.
+/// The sources of a drill: those that are named, or else all databases and machines that this node has or allows.
 pub fn to_drill(cx: &OpContext, named: Vec<SourceId>) -> Result<Vec<SourceId>, Failure> {
     if !named.is_empty() {
         return Ok(named);
@@ -236,7 +235,7 @@ pub fn drill(
     let finding = cx.read_zone(|zone| {
         Ok(drill::drill(zone, checkpoint, source, chooser, watch.read.clone(), &watch.files.stop)?)
     })?;
-    // A drill matters most when devices are lost, so it needs no majority.
+    // A drill matters most when nodes are lost, so it needs no quorum.
     let mut warnings = Vec::new();
     if let Err(failure) = cx.propose(drill::record(checkpoint, source, &finding)) {
         warnings.push(t!("the drill result was not recorded: {}", failure.what));
@@ -250,7 +249,7 @@ pub fn drill(
 pub struct DrillView {
     #[schema(format = DateTime)]
     pub time: String,
-    /// The name of the device that made it.
+    /// The name of the node that ran it.
     pub device: String,
     /// The number of the backup that was started.
     pub checkpoint: u64,
@@ -270,8 +269,7 @@ impl DrillView {
     }
 }
 
-/// Says of each database and machine when it was last proven, and offers drills to a database whose owner has not
-/// chosen.
+/// Says when each database and machine was last verified, and offers drills to a database whose owner has not chosen.
 pub fn proof_lines(state: &State) -> Vec<Text> {
     let mut lines = Vec::new();
     for source in state.sources.values().filter(|s| s.takes_drills()) {
@@ -284,7 +282,7 @@ pub fn proof_lines(state: &State) -> Vec<Text> {
     lines
 }
 
-/// The commands that would prove a source by a drill, now or each week.
+/// The commands that would verify a source by a drill, now or each week.
 pub fn proof_advice(state: &State, source: &Source) -> Vec<Text> {
     let name = show_path(&source.path);
     let word = crate::i18n::next_commands::path(&source.path);

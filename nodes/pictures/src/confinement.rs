@@ -1,7 +1,7 @@
-//! Takes a process's rights before it parses a picture. It must have one thread.
+//! Drops a process's privileges before it parses a picture. It must have one thread.
 //!
-//! Kernels differ, and only root can become another user. So each fence is tried, and one that keeps the state
-//! directory closed must stand.
+//! Kernels differ, and only root can become another user. So each sandbox is tried, and one that protects the state
+//! directory must succeed.
 
 use std::collections::BTreeMap;
 use std::path::Path;

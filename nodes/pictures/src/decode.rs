@@ -12,7 +12,7 @@ use crate::{PictureFormat, PictureSize, Result};
 const PIXELS_LEN_MAX: usize = 160 << 20;
 /// Pixels of the longer side of a camera's own thumbnail that is used.
 const EMBEDDED_SIDE_MIN: usize = 160;
-/// Some cameras leave it out. With it, a file that was cut shows as much as it has, as in a browser.
+/// Some cameras omit it. With it, a truncated file shows as much as it has, as in a browser.
 const JPEG_END: &[u8] = b"\xff\xd9";
 const TOO_LARGE: &str = "the picture has too many pixels";
 
@@ -33,8 +33,7 @@ pub fn decode(input: &mut dyn Read, size: PictureSize) -> Result<Raster> {
     of_whole_file(&bytes, size.side())
 }
 
-/// A converter has turned the pixels already. It copies the photo's Exif data all the same, and that would turn them
-/// again.
+/// A converter has rotated the pixels already. It still copies the photo's Exif data, which would rotate them again.
 pub fn decode_converted(input: &mut dyn Read, size: PictureSize) -> Result<Raster> {
     let mut bytes = Vec::new();
     input.read_to_end(&mut bytes)?;
@@ -46,7 +45,7 @@ fn number(exif: &Exif, tag: Tag, of: In) -> Option<u32> {
 }
 
 fn exif(raw: &[u8]) -> Option<Exif> {
-    // Many cameras write a field that breaks the rules.
+    // Many cameras write a nonconforming field.
     let read =
         exif::Reader::new().continue_on_error(true).read_raw(raw.strip_prefix(b"Exif\0\0").unwrap_or(raw).to_vec());
     read.or_else(|e| e.distill_partial_result(drop)).ok()
@@ -71,7 +70,8 @@ fn jpeg(input: &mut dyn Read, size: PictureSize) -> Result<Raster> {
     Ok(upright(raster, exif))
 }
 
-/// The camera's own thumbnail. One of another shape has black bars, or shows the photo before it was cut or turned.
+/// The camera's own thumbnail. One with another aspect ratio has black bars, or shows the photo before cropping or
+/// rotation.
 fn embedded(exif: &Exif, photo: &Jpeg<'_>) -> Option<Raster> {
     let start = number(exif, Tag::JPEGInterchangeFormat, In::THUMBNAIL)?;
     let mut bytes = exif.buf().get(start as usize..)?;

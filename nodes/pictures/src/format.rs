@@ -26,7 +26,7 @@ pub(crate) const SIDE: &str = "SIDE";
 const INPUT: &str = "/proc/self/fd/0";
 const OUTPUT: &str = "/proc/self/fd/1";
 
-/// The first frame, turned as the film says. A playlist is refused, because it would name other files.
+/// The first frame, rotated as the video specifies. A playlist is refused, because it would name other files.
 #[rustfmt::skip]
 const FFMPEG: &[&str] = &[
     "-nostdin", "-v", "error", "-threads", "1", "-format_whitelist", "mov,matroska,avi", "-i", INPUT,

@@ -1,5 +1,5 @@
-//! Makes small JPEG files of stored pictures. Anybody may have chosen their bytes, so the daemon never decodes one: it
-//! starts itself as a [`child`], which gives up its rights before it reads its input (decision 0360).
+//! Creates JPEG thumbnails of stored pictures. Their bytes are untrusted, so the daemon never decodes one: it starts
+//! itself as a [`child`], which drops its privileges before it reads its input (decision 0360).
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[macro_use]
@@ -59,7 +59,7 @@ pub enum PictureJob<'a> {
     Convert { converter: Converter, program: &'a Path, gap: Range<u64> },
 }
 
-/// A call that reads a picture and does a job. Root names a `user` that nobody else is.
+/// A command that reads a picture and does a job. Root passes an otherwise unused `user`.
 pub fn child(size: PictureSize, user: Option<u32>, job: PictureJob<'_>) -> Command {
     let side = size.side().to_string();
     let mut call = Command::new("/proc/self/exe");

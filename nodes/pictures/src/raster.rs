@@ -1,4 +1,4 @@
-//! Decoded pixels: shrinking, turning and encoding them.
+//! Decoded pixels: shrinking, rotating and encoding them.
 
 use jpeg_encoder::{ColorType, Encoder};
 
@@ -15,8 +15,8 @@ pub struct Raster {
 }
 
 impl Raster {
-    /// Averages rows of grey or RGB, each with or without alpha, until no side is longer than `side`. White shines
-    /// through.
+    /// Averages rows of grey or RGB, each with or without alpha, until no side is longer than `side`. The background is
+    /// white.
     pub fn shrunk(bytes: &[u8], (width, height): (usize, usize), side: u16) -> Result<Self> {
         let channels = bytes.len().checked_div(width * height).filter(|n| (1..=4).contains(n));
         let channels = channels.ok_or("the picture is empty")?;

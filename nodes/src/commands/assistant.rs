@@ -1,4 +1,4 @@
-//! `assistant`: the commands that need the owner, with a browser in the place of the terminal (decision 0193).
+//! `assistant`: the commands that need the owner, with a browser instead of the terminal (decision 0193).
 //!
 //! Each task runs its operation or its command in this process. So the daemon never gets the passphrase or the 24
 //! words.
@@ -166,7 +166,7 @@ async fn ask<T: Send + 'static>(
     web::block(move || call(&desk)).await.map_err(|e| Problem::internal(Text::of(&e)))?.map_err(problem)
 }
 
-/// Like [`ask`], for a change. Its warnings take the place of those before.
+/// Like [`ask`], for a change. Its warnings replace the earlier ones.
 async fn task<T: Send + 'static>(
     desk: &Data<AssistantDesk>,
     call: impl FnOnce(&AssistantDesk) -> Result<T, Failure> + Send + 'static,
@@ -210,7 +210,7 @@ async fn start(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
     Ok(respond(&v, pages::tasks(&v, &ask(&desk, AssistantDesk::computer).await?, &output::warnings())))
 }
 
-/// Leads on to the console, with a code that signs in. A form could not: it may lead only to its own server.
+/// Redirects to the console, with a sign-in code. A form could not: it may lead only to its own server.
 #[get("/console")]
 async fn console(desk: Data<AssistantDesk>, fields: Fields) -> AssistantResponse {
     let to = ask(&desk, |desk| {

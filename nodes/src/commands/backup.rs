@@ -46,11 +46,10 @@ struct Chosen {
     sources: Vec<SourceId>,
     /// Paths that are not there: the others are backed up.
     missing: Vec<Failure>,
-    /// Sources of other devices, which cannot be asked from here.
+    /// Sources of other nodes, which cannot be asked from here.
     waiting: Vec<WaitingSources>,
 }
 
-/// The result of a backup.
 pub(super) struct MadeBackup {
     code: i32,
     /// Its checkpoints, oldest first.
@@ -198,7 +197,7 @@ pub fn backup(g: &GlobalArgs, out: Out, a: &BackupArgs) -> Result<i32, Failure> 
     // If a path was named twice, its first entry has the original settings and must be put back last.
     remembered.reverse();
     let typed = a.rules.any();
-    // A checkpoint that was cut takes the new settings too, unless they were refused.
+    // An interrupted checkpoint takes the new settings too, unless they were refused.
     let is_refused = done.as_ref().is_err_and(|e| asked.is_empty() || e.is(table::SOURCE_PATTERN_UNUSABLE));
     let is_new = |c: &Checkpoint| c.seq > last_seq;
     let is_resumed = |c: &Checkpoint| !is_refused && cut.contains(&c.id) && c.state != CheckpointState::Abandoned;
@@ -263,7 +262,6 @@ fn in_rounds(
     Ok(if code == 0 || (code == exit::INCOMPLETE && second.code != 0) { second } else { MadeBackup { code, ..second } })
 }
 
-/// Makes a backup, and prints its result.
 fn one_round(
     g: &GlobalArgs,
     out: Out,

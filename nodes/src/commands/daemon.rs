@@ -31,7 +31,6 @@ pub(super) fn find(g: &GlobalArgs, dir: &Path) -> Result<DaemonClient, ClientErr
     }
 }
 
-/// The daemon that serves the state directory, if one does.
 pub(super) fn serving(g: &GlobalArgs) -> Option<DaemonClient> {
     find(g, &home(g).ok()?).ok()
 }

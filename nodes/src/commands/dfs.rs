@@ -1,4 +1,4 @@
-//! `dfs`: names that are at different places on different nodes, or stand for a bucket.
+//! `dfs`: names that map to different paths on different nodes, or stand for a bucket.
 
 use std::path::Path;
 

@@ -41,7 +41,7 @@ pub(super) struct Rewrite {
 
 /// The methods with a body are for work that daemons do by themselves.
 pub(super) trait Driver {
-    /// Fails if the zone cannot decide. Nothing would move then.
+    /// Fails if the zone has no quorum. Nothing would progress then.
     fn need_majority(&self, zone: &Zone) -> Result<(), Failure>;
 
     /// Whether this failure of [`Self::need_majority`] leaves an offline backup possible.
@@ -57,7 +57,7 @@ pub(super) trait Driver {
         request: &BackupRequest,
     ) -> Result<(BackupSummary, Vec<CheckpointId>), Failure>;
 
-    /// `None`: a prune has given way to a backup, and can be resumed.
+    /// `None`: a prune has yielded to a backup, and can be resumed.
     fn rewrite(&self, zone: &mut Zone, rewrite: Rewrite) -> Result<Option<BackupSummary>, Failure>;
 
     /// Continues a prune. The result is like that of [`Self::rewrite`].
@@ -93,6 +93,6 @@ pub(super) trait Driver {
         Ok(())
     }
 
-    /// Gives up the state directory, indexes long catalogs, and makes the drills that are due for these sources.
+    /// Releases the state directory, indexes long catalogs, and runs the drills that are due for these sources.
     fn index_and_drill(&self, _zone: Zone, _sources: &[SourceId]) {}
 }

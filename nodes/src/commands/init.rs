@@ -1,4 +1,4 @@
-//! `init`: makes a zone and its recovery kit.
+//! `init`: creates a zone and its recovery kit.
 
 use std::path::Path;
 
@@ -37,7 +37,7 @@ pub(super) fn new_zone(a: &InitArgs, targets: Vec<TargetAccess>) -> NewZone {
     }
 }
 
-/// Makes the zone, starts its service, and then has a person confirm the kit.
+/// Creates the zone, starts its service, and then has the user confirm the kit.
 pub fn init(g: &GlobalArgs, out: Out, a: &InitArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let credentials = a.credentials_file.as_deref();

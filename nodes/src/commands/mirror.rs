@@ -101,7 +101,7 @@ pub(super) fn change(
     SettingsChange { keep, start, stop, check, auto_s: auto, as_stored: as_stored.then_some(true) }
 }
 
-/// A source by this device's folder of it, by its own name, or by its folder on another device.
+/// A source by this node's folder of it, by its own name, or by its folder on another node.
 fn find(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {
     let with_folder = |path: &[u8], is_meant: &dyn Fn(NodeId) -> bool| {
         let has = |s: &&Source| s.mirrors.folders.iter().any(|(node, folder)| is_meant(*node) && folder.path == path);
@@ -121,7 +121,6 @@ fn find_all(zone: &Zone, texts: &[OsString]) -> Result<Vec<SourceId>, Failure> {
     Ok(texts.iter().map(|text| find(zone, text)).collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect())
 }
 
-/// Runs an operation with its progress shown.
 pub(super) fn watched<T>(
     g: &GlobalArgs,
     zone: &mut Zone,
@@ -275,7 +274,7 @@ fn report_divergence(out: Out, Divergence { here, there, both }: &Divergence) {
     out.json(&json!({"schema": "zoneward.rejoin/1", "here": names(here), "there": names(there), "both": names(both)}));
 }
 
-/// Whether a device answers, by a daemon's report.
+/// Whether a node responds, by a daemon's report.
 pub(super) fn hearing(served: Option<&NodeStatus>) -> impl Fn(NodeId) -> bool {
     move |node| served.is_some_and(|status| mirrors::is_reachable(&status.reports, node))
 }

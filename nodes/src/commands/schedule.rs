@@ -1,4 +1,4 @@
-//! When the zone backs itself up, and what it may use meanwhile: `schedule`.
+//! `schedule`: when the zone runs backups, and what they may use.
 
 use std::collections::BTreeMap;
 
@@ -108,7 +108,7 @@ pub(super) fn set(g: &GlobalArgs, out: Out, zone: &mut Zone, a: ScheduleArgs) ->
     })
 }
 
-/// Sources by path or id; `all` alone is every source, those of the future too.
+/// Sources by path or id; `all` alone is every source, future ones too.
 fn sources(zone: &Zone, named: &[String]) -> Result<Vec<SourceId>, Failure> {
     let find = |text: &String| source::find_source(zone, std::ffi::OsStr::new(text));
     match named {
@@ -183,7 +183,6 @@ fn wait_text(wait: ScheduleWait) -> &'static str {
     }
 }
 
-/// How a schedule stands, in words.
 pub(super) fn text(stands: &ScheduleStatus) -> Text {
     match stands {
         ScheduleStatus::Paused => "paused".into(),

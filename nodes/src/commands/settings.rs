@@ -1,4 +1,4 @@
-//! Brings changed settings to the targets where no daemon does (decision 0331).
+//! Writes changed settings to the targets if no daemon does (decision 0331).
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use zoneward_zone::util::log::chain;
 use crate::cli::{CliCommand, NotifyCommand, SourceCommand, ZoneCommand};
 use crate::commands::cluster::majority::changes_the_zone;
 
-/// Whether a command may change settings, and does not write system data by itself.
+/// Whether a command may change settings without writing zone metadata itself.
 pub(super) fn may_change(command: &CliCommand) -> bool {
     match command {
         CliCommand::Undo(a) => a.apply || a.that_was_me,
@@ -27,7 +27,7 @@ pub(super) fn may_change(command: &CliCommand) -> bool {
     }
 }
 
-/// Whether a command may make a change of which the channels are told.
+/// Whether a command may make a change that triggers a notification.
 pub(super) fn may_be_told(command: &CliCommand) -> bool {
     match command {
         CliCommand::Forget(a) => a.apply,
@@ -36,7 +36,7 @@ pub(super) fn may_be_told(command: &CliCommand) -> bool {
     }
 }
 
-/// The change itself holds in any case. `status` tells of settings that stay unsaved, as with a disk that is away.
+/// The change applies in any case. `status` reports settings that stay unsaved, as with an offline disk.
 pub(super) fn save(dir: &Path) {
     let saved = || -> Result<(), ZoneError> {
         if pending(dir)?.is_none() && has_settings_to_save(&Zone::read_only_without_targets(dir)?)? {

@@ -1,4 +1,4 @@
-//! `zoneward tidy`: lets the services go on that a killed backup has left stopped.
+//! `zoneward tidy`: resumes the services that a killed backup left stopped.
 
 use zoneward_ops::errors::{Failure, exit};
 use zoneward_sources::{Cleaning, CleaningDepth, clean_up};
@@ -9,7 +9,7 @@ use crate::cli::GlobalArgs;
 
 pub fn tidy(g: &GlobalArgs) -> Result<i32, Failure> {
     let failures = match StateDir::open(&super::home(g)?) {
-        // Whoever holds the state directory has done this when they began.
+        // The holder of the state directory did this when it started.
         Err(HomeError::Busy { .. } | HomeError::NoZone(_)) => Vec::new(),
         home => clean_up(Cleaning { home: home?.dir(), here: None, depth: CleaningDepth::Whole }),
     };

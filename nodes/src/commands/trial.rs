@@ -1,10 +1,9 @@
-//! `try`: shows Zoneward at work, all in a folder of its own.
+//! `try`: a demo of Zoneward, in a folder of its own.
 
 mod comparison;
 mod devices;
 mod folder;
 mod remote;
-mod sample;
 mod wait;
 mod zone;
 
@@ -45,7 +44,6 @@ fn failed(what: &Text, e: impl std::fmt::Display) -> Failure {
     Failure::new(table::TRIAL_FAILED, what.to_owned()).why(Text::of(&e))
 }
 
-/// A path as a shell takes it.
 fn quoted(path: &Path) -> String {
     typed(&path.to_string_lossy())
 }
@@ -64,7 +62,7 @@ impl Drop for WorkFolder {
 }
 
 impl WorkFolder {
-    /// Takes the named folder if it is empty, or else a new one. It must be outside of `source`.
+    /// Uses the named folder if it is empty, or else a new one. It must be outside of `source`.
     fn create(out: Out, named: Option<&Path>, source: Option<&Path>) -> Result<Self, Failure> {
         let dir = match named {
             Some(dir) => dir.to_owned(),
@@ -104,7 +102,7 @@ impl WorkFolder {
         self.join("restored")
     }
 
-    /// Makes a zone of one device, with a random passphrase.
+    /// Creates a one-node zone with a random passphrase.
     fn new_zone(&self, home: &Path, device: &str, targets: &[PathBuf]) -> Result<Zone, Failure> {
         let access = |dir: &PathBuf| Url::from_path(dir).map(|url| TargetAccess { url, credentials: None });
         let targets = targets.iter().map(access).collect::<Result<_, _>>();
@@ -124,7 +122,7 @@ impl WorkFolder {
         Ok(zone)
     }
 
-    /// Tells what to do next.
+    /// Prints the next steps.
     fn conclude(&self, home: &Path, target: &Path, is_same: bool) {
         let out = self.out;
         out.say(t!("what the target sees: ls -lR {}", quoted(target)));

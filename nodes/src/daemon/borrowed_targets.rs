@@ -1,4 +1,4 @@
-//! A command uses the targets of other devices by way of its daemon, which has the links. Both ends of that are here.
+//! A command uses the targets of other nodes through its daemon, which has the links. Both ends of that are here.
 
 use std::sync::Arc;
 

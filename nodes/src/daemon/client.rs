@@ -43,7 +43,7 @@ use super::presence::is_expected;
 use super::restart_wait::{ClientTimeouts, LIMIT, UNNOTICED, blink};
 use super::sent_states::{CHANGES, NO_TICKET, TICKET};
 
-/// How long the daemon may take for an answer: a command waits for a majority.
+/// How long the daemon may take to respond: a command waits for a quorum.
 pub(super) const WAIT: Duration = Duration::from_secs(60);
 /// A command is sent at most this often: it may be what ends the daemon.
 const SENDS_MAX: u64 = 5;
@@ -61,7 +61,7 @@ fn needs_voters(path: &str) -> bool {
         || path.ends_with("confirmed=true")
 }
 
-/// Whether a connection failed because the daemon's queue is full: it is there, and takes none.
+/// Whether a connection failed because the daemon's queue is full: it runs, but accepts none.
 fn is_full(e: &std::io::Error) -> bool {
     e.kind() == std::io::ErrorKind::WouldBlock
 }
@@ -122,7 +122,6 @@ impl DaemonAnswer {
     }
 }
 
-/// Why the daemon gave no answer that can be used.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -147,7 +146,6 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether a restart of the daemon explains this.
     fn is_restart(&self) -> bool {
         matches!(
             self,
@@ -164,7 +162,7 @@ impl From<ClientError> for ZoneError {
             ClientError::Refused(r) if r.lacks_majority() => {
                 CommandError::NoMajority { sent: r.code == RefusalCode::MajorityLost, text: r.text }.into()
             }
-            // The daemon could not, which is no refusal by the zone.
+            // The daemon failed; the zone did not refuse.
             ClientError::Refused(r) if r.code == RefusalCode::Failed => CommandError::Stopped(r.text).into(),
             ClientError::Refused(r) => {
                 // A daemon of 0.5.0 sends only the finished sentence.
@@ -179,17 +177,15 @@ impl From<ClientError> for ZoneError {
     }
 }
 
-/// Talks to the daemon of a state directory.
 #[derive(Clone, Debug)]
 pub struct DaemonClient {
     dir: PathBuf,
-    /// Without it, a request fails as soon as the daemon is away.
+    /// Without it, a request fails as soon as the daemon is down.
     timeouts: Option<Arc<ClientTimeouts>>,
     last_state: Arc<Mutex<Option<Arc<Received>>>>,
 }
 
 impl DaemonClient {
-    /// The daemon of this state directory, if one answers.
     pub fn connect(dir: &Path) -> Result<Self, ClientError> {
         let client = Self { dir: dir.to_owned(), timeouts: None, last_state: Arc::default() };
         let folder = std::fs::File::open(dir).map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
@@ -203,8 +199,8 @@ impl DaemonClient {
         }
     }
 
-    /// Like [`connect`](Self::connect), for a typed command. It waits for a daemon that is starting, and the client
-    /// waits through restarts.
+    /// Like [`connect`](Self::connect), for a user's command. It waits for a starting daemon, and the client waits
+    /// through restarts.
     pub fn find(dir: &Path, quiet: bool) -> Result<Self, ClientError> {
         let timeouts = Arc::new(ClientTimeouts::new(quiet));
         loop {
@@ -262,7 +258,7 @@ impl DaemonClient {
         self.status().is_ok_and(|s| s.voters.iter().filter(|id| **id != s.node).count() == 1)
     }
 
-    /// Brings a command through. If its answer is lost, the state tells whether it has to be sent again.
+    /// Commits a command. If the response is lost, the state shows whether it has to be sent again.
     fn propose(&self, command: &Command) -> Result<State, ZoneError> {
         let json = || serde_json::to_vec(command);
         let last = self.last_state.lock().clone();
@@ -275,7 +271,7 @@ impl DaemonClient {
                 Err(e) if earlier == 0 && !e.is_restart() => return Err(e.into()),
                 Err(e) => e,
             };
-            // This follows a refusal too, because an earlier try may have come through just before this one.
+            // This follows a refusal too, because an earlier try may have committed just before this one.
             match self.state_with(command) {
                 Ok(Some(state)) => return Ok(state),
                 Ok(None) if failed.is_restart() => {}
@@ -308,21 +304,21 @@ impl DaemonClient {
         })
     }
 
-    /// Tells the person what a slow request waits for: a daemon that hangs, or a voter.
+    /// Reports what a slow request waits for: a daemon that hangs, or a voter.
     async fn explain(&self, path: &str) -> Infallible {
         let Some(timeouts) = &self.timeouts else { return std::future::pending().await };
         loop {
             sleep(SLOW).await;
             if self.is_silent().await {
                 timeouts.report_silence();
-                // Each further question would only fill its queue.
+                // Each further request would only fill its queue.
                 return std::future::pending().await;
             } else if needs_voters(path)
                 && path != MAJORITY
                 && let Err(ClientError::Refused(r)) = self.exchange(Method::GET, MAJORITY, Bytes::new()).await
                 && r.lacks_majority()
             {
-                // The daemon keeps the limit of a change that is on its way.
+                // The daemon enforces the timeout of a change in flight.
                 timeouts.waits_for_voter(&r.text, Instant::now());
             }
         }
@@ -337,7 +333,7 @@ impl DaemonClient {
         block(async { Ok(self.is_silent().await) }).unwrap_or(false)
     }
 
-    /// The daemon's process, if this one can see it.
+    /// The daemon's PID, if this process can see it.
     pub fn pid(&self) -> Option<u64> {
         let peer = block(async {
             let stream = timeout(SLOW, self.stream()).await.map_err(|_| ClientError::Late)??;
@@ -347,7 +343,7 @@ impl DaemonClient {
         u64::try_from(peer.pid()?).ok().filter(|pid| *pid > 0)
     }
 
-    /// Waits while the daemon's queue is full. The caller sets the limit.
+    /// Waits while the daemon's queue is full. Callers set the timeout.
     async fn stream(&self) -> Result<UnixStream, ClientError> {
         let no_daemon = |_| ClientError::NoDaemon(self.dir.clone());
         let folder = std::fs::File::open(&self.dir).map_err(no_daemon)?;
@@ -359,7 +355,7 @@ impl DaemonClient {
         }
     }
 
-    /// One id for all that this command asks for.
+    /// One id for all requests of this command.
     fn id() -> &'static str {
         static ID: OnceLock<String> = OnceLock::new();
         ID.get_or_init(request_id)
@@ -433,8 +429,8 @@ impl DaemonClient {
         self.ask_for_state(&state_path(after))
     }
 
-    /// Fails unless a majority of the voters answers. From now on, each request of a typed command waits a while if the
-    /// restart of one other daemon would explain the silence.
+    /// Fails unless a quorum responds. From now on, each request of a user's command waits a while if the restart of
+    /// one other daemon would explain the silence.
     pub fn need_majority(&self) -> Result<(), ClientError> {
         if let Some(timeouts) = &self.timeouts {
             timeouts.needs_majority.store(true, Ordering::Relaxed);
@@ -442,7 +438,7 @@ impl DaemonClient {
         self.ask(Method::GET, MAJORITY, Vec::new()).map(drop)
     }
 
-    /// Has the daemon search its targets for offline backups of silent devices. Returns the targets that are away.
+    /// Has the daemon search its targets for offline backups of silent nodes. Returns the unreachable targets.
     pub fn adopt_now(&self) -> Result<Vec<String>, ClientError> {
         let answer = self.ask(Method::POST, "/local/adoptions", Vec::new())?;
         serde_json::from_slice(&answer.unwrap_or_default()).map_err(|_| ClientError::Answer)
@@ -458,7 +454,6 @@ impl DaemonClient {
         self.get("/local/status")?.ok_or(ClientError::Answer)
     }
 
-    /// The node's own running steps.
     pub fn steps(&self) -> Result<Vec<StepReport>, ClientError> {
         self.get(STEPS)?.ok_or(ClientError::Answer)
     }
@@ -480,7 +475,7 @@ fn unknown(why: &Text) -> ZoneError {
     CommandError::Stopped(t!("{why}; the change may have taken effect, so check before you repeat it")).into()
 }
 
-/// The state by way of the daemon.
+/// State access through the daemon.
 struct Guest {
     client: DaemonClient,
     state: Mutex<Arc<State>>,
@@ -506,7 +501,7 @@ impl Authority for Guest {
         let answer = self.client.ask_once(Method::GET, &state_path(Some(revision)), Bytes::new());
         match answer.and_then(DaemonAnswer::into_state).ok().flatten() {
             Some(newer) => self.put(newer),
-            // The daemon is away for a moment, or there is nothing newer: what is known stays known.
+            // The daemon is briefly down, or there is nothing newer: keep the known state.
             None => self.state.lock().clone(),
         }
     }

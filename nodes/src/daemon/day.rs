@@ -6,7 +6,7 @@ use zoneward_ops::errors::{Failure, table};
 /// The day by which a node judges whether it stays on, and compares its mirrors.
 pub(crate) const OF_UPTIME_CLASSES: &str = "ZONEWARD_TEST_DAY_MS";
 pub(crate) const OF_NOTICES: &str = "ZONEWARD_TEST_NOTICE_DAY_MS";
-/// The day of which the console's lock waits a 96th.
+/// The console's lock waits 1/96 of this day.
 pub(super) const OF_LOCK: &str = "ZONEWARD_TEST_LOCK_DAY_MS";
 const DAY_MS_MIN: u64 = 1_000;
 

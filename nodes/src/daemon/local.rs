@@ -37,7 +37,6 @@ use zoneward_zone::util::log::{chain, millis};
 use super::outdated::OutdatedClients;
 use super::sent_states::SentStates;
 
-/// State shared by the handlers.
 pub struct LocalContext {
     pub node: Arc<RunningNode>,
     pub console_auth: Arc<ConsoleAuth>,
@@ -45,7 +44,7 @@ pub struct LocalContext {
     pub sent_states: SentStates,
 }
 
-/// Why something was not done, as it travels to the command line.
+/// A refusal, as it is sent to the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "SentRefusal", into = "SentRefusal")]
 pub struct DaemonRefusal {
@@ -75,16 +74,15 @@ impl From<SentRefusal> for DaemonRefusal {
 }
 
 impl DaemonRefusal {
-    /// True if the cause is that the zone has no majority.
+    /// True if the cause is that the zone has no quorum.
     pub fn lacks_majority(&self) -> bool {
         matches!(self.code, RefusalCode::NoLeader | RefusalCode::MajorityLost)
     }
 }
 
-/// An invite to be let out.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NewInvite {
-    /// The invite's text. It comes through the socket only.
+    /// The invite's text. It is sent only over the socket.
     pub invite: String,
     pub name: Option<String>,
 }
@@ -105,7 +103,6 @@ struct After {
     confirmed: bool,
 }
 
-/// The routes of the socket.
 pub fn routes(config: &mut web::ServiceConfig) {
     config
         .route("/local/state", web::get().to(state))
@@ -131,7 +128,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/invites/{token}/certificate", web::put().to(sign));
 }
 
-/// Gives a request the id that the command line sent with it, or one of its own, for all that is logged meanwhile.
+/// Gives a request the id that the command line sent with it, or a new one, for all that is logged meanwhile.
 pub async fn known(
     shared: web::Data<LocalContext>,
     req: ServiceRequest,
@@ -154,7 +151,7 @@ pub async fn known(
     .await
 }
 
-/// Makes a code for the console. The socket opens a moment before the console does.
+/// Creates a console code. The socket opens shortly before the console does.
 async fn console(shared: web::Data<LocalContext>) -> HttpResponse {
     if shared.console_auth.places.subscribe().wait_for(Option::is_some).await.is_err() {
         return refused(&ZoneError::Interrupted);
@@ -162,7 +159,7 @@ async fn console(shared: web::Data<LocalContext>) -> HttpResponse {
     HttpResponse::Ok().json(shared.console_auth.invite(zoneward_zone::util::clock::now_ms()))
 }
 
-/// Takes in the people of a lost device.
+/// Imports the people of a lost node.
 async fn people(shared: web::Data<LocalContext>, lost: web::Json<serde_json::Value>) -> HttpResponse {
     let auth = shared.console_auth.clone();
     match away(move || Ok(auth.inherit(lost.0))).await {
@@ -208,7 +205,7 @@ fn refused(e: &ZoneError) -> HttpResponse {
     HttpResponse::Conflict().json(DaemonRefusal { code, text: chain(e) })
 }
 
-/// Runs what may wait for other nodes away from the server's own thread.
+/// Runs work that may wait for other nodes off the server's own thread.
 pub(super) async fn away<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ZoneError> + Send + 'static,
 ) -> Result<T, HttpResponse> {
@@ -297,10 +294,10 @@ async fn status(request: HttpRequest, shared: web::Data<LocalContext>) -> HttpRe
     })
 }
 
-/// Brings a command through; answers the state with it.
+/// Commits a command; returns the resulting state.
 async fn command(request: HttpRequest, shared: web::Data<LocalContext>, command: web::Json<Command>) -> HttpResponse {
     let propose = move |node: &Arc<RunningNode>| {
-        // A command on the socket comes from a person on this device.
+        // A command on the socket comes from a person on this node.
         if let Some(parts) = &node.parts {
             parts.consent(&node.cluster.view()).note(&command)?;
         }
@@ -344,7 +341,7 @@ async fn mandates(shared: web::Data<LocalContext>, wanted: web::Json<MandatesWan
     done(on_node(&shared, move |node| node.with_majority(move |node| collect(node, &wanted.of, &wanted.voters))).await)
 }
 
-/// Exchanges the channels for notifications with the other nodes at once. Answers those that took part.
+/// Exchanges the notification channels with the other nodes at once. Returns those that took part.
 async fn notices(shared: web::Data<LocalContext>) -> HttpResponse {
     let exchanged = on_node(&shared, |node| {
         let peers = exchange::with(node, &exchange::heard(node.id(), &node.reports()));

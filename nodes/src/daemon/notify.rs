@@ -1,4 +1,4 @@
-//! Tells a service manager that the node has started or stops, as sd_notify(3) describes it.
+//! Notifies a service manager that the node has started or stops; see sd_notify(3).
 
 use std::ffi::OsStr;
 use std::io;
@@ -14,7 +14,6 @@ const VARIABLE: &str = "NOTIFY_SOCKET";
 /// How long a manager with a full queue is waited for.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// Whether a service manager has started this process.
 pub fn is_service() -> bool {
     std::env::var_os(VARIABLE).is_some()
 }
@@ -26,20 +25,20 @@ pub fn ready(status: &str) {
     }
 }
 
-/// Gives a sign of life, if the unit has `WatchdogSec`. The manager ends a daemon that gives none.
+/// Sends a keep-alive, if the unit has `WatchdogSec`. The manager kills a daemon that sends none.
 pub fn alive() {
     if let Some(to) = std::env::var_os("WATCHDOG_USEC").and(std::env::var_os(VARIABLE)) {
         zoneward_zone::util::log::dropped("give a sign of life", send(&to, "WATCHDOG=1\n"));
     }
 }
 
-/// The longest pause between two signs of life.
+/// The longest interval between keep-alives.
 pub fn alive_every() -> Duration {
     let limit_us = std::env::var("WATCHDOG_USEC").ok().and_then(|text| text.parse::<NonZeroU64>().ok());
     limit_us.map_or(Duration::MAX, |us| Duration::from_micros(us.get()) / 8)
 }
 
-/// Asks for so much time to stop, if the unit gives less.
+/// Extends the unit's stop timeout to this, if shorter.
 pub fn stopping(time: Duration) {
     let message = format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}\n", time.as_micros());
     if let Some(Err(e)) = std::env::var_os(VARIABLE).map(|to| send(&to, &message)) {

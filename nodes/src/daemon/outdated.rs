@@ -1,7 +1,7 @@
-//! Running commands that the zone's feature level has passed.
+//! Running commands too old for the zone's feature level.
 //!
 //! A waiting command of any release takes a refused state for "nothing new", and would wait for ever. It does end when
-//! its next request for the status is refused. So the daemon remembers the process.
+//! its next status request is refused. So the daemon remembers the process.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -16,7 +16,7 @@ const REMEMBERED_MAX: usize = 64;
 #[derive(Clone, Copy, PartialEq)]
 struct Process(i32);
 
-/// Notes who has connected. A process in another PID namespace has no number here.
+/// Records who has connected. A process in another PID namespace has no PID here.
 pub fn note_process(stream: &dyn Any, data: &mut Extensions) {
     let peer = stream.downcast_ref::<tokio::net::UnixStream>().and_then(|stream| stream.peer_cred().ok());
     if let Some(pid) = peer.and_then(|peer| peer.pid()) {

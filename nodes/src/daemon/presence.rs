@@ -40,7 +40,7 @@ impl Presence {
         write(&self.0, if is_service { SERVICE } else { RUNNING });
     }
 
-    /// Notes an orderly stop, which may be the first half of a restart.
+    /// Records a clean stop, which may be the first half of a restart.
     pub fn stopped(self, is_alone: bool) {
         expect_within(&self.0, if is_alone { LONE_STOP_GAP_MS } else { STOP_GAP_MS });
     }
@@ -58,9 +58,9 @@ fn write(file: &File, text: &str) -> bool {
     is_written
 }
 
-/// Whether a daemon has this state directory, or is likely to have it in a moment.
+/// Whether a daemon has this state directory, or is likely to have it soon.
 pub fn is_expected(dir: &Path) -> bool {
-    // One that has asked the other devices for a state in vain may wait for long.
+    // One that got no state from the other nodes may wait for a long time.
     if resync::waits(dir).is_some_and(|waits| waits != ResyncWait::Begun) {
         return false;
     }

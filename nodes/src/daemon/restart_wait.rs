@@ -1,4 +1,4 @@
-//! A command's wait for a daemon that restarts: its own, or the one voter that it needs. Its requests share the limits.
+//! A command's wait for a restarting daemon: its own, or the one voter that it needs. Its requests share the timeouts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -20,13 +20,13 @@ const LOOK: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub struct ClientTimeouts {
     quiet: bool,
-    /// The time at which the daemon was first missed, and whether the person knows.
+    /// When the daemon was first unreachable, and whether that was reported.
     missed: Mutex<Option<(Instant, bool)>>,
-    /// The time at which the voter was first missed.
+    /// When the voter was first unreachable.
     voter_missed: Mutex<Option<Instant>>,
-    /// The command has asked for the majority. Others can do without it, and wait for no voter.
+    /// The command has asked for a quorum. Others can do without it, and wait for no voter.
     pub(super) needs_majority: AtomicBool,
-    /// The person knows that the daemon does not answer.
+    /// The daemon's silence has been reported.
     told_of_silence: AtomicBool,
 }
 
@@ -37,7 +37,7 @@ impl ClientTimeouts {
         Self { quiet, missed: Mutex::default(), voter_missed: Mutex::default(), needs_majority, told_of_silence }
     }
 
-    /// Says once that the daemon is there and does not answer.
+    /// Reports once that the daemon runs but does not respond.
     pub fn report_silence(&self) {
         if !self.told_of_silence.swap(true, Ordering::Relaxed) {
             let wait = WAIT.as_secs();
@@ -45,14 +45,14 @@ impl ClientTimeouts {
         }
     }
 
-    /// Waits before the next try. Fails once the limit is reached, or after Ctrl-C.
+    /// Waits before the next try. Fails on timeout, or after Ctrl-C.
     pub fn pause(&self) -> Result<(), ClientError> {
         self.miss(Instant::now())?;
         blink()
     }
 
-    /// Whether to ask for the majority again. The first time it tells `why`, even under `--quiet`: a missing majority
-    /// is always named at once.
+    /// Whether to ask for a quorum again. The first time it prints `why`, even under `--quiet`: a missing quorum is
+    /// always reported at once.
     pub fn waits_for_voter(&self, why: &Text, now: Instant) -> bool {
         let mut missed = self.voter_missed.lock();
         let since = missed.get_or_insert_with(|| {
@@ -62,7 +62,7 @@ impl ClientTimeouts {
         now.saturating_duration_since(*since) < RESTART
     }
 
-    /// The majority has answered, so the voter's next restart gets the whole limit.
+    /// A quorum has responded, so the voter's next restart gets the full timeout.
     pub fn renew_for_voter(&self) {
         *self.voter_missed.lock() = None;
     }
@@ -77,7 +77,7 @@ impl ClientTimeouts {
         if away < LIMIT { Ok(()) } else { Err(ClientError::Gone) }
     }
 
-    /// The daemon has answered, so its next restart gets the whole limit.
+    /// The daemon responded, so its next restart gets the full timeout.
     pub fn renew(&self) {
         *self.missed.lock() = None;
     }

@@ -1,5 +1,5 @@
-//! The words for a state directory whose state is damaged or old, in a zone with other devices. They advise going on
-//! alone only if those cannot give the state, because that would make a second zone on the same targets.
+//! Messages for a state directory whose state is damaged or old, in a zone with other nodes. They advise continuing
+//! alone only if those cannot supply the state, as that would create a second zone on the same targets.
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -20,10 +20,10 @@ const START: &str = "start the daemon to fetch the state from the zone's other n
 const JOIN: &str =
     "join again with an empty state directory: zoneward node invite on another node, then zoneward node replace";
 
-/// Opens the store for a daemon, and waits for the other devices' state if it has to.
+/// Opens the store for a daemon, and waits for the other nodes' state if it has to.
 pub(super) fn open_store(home: &StateDir, stop: &AtomicBool) -> Result<Store, ZoneError> {
     resync::open_store(home, stop, |waits| match waits {
-        // This wait depends on other devices, and must not hold up the boot of this one.
+        // This wait depends on other nodes, and must not delay the boot of this one.
         ResyncWait::Begun => notify::ready("waiting for the zone's state from another node"),
         waits => {
             let Failure { why, help, .. } = failure(waits);
@@ -41,7 +41,6 @@ pub(crate) fn refuse_while_noted(dir: &Path) -> Result<(), Failure> {
     resync::waits(dir).map_or(Ok(()), |waits| Err(failure(&waits)))
 }
 
-/// The failure for a state directory that cannot be opened.
 pub(crate) fn explain(dir: &Path, e: ZoneError) -> Failure {
     let is_damaged = matches!(e, ZoneError::Store(StoreError::Damaged(_)));
     let is_gone = matches!(e, ZoneError::Unfinished | ZoneError::Home(HomeError::NoZone(_)));

@@ -1,7 +1,7 @@
-//! Answers with the state, without sending a command what it has already.
+//! Sends the state, without sending a command what it has already.
 //!
-//! Each state that is sent gets a ticket. The command shows that with its next request, and gets the changed rows.
-//! A revision would not do: another daemon may have another state under the same one.
+//! Each state that is sent gets a ticket. The command sends that with its next request, and gets the changed rows. A
+//! revision would not do: another daemon may have another state under the same one.
 
 use std::convert::Infallible;
 use std::io::{self, BufWriter, Write};
@@ -31,9 +31,9 @@ pub const CHANGES: &str = "zoneward-changes";
 /// States that are kept, and for how long. Each holds on to the records that have changed since.
 const KEPT_MAX: usize = 32;
 const KEPT: Duration = Duration::from_secs(600);
-/// Once a command has a newer state, only its requests that are under way can still show the old ticket.
+/// Once a command has a newer state, only its requests in flight can still carry the old ticket.
 const KEPT_REPLACED: Duration = Duration::from_secs(5);
-/// Bytes that are sent together, and such pieces that may wait for the socket.
+/// Bytes per piece, and how many pieces may wait for the socket.
 const PIECE_LEN: usize = 64 << 10;
 const PIECES_MAX: usize = 8;
 
@@ -96,7 +96,7 @@ fn stream(write: impl FnOnce(&mut BufWriter<PieceWriter>) -> io::Result<()> + Se
     let (sender, receiver) = mpsc::channel(PIECES_MAX);
     tokio::task::spawn_blocking(move || {
         let mut out = BufWriter::with_capacity(PIECE_LEN, PieceWriter(sender));
-        // The command notices a missing end.
+        // The command detects truncation.
         dropped("send the state", write(&mut out).and_then(|()| out.flush()));
     });
     Pieces(receiver)

@@ -56,8 +56,7 @@ fn listen(dir: &Path) -> std::io::Result<UnixListener> {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
         _ => {}
     }
-    // A socket's path has at most 107 bytes; by way of the opened folder it is short, wherever the state directory
-    // lies.
+    // A socket's path has at most 107 bytes; through the opened folder it is short, wherever the state directory is.
     let folder = std::fs::File::open(dir)?;
     let listener = UnixListener::bind(short(&folder))?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
@@ -65,7 +64,7 @@ fn listen(dir: &Path) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// The socket's path by way of its opened folder.
+/// The socket's path through its opened folder.
 pub fn short(folder: &std::fs::File) -> String {
     format!("/proc/self/fd/{}/zoneward.sock", folder.as_raw_fd())
 }

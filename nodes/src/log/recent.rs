@@ -12,7 +12,7 @@ use zoneward_zone::util::clock::now_ms;
 
 const KEPT: usize = 500;
 
-/// The messages that are kept. Any other may have a name in it, and is known by its place in the code only.
+/// The messages that are kept. Any other may contain a name, and is identified only by its source location.
 const MESSAGES: [&str; 22] = [
     "up",
     "stopping",
@@ -40,7 +40,6 @@ const MESSAGES: [&str; 22] = [
 
 static LAST: Mutex<VecDeque<LoggedEvent>> = Mutex::new(VecDeque::new());
 
-/// One event of the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LoggedEvent {

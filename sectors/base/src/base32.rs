@@ -1,4 +1,4 @@
-//! RFC 4648 base32 in small letters, without padding, for codes that people type: no letter is taken for a digit, and
+//! RFC 4648 base32 in lower case, without padding, for codes that people type: no letter is mistaken for a digit, and
 //! capitals make a small QR code.
 
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
@@ -6,26 +6,24 @@ use zeroize::Zeroizing;
 
 use crate::message::messages;
 
-/// Why a text is not base32.
 #[messages]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Base32Error {
     #[error("character {at} is not one of a–z and 2–7")]
     Character { at: usize },
-    /// Bits are left over: the text was interrupted, or its last letter is another.
+    /// Bits are left over: the text is truncated, or its last letter is wrong.
     #[error("the text ends in the middle of a byte")]
     Rest,
 }
 
-/// Appends the text of these bytes.
 pub fn encode(bytes: &[u8], out: &mut String) {
     let start = out.len();
     BASE32.encode_append(bytes, out);
     out.split_at_mut(start).1.make_ascii_lowercase();
 }
 
-/// The bytes of a text; capitals count as small letters. Each text of bytes has one spelling: the bits that fill the
-/// last letter are zero, and fewer than a letter.
+/// Decodes a text, ignoring case. Each byte string has one encoding: the bits that pad the last letter are zero, and
+/// fewer than a letter.
 pub fn decode(text: &str) -> Result<Zeroizing<Vec<u8>>, Base32Error> {
     if let Some(at) = text.bytes().position(|c| !matches!(c.to_ascii_lowercase(), b'a'..=b'z' | b'2'..=b'7')) {
         return Err(Base32Error::Character { at });

@@ -1,15 +1,13 @@
-//! Node certificate: the owner's signed word that a node may mint sectors for the zone (`docs/dev/format.md` §2).
+//! Node certificate: the owner's signed permission for a node to mint the zone's sectors (`docs/dev/format.md` §2).
 
 use crate::crypto::{Signer, verify_ed25519};
 use crate::ids::NodeId;
 use crate::message::messages;
 
-/// Bytes of a node certificate.
 pub const CERT_LEN: usize = 152;
 const VERSION: u16 = 1;
 const SIGNED_LEN: usize = 88;
 
-/// Why a certificate is refused.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CertError {
@@ -45,14 +43,12 @@ impl std::fmt::Debug for NodeCertificate {
 }
 
 impl NodeCertificate {
-    /// Certifies a node's key with the owner's signing key.
     pub fn issue(owner: &dyn Signer, epoch: u32, node: NodeId, public_key: [u8; 32]) -> Self {
         let mut cert = Self { epoch, node, public_key, owner_sign_public: owner.public_key(), signature: [0; 64] };
         cert.signature = owner.sign(&cert.message());
         cert
     }
 
-    /// The 152 bytes.
     pub fn to_bytes(&self) -> [u8; CERT_LEN] {
         let mut b = [0u8; CERT_LEN];
         b[0..2].copy_from_slice(&VERSION.to_le_bytes());

@@ -28,7 +28,7 @@ pub use self::run::{RunError, failure, output, run, run_with_input};
 pub enum ChildRole {
     /// We did. The tool inherits only the variables that are listed for its file name, and never outlives us.
     Tool,
-    /// A person did, as with a hook. The command inherits all other variables.
+    /// The user did, as with a hook. The command inherits all other variables.
     Personal,
 }
 

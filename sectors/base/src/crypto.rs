@@ -8,7 +8,6 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 use crate::ids::Digest;
 use crate::message::messages;
 
-/// Bytes of an AES-GCM tag.
 pub const TAG_LEN: usize = 16;
 
 /// 32 secret bytes, wiped when dropped and never printed.
@@ -22,7 +21,6 @@ impl std::fmt::Debug for Secret32 {
 }
 
 impl Secret32 {
-    /// 32 fresh random bytes.
     pub fn random() -> Self {
         let mut b = [0u8; 32];
         fill_random(&mut b);
@@ -44,7 +42,6 @@ pub fn fill_random(buf: &mut [u8]) {
     }
 }
 
-/// SHA-256.
 pub fn sha256(parts: &[&[u8]]) -> Digest {
     let mut h = sha2::Sha256::new();
     for p in parts {
@@ -53,7 +50,7 @@ pub fn sha256(parts: &[&[u8]]) -> Digest {
     Digest(h.finalize().into())
 }
 
-/// Whether two secrets are the same, in a time that does not tell where they differ.
+/// Whether two secrets are equal, compared in constant time.
 pub fn same_secret(a: &[u8], b: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(a, b).is_ok()
 }
@@ -79,14 +76,12 @@ pub fn hkdf_into(ikm: &[u8], salt: &[u8], info: &[&[u8]], out: &mut [u8]) {
     okm.fill(out).expect("output length as asked");
 }
 
-/// HKDF-SHA256 to 32 bytes.
 pub fn hkdf32(ikm: &[u8], salt: &[u8], info: &[&[u8]]) -> Secret32 {
     let mut out = [0u8; 32];
     hkdf_into(ikm, salt, info, &mut out);
     Secret32(out)
 }
 
-/// One AES-256-GCM key.
 pub struct GcmKey(aead::LessSafeKey);
 
 impl std::fmt::Debug for GcmKey {
@@ -102,7 +97,7 @@ impl GcmKey {
         Self(aead::LessSafeKey::new(key))
     }
 
-    /// Encrypts in place and returns the tag. The caller answers for a nonce never used before with this key.
+    /// Encrypts in place and returns the tag. The caller must never reuse a nonce with this key.
     #[allow(clippy::expect_used)] // Fails only above 2^36 bytes; records are at most 2 MiB.
     pub fn seal(&self, nonce: [u8; 12], aad: &[u8], buf: &mut [u8]) -> [u8; TAG_LEN] {
         let tag = self
@@ -150,9 +145,7 @@ pub fn verify_ed25519(public: &[u8; 32], message: &[u8], sig: &[u8]) -> bool {
 
 /// Something that signs with an Ed25519 key: a node.
 pub trait Signer: Sync {
-    /// The public key.
     fn public_key(&self) -> [u8; 32];
-    /// A signature over `message`.
     fn sign(&self, message: &[u8]) -> [u8; 64];
 }
 

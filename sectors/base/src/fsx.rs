@@ -1,10 +1,10 @@
-//! Every file call of the data plane goes through here, so that tests can fail or cut the n-th one.
+//! Every file call of the data plane goes through here, so that tests can fail or interrupt the n-th one.
 //!
 //! In ordinary builds [`gate`] and [`point`] are empty and vanish. With the feature `faults`, the environment variable
 //! `ZONEWARD_FAULT=<n>:<action>` makes the n-th gated call (from 1) fail with `eio` or `enospc`, or kills the process
-//! (`kill`, SIGKILL); `ZONEWARD_FAULT_COUNT=<file>` appends the number of calls when the process ends in order.
-//! `ZONEWARD_POINT=<name>:<n>` kills the process at the n-th passing of a named fail point, and
-//! `ZONEWARD_POINT_LOG=<file>` appends each name passed.
+//! (`kill`, SIGKILL); `ZONEWARD_FAULT_COUNT=<file>` appends the number of calls when the process exits normally.
+//! `ZONEWARD_POINT=<name>:<n>` kills the process at the n-th hit of a named fail point, and `ZONEWARD_POINT_LOG=<file>`
+//! appends each name hit.
 
 pub mod file_owner;
 mod lock;
@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use self::file_owner::PendingFile;
 pub use self::lock::LockedFile;
 
-/// The kinds of file call that can be failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileCall {
     Open,
@@ -111,13 +110,13 @@ pub fn gate(_call: FileCall) -> io::Result<()> {
     Ok(())
 }
 
-/// A named place at which a test can kill the process.
+/// A fail point at which a test can kill the process.
 #[cfg(feature = "faults")]
 pub fn point(name: &str) {
     faults::point(name)
 }
 
-/// A named place at which a test can kill the process.
+/// A fail point at which a test can kill the process.
 #[cfg(not(feature = "faults"))]
 #[inline(always)]
 pub fn point(_name: &str) {}
@@ -128,7 +127,6 @@ pub fn report() {
     faults::report();
 }
 
-/// Opens an existing file for reading.
 pub fn open_read(path: &Path) -> io::Result<File> {
     gate(FileCall::Open)?;
     File::open(path)
@@ -178,7 +176,6 @@ pub fn read_full_at(file: &File, buf: &mut [u8], offset: u64) -> io::Result<usiz
     Ok(got)
 }
 
-/// Writes all of `buf` at `offset`.
 pub fn write_all_at(file: &File, buf: &[u8], offset: u64) -> io::Result<()> {
     gate(FileCall::Write)?;
     match file.write_all_at(buf, offset) {
@@ -189,8 +186,8 @@ pub fn write_all_at(file: &File, buf: &[u8], offset: u64) -> io::Result<()> {
     }
 }
 
-/// Gives a range of a file that holds nothing yet its space on the disk: it reads as zeros, and none were written.
-/// `false` where the file system knows no such thing.
+/// Allocates disk space for an empty range of a file: it reads as zeros, and none were written. `false` if the file
+/// system does not support that.
 pub fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
     use rustix::fs::{FallocateFlags, fallocate};
     use rustix::io::Errno;
@@ -205,13 +202,11 @@ pub fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
     }
 }
 
-/// Makes a file's content durable.
 pub fn sync(file: &File) -> io::Result<()> {
     gate(FileCall::Sync)?;
     file.sync_all()
 }
 
-/// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     sync_names(&File::open(path)?)
 }
@@ -249,7 +244,7 @@ pub fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(mode).create(path)
 }
 
-/// Creates the folder of a target, which may lie anywhere.
+/// Creates the folder of a target, which may be anywhere.
 pub fn create_target_dir(path: &Path, mode: u32) -> io::Result<()> {
     gate(FileCall::Mkdir)?;
     file_owner::make_folders(path, mode, true);
@@ -290,8 +285,8 @@ pub fn read_limited(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let len = meta.len();
     let too_long = |len| io::Error::new(io::ErrorKind::InvalidData, t!("{len} bytes, more than the limit of {limit}"));
     if !meta.is_file() {
-        // A pipe, or what a shell puts in a file's place: its length shows at its end.
-        // Space at once: a secret that comes so leaves no pieces in memory.
+        // A pipe, or a shell's substitute for a file: its length is known only at its end. Preallocate, so that a
+        // secret leaves no pieces in memory.
         let mut buf = Vec::with_capacity(limit.min(1 << 16) as usize + 1);
         io::Read::read_to_end(&mut io::Read::take(&file, limit.saturating_add(1)), &mut buf)?;
         return if buf.len() as u64 > limit { Err(too_long(buf.len() as u64)) } else { Ok(buf) };
@@ -331,7 +326,7 @@ fn replace(path: &Path, bytes: &[u8], mode: u32, making: impl Fn(&Path) -> Pendi
     let file = making(&tmp).create(mode)?;
     let written = write_all_at(&file, bytes, 0).and_then(|()| sync(&file)).and_then(|()| rename(&tmp, path));
     if let Err(e) = written {
-        // It may hold a secret. The first failure tells more.
+        // It may hold a secret. Report the first failure.
         let _ = std::fs::remove_file(&tmp);
         return Err(e);
     }
@@ -347,7 +342,7 @@ pub fn left_beside(path: &Path) -> PathBuf {
 
 /// Replaces a file without making it durable: for caches that are checked when they are read.
 pub fn write_plainly(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    // Looked at first: afterwards nobody knows whose it was.
+    // Check first: afterwards its former owner is unknown.
     let making = PendingFile::new(path, path);
     remove_file(path)?;
     gate(FileCall::Create)?;

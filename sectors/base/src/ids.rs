@@ -7,7 +7,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::message::messages;
 
-/// Why a text is not an id.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("not an id: {text:?} (expected 32 hex digits)")]
@@ -31,7 +30,6 @@ static DIGIT_VALUES: [u8; 256] = {
     values
 };
 
-/// Lower-case hex of any bytes.
 pub fn hex(bytes: &[u8]) -> String {
     let mut out = vec![0; bytes.len() * 2];
     for (pair, b) in out.chunks_exact_mut(2).zip(bytes) {
@@ -102,7 +100,6 @@ macro_rules! id {
         }
 
         impl $name {
-            /// A fresh random id.
             pub fn random() -> Self {
                 let mut b = [0u8; 16];
                 crate::crypto::fill_random(&mut b);

@@ -1,7 +1,7 @@
-//! File calls that old kernels lack, and what stands in for them. Many NAS boxes run Linux 4.4.
+//! File calls that old kernels lack, and their fallbacks. Many NAS boxes run Linux 4.4.
 //!
-//! A call is tried only from the version that brought it: makers of such boxes have given its number to calls of their
-//! own. A newer kernel may lack it too, for example behind a container's filter.
+//! A call is tried only from the version that introduced it: makers of such boxes have given its number to calls of
+//! their own. A newer kernel may lack it too, for example behind a container's filter.
 
 use std::fs::File;
 use std::io;
@@ -48,7 +48,6 @@ fn since<T>(first: Version, call: impl FnOnce() -> Result<T>) -> Result<T> {
 /// Seconds since 1970, and nanoseconds.
 pub type KernelTime = (i64, u32);
 
-/// The kernel's facts about a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStatus {
     /// With the bits of its type.
@@ -73,7 +72,7 @@ impl FileStatus {
         FileType::from_raw_mode(self.mode)
     }
 
-    /// Whether `chattr` has locked it against changes, as far as the kernel tells.
+    /// Whether `chattr` has locked it against changes, if the kernel reports that.
     pub fn is_locked(&self) -> bool {
         self.attributes.intersects(StatxAttributes::IMMUTABLE | StatxAttributes::APPEND)
     }
@@ -115,7 +114,6 @@ impl FileStatus {
     }
 }
 
-/// Looks at a name in a directory.
 pub fn status(dir: impl AsFd, name: impl Arg + Copy, flags: AtFlags) -> Result<FileStatus> {
     match since(STATX, || statx(&dir, name, flags, StatxFlags::BASIC_STATS)) {
         Ok(s) => Ok(FileStatus::of_statx(&s)),
@@ -124,12 +122,11 @@ pub fn status(dir: impl AsFd, name: impl Arg + Copy, flags: AtFlags) -> Result<F
     }
 }
 
-/// Looks at what a descriptor holds.
 pub fn status_of(fd: impl AsFd) -> Result<FileStatus> {
     status(fd, c"", AtFlags::EMPTY_PATH)
 }
 
-/// When a file was made; `None` if the kernel or the disk does not tell.
+/// Creation time; `None` if the kernel or the disk does not report it.
 pub fn birth(path: &Path, flags: AtFlags) -> Option<KernelTime> {
     let s = since(STATX, || statx(CWD, path, flags, StatxFlags::BTIME)).ok()?;
     let is_reported = s.stx_mask & StatxFlags::BTIME.bits() != 0 && s.stx_btime.tv_sec != 0;
@@ -144,7 +141,7 @@ fn mount_by_statx(dir: impl AsFd, path: impl Arg, flags: AtFlags) -> Result<Opti
     }
 }
 
-/// Whether `statx` tells the mount of a file, as it does since Linux 5.8.
+/// Whether `statx` reports a file's mount, as it does since Linux 5.8.
 pub fn statx_tells_mounts() -> bool {
     matches!(mount_by_statx(CWD, c"/", AtFlags::empty()), Ok(Some(_)))
 }
@@ -161,7 +158,7 @@ pub fn mount_id(path: &Path, flags: AtFlags) -> Result<Option<u64>> {
     }
     let mut hold = OFlags::PATH | OFlags::CLOEXEC;
     hold.set(OFlags::NOFOLLOW, flags.contains(AtFlags::SYMLINK_NOFOLLOW));
-    // Only asking for a directory mounts what is mounted on demand.
+    // Only asking for a directory triggers an automount.
     if !flags.contains(AtFlags::NO_AUTOMOUNT) {
         match open(path, hold | OFlags::DIRECTORY, Mode::empty()) {
             Err(Errno::NOTDIR) => {}
@@ -179,18 +176,18 @@ pub fn is_mount_point(dir: impl AsFd, name: &[u8], found: &FileStatus, dir_dev: 
     found.attributes.contains(StatxAttributes::MOUNT_ROOT) || (found.dev != dir_dev && is_other())
 }
 
-/// `openat2`. Callers have another way for `ENOSYS`, which also stands for a container's refusal.
+/// `openat2`. Callers have a fallback for `ENOSYS`, which also stands for a container's refusal.
 pub fn open_resolving(dir: impl AsFd, path: &[u8], flags: OFlags, mode: Mode, how: ResolveFlags) -> Result<OwnedFd> {
     since(OPENAT2, || openat2(dir, path, flags, mode, how)).map_err(|e| if e == Errno::PERM { Errno::NOSYS } else { e })
 }
 
-/// Holds a name in `dir` by a path-only descriptor, unless something is mounted on it. Nothing is mounted on demand.
+/// Opens a name in `dir` as a path-only descriptor, unless something is mounted on it. Triggers no automount.
 pub fn hold_unmounted(dir: impl AsFd, name: &[u8]) -> Result<OwnedFd> {
     let hold = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     match open_resolving(&dir, name, hold, Mode::empty(), ResolveFlags::NO_XDEV) {
         Err(Errno::NOSYS) => {
             let held = openat(&dir, name, hold, Mode::empty())?;
-            // The mount itself is not asked: it may never answer.
+            // The mount itself is not queried: it may hang.
             let mount = mount_by_proc(&held).ok_or(Errno::NOSYS)?;
             if Some(mount) == mount_by_proc(dir) { Ok(held) } else { Err(Errno::XDEV) }
         }
@@ -198,7 +195,7 @@ pub fn hold_unmounted(dir: impl AsFd, name: &[u8]) -> Result<OwnedFd> {
     }
 }
 
-/// Renames to a name that nothing has. Where the kernel or the disk cannot promise that, it looks first.
+/// Renames to an unused name. If the kernel or the disk cannot guarantee that, it checks first.
 pub fn rename_free(from: impl AsFd, name: impl Arg + Copy, to: impl AsFd, new: impl Arg + Copy) -> Result<()> {
     match since(RENAMEAT2, || renameat_with(&from, name, &to, new, RenameFlags::NOREPLACE)) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => match statat(&to, new, AtFlags::SYMLINK_NOFOLLOW) {
@@ -210,7 +207,7 @@ pub fn rename_free(from: impl AsFd, name: impl Arg + Copy, to: impl AsFd, new: i
     }
 }
 
-/// A file without a name that is in memory alone. `label` shows in `/proc`.
+/// An anonymous in-memory file. `label` shows in `/proc`.
 pub fn memory_file(label: &str) -> io::Result<File> {
     match since(MEMFD_CREATE, || memfd_create(label, MemfdFlags::CLOEXEC)) {
         Err(Errno::NOSYS) => IN_MEMORY.iter().find_map(|dir| nameless_in_memory(dir, label)).ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! Holds back repeated log lines. A line is logged again when it changes, or after an hour with a count.
+//! Suppresses repeated log lines. A line is logged again when it changes, or after an hour with a count.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -12,7 +12,7 @@ const LINES_MAX: u32 = 10;
 /// Subjects that are remembered.
 const SUBJECTS_MAX: usize = 1_000;
 
-/// Remembers what was said. It has no clock: callers say what time it is, ms.
+/// Remembers what was logged. It has no clock: callers pass the time, ms.
 #[derive(Debug, Default)]
 pub struct LogThrottle(Mutex<BTreeMap<u64, Said>>);
 
@@ -22,7 +22,7 @@ struct Said {
     /// When the first of `lines` was said.
     since_ms: u64,
     lines: u32,
-    /// How often nothing was said since the last line.
+    /// Lines suppressed since the last one.
     held: u64,
 }
 
@@ -32,7 +32,7 @@ fn hash(of: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// A count for a line, which has none where nothing was left unsaid.
+/// The count for a line; none if nothing was suppressed.
 pub fn count(held: u64) -> Option<u64> {
     (held > 0).then_some(held)
 }
@@ -42,12 +42,12 @@ impl LogThrottle {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    /// Whether to say `what` about `subject` now. `Some`: yes, and how often it was not said since the last line.
+    /// Whether to log `what` about `subject` now. `Some`: yes, and how many were suppressed since the last line.
     pub fn say(&self, subject: impl Hash, what: impl Hash, now_ms: u64) -> Option<u64> {
         let subject = hash(subject);
         let what = hash(what);
         let mut all = self.0.lock();
-        // A clock that was set back makes no subject silent for years.
+        // A clock that was set back must not mute a subject for years.
         let is_old = |s: &Said| s.since_ms.abs_diff(now_ms) >= AGAIN_MS;
         let new = Said { what, since_ms: now_ms, lines: 1, held: 0 };
         if !all.contains_key(&subject) && all.len() >= SUBJECTS_MAX {

@@ -13,9 +13,9 @@ const ZFS: u32 = 0x2fc1_2fc1;
 const STACKED: [u32; 2] = [0x794c_7630, 0xf15f];
 /// Parts of the sysfs path of a disk of KVM, Xen or Hyper-V.
 const VIRTUAL_BUSES: [&str; 3] = ["/virtio", "/vbd-", "/VMBUS"];
-/// Beginnings of the model of an emulated disk.
+/// Model name prefixes of emulated disks.
 const VIRTUAL_MODELS: [&str; 4] = ["QEMU", "VBOX", "VMware", "Virtual"];
-/// How many block devices may be on top of each other.
+/// How many block devices may be stacked.
 const DEPTH_MAX: usize = 12;
 
 /// The storage below a file system. Of several disks, the greatest counts.
@@ -31,7 +31,7 @@ pub enum Medium {
 }
 
 impl Medium {
-    /// The medium of an open file or directory; `Quick` if the kernel does not tell.
+    /// The medium of an open file or directory; `Quick` if unknown to the kernel.
     pub fn of(fd: impl AsFd) -> Self {
         let sys = Path::new("/sys");
         let Ok(stat) = fstat(&fd) else { return Self::Quick };

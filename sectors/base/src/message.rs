@@ -45,10 +45,9 @@ struct Inner {
     english: OnceLock<String>,
 }
 
-/// English words of the program, by which a translation is found.
+/// An English message, used as the key of its translation.
 pub type Words = Cow<'static, str>;
 
-/// What a [`Text`] is made of.
 #[derive(Debug)]
 pub enum Form {
     /// Shown as it is in every language.
@@ -72,7 +71,6 @@ pub enum Form {
     Elsewhere(Text),
 }
 
-/// A piece of a template.
 pub enum Piece<'a> {
     Words(&'a str),
     Argument(&'a Text),

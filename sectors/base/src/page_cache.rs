@@ -13,7 +13,7 @@ use std::ops::Range;
 use nix::sys::resource::{UsageWho, getrusage};
 use rustix::fs::{Advice, fadvise};
 
-/// The kernel cuts a prefetch to the device's read-ahead, which is so many bytes by default.
+/// The kernel limits a prefetch to the device's read-ahead; this is its default, in bytes.
 const PREFETCH_STEP: u64 = 128 << 10;
 /// A long file is judged and evicted in windows of so many bytes. No large page crosses their borders.
 const WINDOW: u64 = 8 << 20;

@@ -1,6 +1,6 @@
 //! The parity file of a stored sector (`docs/dev/format.md` §3.6): a checksum of each block, and the XOR of each group.
 //!
-//! It needs no key. A checksum only finds the place of damage; the sector's tags still judge every byte.
+//! It needs no key. A checksum only locates damage; the sector's tags still authenticate every byte.
 
 mod builder;
 #[cfg(test)]
@@ -28,14 +28,14 @@ const HEADER_LEN: u64 = 40;
 const SUM_LEN: u64 = 4;
 /// Beyond every sector, and small enough for no offset to overflow.
 const LEN_MAX: u64 = 1 << 40;
-/// Blocks of one read that are rebuilt in vain. Without a bound, a destroyed table would make each read 33.
+/// Failed block rebuilds per read. Without a bound, a destroyed table would turn each read into 33.
 const FAILURES_MAX: u64 = 4;
 
 /// Fills a buffer from an offset of a file, or fails.
 pub type ReadAt<'a> = &'a dyn Fn(&mut [u8], u64) -> io::Result<()>;
 pub type WriteAt<'a> = &'a mut dyn FnMut(&[u8], u64) -> io::Result<()>;
 
-/// The places in the parity file of a sector of one length.
+/// The layout of the parity file of a sector of one length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParityLayout {
     /// Bytes of the sector.
@@ -48,7 +48,7 @@ pub struct ParityLayout {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BlockDamage {
     pub mended: u64,
-    /// These are handed on as the disk has them.
+    /// These are returned as they are on disk.
     pub left: u64,
 }
 
@@ -69,16 +69,16 @@ fn xor(into: &mut [u8], bytes: &[u8]) {
     }
 }
 
-/// The checksum of two runs of bytes in a row.
+/// The checksum of two concatenated byte runs.
 pub fn crc_of_both(first: u32, second: u32, second_len: u64) -> u32 {
     let mut both = Hasher::new_with_initial(first);
     both.combine(&Hasher::new_with_initial_len(second, second_len));
     both.finalize()
 }
 
-/// Whether a read failed for the place that it asked for, and not for the whole disk.
+/// Whether a read failed for the requested range only, and not for the whole disk.
 pub fn is_bad_place(e: &io::Error) -> bool {
-    // File systems with checksums answer with the last two.
+    // File systems with checksums return the last two.
     let numbers = [Errno::IO, Errno::BADMSG, Errno::UCLEAN].map(Errno::raw_os_error);
     e.kind() == io::ErrorKind::UnexpectedEof || e.raw_os_error().is_some_and(|number| numbers.contains(&number))
 }
@@ -90,7 +90,7 @@ impl ParityLayout {
         (1..=LEN_MAX).contains(&len).then_some(Self { len, blocks, groups })
     }
 
-    /// From whichever end of a parity file is whole. `None` if neither is, or it belongs to another copy.
+    /// From whichever end of a parity file is intact. `None` if neither is, or it is another copy's.
     pub fn of_file(parity: ReadAt<'_>, parity_len: u64, copy: CopyId) -> Option<Self> {
         [0, parity_len.checked_sub(HEADER_LEN)?].into_iter().find_map(|at| Self::at(parity, at, copy))
     }
@@ -138,7 +138,7 @@ impl ParityLayout {
         (self.len - block * BLOCK).min(BLOCK) as usize
     }
 
-    /// Whether no byte of a parity file is wrong. It reads nothing of the sector.
+    /// Whether a parity file is intact. It reads nothing of the sector.
     pub fn is_whole(self, parity: ReadAt<'_>, parity_len: u64, copy: CopyId) -> bool {
         let has_record = |number| {
             let Window { blocks, at } = self.window(number);

@@ -1,11 +1,11 @@
 //! How bytes of a path are shown to people.
 
-/// Whether a character steers a terminal, or turns the text after it around.
+/// Whether a character controls a terminal, or reverses the text after it.
 pub fn steers(c: char) -> bool {
     c.is_control() || ('\u{202a}'..='\u{202e}').contains(&c) || ('\u{2066}'..='\u{2069}').contains(&c)
 }
 
-/// Bytes of a path for a terminal: UTF-8 as it is, everything that could steer the terminal escaped.
+/// Bytes of a path for a terminal: UTF-8 as it is, anything that could control the terminal escaped.
 pub fn show_path(path: &[u8]) -> String {
     let mut out = String::new();
     for chunk in path.utf8_chunks() {

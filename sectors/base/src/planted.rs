@@ -2,21 +2,18 @@
 //!
 //! With the feature `faults`, `ZONEWARD_PLANTED` names one. Other builds have neither the switch nor the branches.
 
-/// The name of the planted bug.
 #[cfg(feature = "faults")]
 pub fn name() -> Option<&'static str> {
     static NAME: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
     NAME.get_or_init(|| std::env::var("ZONEWARD_PLANTED").ok()).as_deref()
 }
 
-/// The name of the planted bug.
 #[cfg(not(feature = "faults"))]
 #[inline(always)]
 pub fn name() -> Option<&'static str> {
     None
 }
 
-/// Whether this bug is planted.
 #[inline(always)]
 pub fn is(bug: &str) -> bool {
     name() == Some(bug)

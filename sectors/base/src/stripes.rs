@@ -7,17 +7,16 @@ use crate::ids::{CopyId, Digest};
 
 /// Answers of one set.
 pub const ROUNDS: u32 = 64;
-/// Bytes of an answer.
 pub const ANSWER_LEN: usize = 16;
 /// Bytes read of each window.
 pub const BLOCK_LEN: usize = 4096;
-/// Windows that one question covers at most.
+/// The most windows per challenge.
 pub const PART_WINDOWS: u64 = 4096;
 
 /// The answer to one key.
 pub type StripeAnswer = [u8; ANSWER_LEN];
 
-/// A stretch of a stored sector that is cut into windows of `stride` bytes, the last one maybe shorter.
+/// A range of a stored sector that is split into windows of `stride` bytes, the last one maybe shorter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StripeSpan {
     pub offset: u64,
@@ -26,7 +25,6 @@ pub struct StripeSpan {
 }
 
 impl StripeSpan {
-    /// Windows in it.
     pub fn windows(&self) -> u64 {
         self.len.div_ceil(self.stride.max(1))
     }
@@ -37,7 +35,7 @@ impl StripeSpan {
     }
 }
 
-/// Where in the window that begins at `offset` the block lies that this key asks for, and how long it is.
+/// Offset and length of the block that this key selects in the window that begins at `offset`.
 pub fn block_of(key: &Secret32, offset: u64, len: u64) -> (u64, usize) {
     let space = len.saturating_sub(BLOCK_LEN as u64);
     let drawn = keyed_fingerprint(&key.0, &offset.to_be_bytes());
@@ -45,7 +43,6 @@ pub fn block_of(key: &Secret32, offset: u64, len: u64) -> (u64, usize) {
     (u64::from_le_bytes([a, b, c, d, e, f, g, h]) % (space + 1), len.min(BLOCK_LEN as u64) as usize)
 }
 
-/// The tag of a block.
 pub fn tag_of(key: &Secret32, block: &[u8]) -> [u8; 32] {
     keyed_fingerprint(&key.0, block)
 }

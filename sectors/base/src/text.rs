@@ -1,5 +1,5 @@
-//! Text as people save, paste and type it: with the marks of editors, in UTF-16, or with the wide forms of a Chinese
-//! keyboard. The text may be a secret, so results are wiped when dropped and no error quotes any of it.
+//! Text as people save, paste and type it: with byte order marks, in UTF-16, or with a Chinese keyboard's full-width
+//! forms. The text may be a secret, so results are wiped when dropped and no error quotes any of it.
 
 use zeroize::Zeroizing;
 
@@ -8,7 +8,6 @@ use crate::message::messages;
 /// The byte order mark, which some editors put before a text.
 pub const MARK: char = '\u{feff}';
 
-/// Why a file is no text.
 #[messages]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
@@ -20,7 +19,7 @@ pub enum TextError {
     NotUtf16,
 }
 
-/// The text of a file in UTF-8, or in UTF-16 with its mark. The mark is dropped, and each line ends with `\n`.
+/// The text of a file in UTF-8, or in UTF-16 with a BOM. The BOM is dropped, and each line ends with `\n`.
 pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     let bytes = unmarked(bytes)?;
     if bytes.contains(&0) {
@@ -40,7 +39,7 @@ pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     Ok(out)
 }
 
-/// The bytes of a file without its mark, and UTF-16 as UTF-8. A file without a mark stays as it is.
+/// The bytes of a file without its BOM, and UTF-16 as UTF-8. A file without a BOM stays as it is.
 pub fn unmarked(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
     let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
         [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
@@ -48,7 +47,7 @@ pub fn unmarked(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => return Ok(Zeroizing::new(rest.to_vec())),
     };
     let (pairs, []) = rest.as_chunks::<2>() else { return Err(TextError::NotUtf16) };
-    // Space for all of it at once: a vector that grows leaves copies behind.
+    // Preallocate: a vector that grows leaves copies in memory.
     let mut out = Zeroizing::new(Vec::with_capacity(3 * pairs.len()));
     for c in char::decode_utf16(pairs.iter().copied().map(unit)) {
         out.extend_from_slice(c.map_err(|_| TextError::NotUtf16)?.encode_utf8(&mut [0; 4]).as_bytes());
@@ -56,7 +55,7 @@ pub fn unmarked(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
     Ok(out)
 }
 
-/// Whether a character takes no space on a screen. Pages and chats leave such ones in what is copied from them.
+/// Whether a character has zero width. Text copied from web pages and chats contains such ones.
 pub fn is_invisible(c: char) -> bool {
     matches!(c, MARK | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}')
 }

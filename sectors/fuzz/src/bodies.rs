@@ -108,8 +108,8 @@ pub fn fuzz_stream(data: &[u8]) {
     read(data.to_vec());
 }
 
-/// Any bytes as the content of a sector that a node sealed rightly: the first 16 say the tar's length and where the
-/// seek table begins.
+/// Any bytes as the content of a correctly sealed sector: the first 16 give the tar's length and where the seek table
+/// begins.
 pub fn fuzz_raw_sector(data: &[u8]) {
     let Some((numbers, raw)) = data.split_first_chunk::<16>() else { return };
     let word = |i: usize| u64::from_le_bytes(numbers[i..i + 8].try_into().unwrap());
@@ -148,7 +148,7 @@ pub fn fuzz_raw_sector(data: &[u8]) {
     read(file);
 }
 
-/// The first 8 bytes say where the table lies.
+/// The first 8 bytes give the table's offset.
 pub fn fuzz_seek_table(data: &[u8]) {
     let Some((at, table)) = data.split_first_chunk::<8>() else { return };
     let Ok(parsed) = SeekTable::parse(table, u64::from_le_bytes(*at)) else { return };
@@ -160,7 +160,7 @@ pub fn fuzz_seek_table(data: &[u8]) {
             assert_eq!((parsed.find(tar.start), parsed.find(tar.end - 1)), (Some(i), Some(i)));
         }
     }
-    // Padding may be of many sizes, and is written as Padmé wants it: 12 % of what is there.
+    // Padding may be of many sizes, and is written as Padmé requires: 12 % of the content.
     if raw_end < 1 << 24 {
         let mut out = Vec::new();
         let (at, len) = parsed.finish(&mut out, raw_end);
@@ -259,7 +259,7 @@ pub fn fuzz_index(data: &[u8]) {
     assert_eq!(serde_json::to_vec(&again).unwrap(), json);
 }
 
-/// Any bytes as the records of a journal; then as a note, a newline and a body that a node signed and sealed rightly.
+/// Any bytes as the records of a journal; then as a note, a newline and a correctly signed and sealed body.
 pub fn fuzz_journal(data: &[u8]) {
     let (id, header, node) = (CopyId([2; 16]), header(), node());
     let key = JournalKey::new(id, dek());
@@ -282,7 +282,6 @@ pub fn fuzz_journal(data: &[u8]) {
     }
 }
 
-/// The sector of the golden parity file.
 pub fn sector_with_parity() -> Vec<u8> {
     (0..9000u32).map(|n| (n * n % 251) as u8).collect()
 }

@@ -122,7 +122,6 @@ impl Iterator for MergedEntries {
     }
 }
 
-/// The lines of several layers as those of one.
 #[derive(Debug)]
 pub struct MergedLines(MergedEntries);
 

@@ -31,7 +31,6 @@ use crate::tree::extents::{Extents, ExtentsBuilder};
 
 pub use open_part::OpenPart;
 
-/// Why a catalog is refused.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogError {
@@ -46,7 +45,7 @@ pub enum CatalogError {
 }
 
 impl CatalogError {
-    /// True if the bytes are wrong, not merely out of reach.
+    /// True if the bytes are wrong, not merely unreachable.
     pub fn is_damage(&self) -> bool {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         match self {
@@ -164,7 +163,6 @@ struct OpenLine {
     is_split: bool,
 }
 
-/// Reads the lines of one part.
 pub struct PartReader<'a> {
     /// Boxed, so that the parser is compiled in this crate, which is built for speed.
     input: io::Take<Box<dyn BufRead + Send + 'a>>,

@@ -15,7 +15,6 @@ use crate::ids::{LayerId, SectorId, SourceId};
 use crate::limits::EXTENTS_PER_LINE;
 use crate::tree::entry::{Entry, EntryKind, Extent, Stamp};
 
-/// Collects the lines of one part.
 #[derive(Debug)]
 pub struct CatalogPartWriter {
     table: SectorTable,
@@ -135,7 +134,7 @@ fn kind_letter(kind: EntryKind) -> u8 {
 }
 
 impl CatalogPartWriter {
-    /// Begins a part that will lie in the sector `own`.
+    /// Begins a part to be stored in the sector `own`.
     pub fn new(table: &SectorTable, own: SectorId, source: SourceId, layer: LayerId, part: u32) -> Self {
         let lines = format!("{{\"catalog\":1,\"source\":\"{source}\",\"layer\":\"{layer}\",\"part\":{part}}}\n");
         Self {
@@ -259,7 +258,6 @@ impl CatalogPartWriter {
         self.entries += 1;
     }
 
-    /// Adds the deletion of a path.
     pub fn push_gone(&mut self, path: &[u8]) {
         self.lines.push(b'{');
         push_bytes(&mut self.lines, "p", path);
@@ -287,7 +285,6 @@ impl CatalogPartWriter {
         Err(grown)
     }
 
-    /// Bytes so far.
     pub fn len(&self) -> usize {
         self.lines.len()
     }

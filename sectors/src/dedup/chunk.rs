@@ -43,7 +43,7 @@ impl ChunkSizes {
     }
 }
 
-/// Each byte shifts the hash by one bit, so older bytes than these lie above the masks.
+/// Each byte shifts the hash by one bit, so older bytes than these are above the masks.
 const WINDOW: usize = 48;
 /// Bytes that share one shift of the hash.
 const STEP: usize = 4;

@@ -8,7 +8,6 @@
 //! damaged one is a miss. A run names the sectors of its chunks: chunks in sectors that the zone does not hold are
 //! ignored, and merges drop them.
 
-mod coverage;
 mod filter;
 mod run;
 
@@ -18,22 +17,20 @@ use std::io;
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::path::{Path, PathBuf};
 
-use coverage::Coverage;
-use filter::BloomFilter;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use run::IndexRun;
 
 use crate::catalog::SectorTable;
 use crate::fsx;
 use crate::ids::{SectorId, SourceId};
 use crate::system::scratch;
+use filter::BloomFilter;
+use run::IndexRun;
 
 /// Chunks kept in memory before they become a run: about 12 MiB.
 const MEMORY_MAX: usize = 200_000;
 /// A run is merged with all newer ones once these hold this many times its chunks.
 const MERGE_RATIO: u64 = 7;
 
-/// Where a chunk lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChunkLocation {
     /// Number in the process-wide [`SectorTable`].
@@ -96,14 +93,14 @@ impl ChunkIndex {
     /// Opens the runs in `dir`. Those that are damaged, or name no `alive` sector, are removed.
     pub fn open(dir: &Path, table: &SectorTable, alive: &dyn Fn(SectorId) -> bool) -> io::Result<Self> {
         let mut runs = Vec::new();
-        for name in fsx::list(dir)?.into_iter().filter(|name| name != Path::new(coverage::FILE)) {
+        for name in fsx::list(dir)?.into_iter().filter(|name| name != Path::new(FILE)) {
             let path = dir.join(name);
             match IndexRun::open(&path, table, alive) {
                 Ok(Some(run)) if run.sectors.iter().any(Option::is_some) => runs.push(run),
                 Ok(Some(_)) => fsx::remove_file(&path)?,
                 _ => {
                     // The sources whose chunks it had are unknown, so all coverage is void.
-                    fsx::remove_file(&dir.join(coverage::FILE))?;
+                    fsx::remove_file(&dir.join(FILE))?;
                     fsx::remove_file(&path)?;
                 }
             }
@@ -149,7 +146,7 @@ impl ChunkIndex {
         }
     }
 
-    /// Where a chunk of this fingerprint and length lies, if it is known.
+    /// The location of a chunk of this fingerprint and length, if known.
     pub fn lookup(&self, fp: &[u8; 32], len: u64) -> Option<ChunkLocation> {
         let chunks = self.read();
         let found = chunks.find(fp)?;
@@ -254,6 +251,58 @@ impl ChunkIndex {
             self.create(runs, |file| IndexRun::write(file, &self.table, sectors, records_from(first), chunks))?;
         for path in runs.splice(first.., [merged]).filter_map(|old| old.path) {
             fsx::remove_file(&path)?;
+        }
+        Ok(())
+    }
+}
+
+// The index can be refilled from catalogs, but reading them is slow. So this records for which sectors the index has a
+// source's chunks, and no catalog is read twice for them.
+//
+// The file holds pairs of ids. It needs no checksum: a damaged pair names nothing, so its sector is learned again.
+
+const FILE: &str = "coverage";
+/// A million pairs.
+const LEN_MAX: u64 = 32 << 20;
+
+#[derive(Default)]
+struct Coverage {
+    pairs: BTreeSet<(SourceId, SectorId)>,
+    is_dirty: bool,
+}
+
+impl Coverage {
+    /// A file that is missing or unreadable covers nothing.
+    pub fn load(dir: &Path, alive: &dyn Fn(SectorId) -> bool) -> Self {
+        let bytes = fsx::read_limited(&dir.join(FILE), LEN_MAX).unwrap_or_default();
+        let ids = bytes.as_chunks::<16>().0;
+        let mut coverage = Self::default();
+        for [source, sector] in ids.as_chunks::<2>().0 {
+            if alive(SectorId(*sector)) {
+                coverage.pairs.insert((SourceId(*source), SectorId(*sector)));
+            } else {
+                coverage.is_dirty = true;
+            }
+        }
+        coverage
+    }
+
+    pub fn contains(&self, source: SourceId, sector: SectorId) -> bool {
+        self.pairs.contains(&(source, sector))
+    }
+
+    pub fn insert(&mut self, source: SourceId, sector: SectorId) {
+        if self.pairs.insert((source, sector)) {
+            self.is_dirty = true;
+        }
+    }
+
+    pub fn save(&mut self, dir: &Path) -> io::Result<()> {
+        if self.is_dirty {
+            let ids = Vec::from_iter(self.pairs.iter().flat_map(|(source, sector)| [source.0, sector.0]));
+            fsx::create_dir_all(dir, 0o700)?;
+            fsx::write_plainly(&dir.join(FILE), ids.as_flattened(), 0o600)?;
+            self.is_dirty = false;
         }
         Ok(())
     }

@@ -25,7 +25,6 @@ const DIRS_MAX: usize = 32;
 /// A new entry takes its directory's group where this bit is set.
 const SET_GID: u32 = 0o2000;
 
-/// An open directory.
 #[derive(Debug)]
 pub(super) struct ExtractDir {
     pub fd: OwnedFd,

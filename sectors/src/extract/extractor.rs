@@ -73,7 +73,6 @@ impl<'a> Extractor<'a> {
         Self { root, dirs: DirCache::default() }
     }
 
-    /// Creates a file whose whole content is in memory.
     pub fn write_small(&mut self, path: &[u8], content: &[u8], meta: &Meta, xattrs: &Xattrs) -> ExtractResult {
         self.write_small_with(path, content, meta, xattrs, |_, _| Ok(()))
     }
@@ -192,7 +191,6 @@ impl<'a> Extractor<'a> {
         Ok(found)
     }
 
-    /// The target of the symlink at `path`.
     pub fn link_at(&mut self, path: &[u8]) -> Option<Vec<u8>> {
         let (dir, name) = self.dir_of(path).ok()?;
         readlinkat(&dir.fd, &name[..], Vec::new()).ok().map(|to| to.into_bytes())
@@ -209,7 +207,6 @@ impl<'a> Extractor<'a> {
         }
     }
 
-    /// Makes a symbolic link.
     pub fn symlink(&mut self, path: &[u8], target: &[u8], meta: &Meta, xattrs: &Xattrs) -> ExtractResult {
         let rule = self.root.overwrite;
         let link = |dir: &ExtractDir, name: &[u8]| match symlinkat(target, &dir.fd, name) {
@@ -237,7 +234,7 @@ impl<'a> Extractor<'a> {
         lacks
     }
 
-    /// Sets the time of modification of a symbolic link (or of anything else that is there).
+    /// Sets the mtime of a symbolic link (or of anything else that is there).
     pub fn set_symlink_times(&mut self, path: &[u8], mtime: Stamp) -> Result<(), ExtractError> {
         let what = "set the link's time";
         let (dir, name) = self.dir_of(path)?;
@@ -270,7 +267,6 @@ impl<'a> Extractor<'a> {
         made
     }
 
-    /// Makes a fifo.
     pub fn fifo(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> ExtractResult {
         let mode = Mode::from_raw_mode(NEW_FILE);
         let make = |d: &ExtractDir, n: &[u8]| mknodat(&d.fd, n, FileType::Fifo, mode, 0);
@@ -314,8 +310,8 @@ impl<'a> Extractor<'a> {
         Ok(adjust(&fd, &now, meta, xattrs))
     }
 
-    /// Removes a file that must not stay, for example because its content was lost on the way. A directory is never
-    /// removed ([`ExtractError::InTheWay`]); nothing there is fine.
+    /// Removes a file that must not stay, for example because its content was lost. A directory is never removed
+    /// ([`ExtractError::InTheWay`]); a missing file is no error.
     pub fn remove(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         let what = "remove the file";
         let (dir, name) = self.dir_of(path)?;
@@ -332,7 +328,6 @@ impl<'a> Extractor<'a> {
         CurrentMeta { uid: self.root.uid, gid: dir.gid, mode, mtime: None, inherits: dir.inherits }
     }
 
-    /// An open directory.
     pub(super) fn dir_at(&mut self, path: &[u8]) -> Result<Rc<ExtractDir>, ExtractError> {
         if !path.is_empty() {
             checked(path)?;
@@ -340,7 +335,6 @@ impl<'a> Extractor<'a> {
         self.dirs.open(self.root, path)
     }
 
-    /// The directory that holds `path`, and the name in it.
     pub(super) fn dir_of<'p>(&mut self, path: &'p [u8]) -> Result<(Rc<ExtractDir>, Cow<'p, [u8]>), ExtractError> {
         checked(path)?;
         Ok((self.dirs.open(self.root, split(path).0)?, self.root.name_of(path)))

@@ -18,7 +18,7 @@ use super::{ExtractError, ExtractResult};
 use crate::fsx;
 use crate::tree::entry::{Meta, Xattrs};
 
-/// A file that is being written, by any thread. It has its whole size from the start: what is not written is a hole.
+/// A file that is being written, by any thread. It has its full size from the start: what is not written is a hole.
 #[derive(Debug)]
 pub struct PlacedFile {
     file: File,
@@ -37,7 +37,6 @@ impl PlacedFile {
         self.beside.is_some()
     }
 
-    /// The file's device and inode.
     pub(super) fn id(&self) -> Option<FileId> {
         fstat(&self.file).ok().map(|s| (s.st_dev, s.st_ino))
     }
@@ -83,7 +82,6 @@ struct PieceRun<'a> {
     content: &'a [u8],
 }
 
-/// Cuts content into runs.
 fn runs(content: &[u8]) -> impl Iterator<Item = PieceRun<'_>> {
     let is_zero = |piece: &[u8]| piece.len() == PIECE && piece == &ZEROS[..];
     let mut start = 0;

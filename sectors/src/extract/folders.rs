@@ -25,7 +25,6 @@ use crate::tree::entry::{EntryKind, Meta, Stamp};
 /// The mode of a folder above a source whose stored mode is unknown.
 const PLAIN_MODE: u32 = 0o755;
 
-/// How a directory was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EnteredFolder {
     Made,
@@ -68,7 +67,7 @@ impl Extractor<'_> {
         Ok(FolderPresence::There)
     }
 
-    /// Lists a directory in order, with `true` for subdirectories. Leaves out sockets and entries on other disks.
+    /// Lists a directory in order, with `true` for subdirectories. Skips sockets and entries on other disks.
     pub fn list(&mut self, path: &[u8]) -> Result<Vec<(Vec<u8>, bool)>, ExtractError> {
         let what = "list the directory";
         let dir = match self.dirs.open(self.root, path) {

@@ -276,7 +276,6 @@ impl LinkPolicy {
         Ok(())
     }
 
-    /// Whether no link is followed yet.
     pub(super) fn are_none(&self) -> bool {
         self.now.read().folders.is_empty()
     }

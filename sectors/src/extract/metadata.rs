@@ -37,12 +37,10 @@ pub(super) const NEW_FILE: u32 = 0o600;
 /// The mode of an unfinished file that will get another mode. The sticky bit has no effect on files. It shows a later
 /// run that a restore was interrupted here, so the file is not mistaken for somebody's work.
 pub const UNDER_WAY: u32 = 0o1600;
-/// The mode of an unfinished directory.
 pub(super) const DIR_UNDER_WAY: u32 = 0o1700;
 /// The attribute that changes a mode.
 const ACL: &[u8] = b"system.posix_acl_access";
 
-/// The metadata that a file has already.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CurrentMeta {
     pub uid: u32,
@@ -111,7 +109,6 @@ pub(super) fn has_no_extra_names(now: &Meta, meta: &Meta) -> bool {
     now.nlink == 1 || meta.nlink > 1
 }
 
-/// Sets the metadata of an open file or directory.
 pub(super) fn apply_metadata(
     fd: impl AsFd,
     now: &CurrentMeta,

@@ -2,7 +2,7 @@
 //! is known to hold, is put aside (decision 0042).
 //!
 //! It is renamed, never copied, into the *kept folder* `.zoneward-kept-DATE` at the top of the restore, under its own
-//! path. If that is impossible (another file system, no permission), the kept folder lies as near to the top as it can.
+//! path. If that is impossible (another file system, no permission), the kept folder is as near to the top as possible.
 //! A rename never replaces a file that was kept before. Subfolders get the owner and mode of the originals, so nobody
 //! can see more than before.
 
@@ -71,7 +71,6 @@ struct DisplacedState {
     told: DisplacedReport,
 }
 
-/// A kept folder that this restore created.
 #[derive(Debug)]
 struct KeptFolder {
     /// Device and inode of its parent directory.

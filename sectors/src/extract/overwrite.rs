@@ -41,7 +41,6 @@ pub(super) struct TempEntry {
 /// Device and inode.
 pub(super) type FileId = (u64, u64);
 
-/// The device and inode behind a name.
 pub(super) fn id_at(dir: &ExtractDir, name: &[u8]) -> rustix::io::Result<FileId> {
     statat(&dir.fd, name, AtFlags::SYMLINK_NOFOLLOW).map(|s| (s.st_dev, s.st_ino))
 }
@@ -59,7 +58,6 @@ impl TempEntry {
         }
     }
 
-    /// Removes it, if it is still there.
     pub fn remove(&self, dir: &ExtractDir) -> rustix::io::Result<()> {
         if self.is_there(dir).is_ok() { unlinkat(&dir.fd, &self.temp_name[..], AtFlags::empty()) } else { Ok(()) }
     }
@@ -152,7 +150,6 @@ impl ExtractRoot {
         now.kind != EntryKind::Dir && shared.get(&now.ino) == Some(&(now.size, now.mtime))
     }
 
-    /// Whether replaced entries are kept.
     pub(super) fn keeps(&self) -> bool {
         self.aside.is_some() && self.overwrite != Overwrite::Always
     }

@@ -1,5 +1,5 @@
-//! A restore must not write into a Zoneward home: a stored home is older than the live one, and may belong to another
-//! zone. This module recognises a state directory in the destination by its marker files, also behind a symlink.
+//! A restore must not write into a state directory: a stored one is older than the live one, and may belong to another
+//! zone. This module recognises one in the destination by its marker files, also behind a symlink.
 
 use std::ffi::OsStr;
 use std::os::fd::OwnedFd;
@@ -16,7 +16,6 @@ fn has_marks(dir: &OwnedFd) -> bool {
     is_home(|name| statat(dir, name, AtFlags::SYMLINK_NOFOLLOW).is_ok())
 }
 
-/// Whether a folder is in a state directory, or is one.
 fn is_in_state_dir(dir: &OwnedFd) -> bool {
     let real = readlink(held(dir).as_str(), Vec::new());
     let Ok(real) = real else { return false };

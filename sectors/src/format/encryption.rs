@@ -1,6 +1,6 @@
-//! Encrypts the records that follow a sector's header, and says where they are: the segments, the leaf table and the
-//! trailer (`docs/dev/format.md` §3.2 and §3.3). A reader must be able to open any segment alone, and still notice a
-//! sector that was cut or reordered.
+//! Encrypts the records that follow a sector's header, and locates them: the segments, the leaf table and the trailer
+//! (`docs/dev/format.md` §3.2 and §3.3). A reader must be able to open any segment alone, and still detect a truncated
+//! or reordered sector.
 //!
 //! So each segment is sealed by itself, and its nonce holds its index and whether it is the last (the STREAM
 //! construction). The keys derive from the data key and the header's hash, one for each kind of record. Nonces are
@@ -94,7 +94,6 @@ impl RecordKeys {
     }
 }
 
-/// Why a trailer is refused.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TrailerError {
@@ -127,7 +126,6 @@ pub struct Trailer {
 }
 
 impl Trailer {
-    /// Reads the plaintext of a trailer.
     pub fn decode(plain: &[u8]) -> Result<Self, TrailerError> {
         let (len, rest) = plain.split_first_chunk::<4>().ok_or(TrailerError::Damaged("too short"))?;
         let len = u32::from_le_bytes(*len) as usize;
@@ -219,7 +217,6 @@ impl SectorLayout {
         i + 1 == self.segments()
     }
 
-    /// Where segment `i` begins in the file.
     pub fn segment_at(i: u64) -> u64 {
         HEADER_LEN as u64 + i * (SEGMENT_LEN + TAG_LEN) as u64
     }

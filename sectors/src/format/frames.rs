@@ -70,7 +70,7 @@ impl FrameWriter {
         Ok(false)
     }
 
-    /// Appends one frame holding part of one large file, after a look at samples: data that does not shrink is stored.
+    /// Appends one frame holding part of one large file, after testing samples: data that does not shrink is stored.
     pub fn append_uniform(&mut self, data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         assert!(data.len() <= FRAME_TAR_MAX, "a frame holds at most 8 MiB");
         if !self.worth_compressing(data)? {
@@ -132,7 +132,6 @@ pub fn store_with<E>(data: &[u8], mut write: impl FnMut(&[u8]) -> Result<(), E>)
     }
 }
 
-/// Why a frame or a seek table is refused.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
@@ -177,7 +176,6 @@ impl SeekTable {
         Self { starts: vec![(0, 0)] }
     }
 
-    /// Adds a frame.
     pub fn push(&mut self, raw: u32, tar: u32) {
         let (r, t) = self.end();
         self.starts.push((r + u64::from(raw), t + u64::from(tar)));

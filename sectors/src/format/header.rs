@@ -34,7 +34,6 @@ pub struct HeaderCore {
     pub owner_fingerprint: Digest,
 }
 
-/// Why a header is refused.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum HeaderError {
@@ -117,7 +116,7 @@ impl Header {
         Self { bytes, core, wrap_len: wrapped.len() }
     }
 
-    /// Reads a header's structure. Nothing in it may be believed before [`Header::verify`].
+    /// Parses a header's structure. Nothing in it may be trusted before [`Header::verify`].
     pub fn parse(bytes: &[u8]) -> Result<Self, HeaderError> {
         if bytes.len() != HEADER_LEN || bytes[..8] != MAGIC {
             return Err(HeaderError::NotASector);
@@ -193,7 +192,6 @@ impl Header {
         &self.core
     }
 
-    /// All 4,096 bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }

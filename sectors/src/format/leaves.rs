@@ -54,7 +54,7 @@ fn children(key: &[u8; 32], values: &[ChainingValue]) -> (ChainingValue, Chainin
     (node(left), node(right))
 }
 
-/// A block of a stored frame that lies wholly in one segment.
+/// A block of a stored frame that is entirely in one segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FrameBlock {
     /// Where it begins in the segment.

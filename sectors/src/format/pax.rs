@@ -1,8 +1,8 @@
 //! Pax tar headers: what a raw sector's members begin with (`docs/dev/format.md` §4.1).
 //!
-//! [`append_header`] and its neighbours write into a growing buffer; [`TarReader`] walks over a tar that anyone may
-//! have written. A member gets an extended header only if the plain one (ustar) cannot hold something of it, so most
-//! headers of an ordinary tree whose times are whole seconds are one block.
+//! [`append_header`] and its neighbours write into a growing buffer; [`TarReader`] iterates over an untrusted tar. A
+//! member gets an extended header only if the plain one (ustar) cannot hold something of it, so most headers of an
+//! ordinary tree whose times are whole seconds are one block.
 //!
 //! Names are bytes. In the names of extended attributes `%` and `=` are written as `%25` and `%3D`, as GNU tar does,
 //! because `=` ends a record's key.
@@ -28,8 +28,8 @@ const _: () = assert!(EXTENDED_MAX as usize > crate::limits::XATTRS_LEN_MAX + 4 
 pub struct SparseMap {
     /// Size of the whole file, bytes.
     pub real_size: u64,
-    /// (start, end) of each stretch of data, ascending, none empty, none beyond the size. All but the last must be a
-    /// multiple of 512 bytes long: the data follows without gaps, but GNU tar looks for each stretch in a new block.
+    /// (start, end) of each data range, ascending, none empty, none beyond the size. All but the last must be a
+    /// multiple of 512 bytes long: the data follows without gaps, but GNU tar looks for each range in a new block.
     pub spans: Vec<(u64, u64)>,
 }
 

@@ -22,7 +22,7 @@ const LAST_MEMBER: &[u8] = b".zoneward/index.json";
 
 /// Returns the plaintext of a segment, or `None` if it is damaged in every copy.
 pub type Segments<'a> = &'a dyn Fn(u64) -> io::Result<Option<Vec<u8>>>;
-/// Gets a member, and may read its content. That fails if a gap cuts it.
+/// Gets a member, and may read its content. That fails at a gap.
 pub type MemberVisitor<'a> =
     &'a mut dyn FnMut(&TarMember, SalvageOrigin, &mut TarReader<&mut SalvageStream<'_>>) -> io::Result<()>;
 
@@ -97,7 +97,7 @@ impl SalvageStream<'_> {
         false
     }
 
-    /// Goes on at the next frame behind a gap. `false` at the end.
+    /// Resumes at the next frame after a gap. `false` at the end.
     fn next_frame(&mut self) -> io::Result<bool> {
         self.tar = Vec::new();
         self.tar_at = 0;
@@ -116,7 +116,7 @@ impl SalvageStream<'_> {
         }
     }
 
-    /// Goes on at the next thing that looks like a tar header. `false` at the end.
+    /// Resumes at the next thing that looks like a tar header. `false` at the end.
     fn next_header(&mut self) -> io::Result<bool> {
         loop {
             let rest = self.tar.get(self.tar_at + TAR_MAGIC_AT..).unwrap_or_default();
@@ -155,7 +155,7 @@ fn origin_of_run(reaches_index: bool, has_end_marker: bool, is_at_gap: bool) -> 
     }
 }
 
-/// Walks the runs of members, and hands on those that are `wanted`. Returns those that may be the sector's own.
+/// Walks the runs of members, and visits those that are `wanted`. Returns those that may be the sector's own.
 fn walk(segments: Segments<'_>, count: u64, wanted: &Runs, take: MemberVisitor<'_>) -> io::Result<Runs> {
     let mut stream = SalvageStream {
         segments,
@@ -192,7 +192,7 @@ fn walk(segments: Segments<'_>, count: u64, wanted: &Runs, take: MemberVisitor<'
     Ok(own)
 }
 
-/// Hands on each member whose header is whole. A sector with a gap is read twice.
+/// Visits each member whose header is intact. A sector with a gap is read twice.
 pub fn members(segments: Segments<'_>, count: u64, take: MemberVisitor<'_>) -> io::Result<()> {
     let mut later = walk(segments, count, &Runs::from([(0, SalvageOrigin::Sector)]), take)?;
     later.remove(&0);

@@ -3,8 +3,8 @@
 //!
 //! Each segment is decrypted and authenticated alone, and the seek table maps tar offsets to frames, so a read fetches
 //! only the segments that it needs. With [`OtherCopies`], a damaged record is taken from another copy. No byte of
-//! content is returned unless its segment has authenticated. Errors must tell damage from a target that is merely out
-//! of reach ([`SectorReadError::is_damage`]).
+//! content is returned unless its segment has authenticated. Errors must tell damage from a target that is merely
+//! unreachable ([`SectorReadError::is_damage`]).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -38,7 +38,6 @@ pub trait SectorIn: Send + Sync {
     fn len(&self) -> io::Result<u64>;
     /// Fills `buf` from `offset`; a shorter file is an error.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
-    /// True if it holds nothing.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -52,7 +51,6 @@ pub trait SectorIn: Send + Sync {
     }
 }
 
-/// Why a sector, or a part of it, cannot be read.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum SectorReadError {
@@ -92,12 +90,11 @@ pub enum SectorReadError {
 }
 
 impl SectorReadError {
-    /// True if only the owner's key opens the copy.
     pub fn is_owner_only(&self) -> bool {
         matches!(self, Self::OwnerOnly)
     }
 
-    /// True if the target's bytes are wrong or gone, not merely out of reach.
+    /// True if the target's bytes are wrong or gone, not merely unreachable.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Io(e) => matches!(e.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound),
@@ -250,8 +247,8 @@ impl SectorReader {
         self.comparing_with(self.leaves()?, fingerprint_key)
     }
 
-    /// The same for system data, whose leaves are plain and need no key. A damaged leaf table must not stop a recovery,
-    /// so the leaves are then made from the segments, and checked against the raw id.
+    /// The same for zone metadata, whose leaves are plain and need no key. A damaged leaf table must not stop a
+    /// recovery, so the leaves then come from the segments, and are checked against the raw id.
     pub fn comparing_plain(&self) -> Result<Self, SectorReadError> {
         let leaves = match self.leaves() {
             Ok(leaves) => leaves,
@@ -294,7 +291,6 @@ impl SectorReader {
         Ok(reader)
     }
 
-    /// Whether segments are compared with their leaf hashes.
     pub fn compares(&self) -> bool {
         self.leaves.is_some()
     }
@@ -444,7 +440,6 @@ impl SectorReader {
         Ok(out)
     }
 
-    /// The index member.
     pub fn index_json(&self) -> Result<Vec<u8>, SectorReadError> {
         let (offset, len) = self.trailer.index;
         self.read_tar(offset, len, INDEX_LEN_MAX)

@@ -50,7 +50,6 @@ pub struct SkippedHashing {
     pub pieces: bool,
 }
 
-/// Why a sector could not be written.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum SectorWriteError {
@@ -101,7 +100,6 @@ impl SealJob {
 /// Segment buffers in flight at most: 1 MiB each.
 const IN_FLIGHT_MAX: usize = 8;
 
-/// The properties of a complete sector.
 #[derive(Clone, Debug)]
 pub struct FinishedSector {
     pub raw_id: Digest,
@@ -112,13 +110,12 @@ pub struct FinishedSector {
     pub leaves: Vec<Leaf>,
     /// Bytes of the whole backup sector.
     pub file_len: u64,
-    /// Hashes of the pieces of its stored bytes, unless they were spared.
+    /// Hashes of the pieces of its stored bytes, unless skipped.
     pub pieces: Option<Vec<PieceHash>>,
     /// Bytes that were not hashed again for their leaves.
     pub spared_len: u64,
 }
 
-/// Writes one sector.
 pub struct SectorWriter {
     facts: SectorFacts,
     keys: Arc<RecordKeys>,
@@ -134,7 +131,7 @@ pub struct SectorWriter {
     pieces: Option<Vec<PieceHash>>,
     /// The key of fingerprints, if leaves are shared.
     leaf_key: Option<[u8; 32]>,
-    /// The chaining values of blocks that were not handed over yet, by their place in the raw sector.
+    /// The chaining values of blocks not handed over yet, by their offset in the raw sector.
     values: VecDeque<(u64, ChainingValue)>,
     spared_len: u64,
     raw_len: u64,
@@ -207,7 +204,6 @@ impl SectorWriter {
         self.raw_len
     }
 
-    /// Frames so far.
     pub fn frames(&self) -> usize {
         self.table.frames()
     }
@@ -410,7 +406,6 @@ impl SectorWriter {
     }
 }
 
-/// The hash of a sector's first piece.
 pub fn first_piece(header: &Header) -> PieceHash {
     blake3::hash(header.bytes()).into()
 }

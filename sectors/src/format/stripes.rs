@@ -38,7 +38,6 @@ pub fn spans(layout: &SectorLayout) -> [StripeSpan; 4] {
     ]
 }
 
-/// Key number `j`.
 pub fn stripe_key(root: &Secret32, j: u32) -> Secret32 {
     hkdf32(&root.0, &[], &[b"zoneward/1 stripe", &j.to_be_bytes()])
 }

@@ -15,7 +15,6 @@ use crate::format::sector_writer::{SectorFacts, SectorOut, SkippedHashing};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN};
 use crate::pack::OpenedSector;
 
-/// A file in memory.
 #[derive(Debug, Default)]
 pub struct InMemory(Mutex<Vec<u8>>);
 

@@ -1,4 +1,4 @@
-//! After the loss of all devices, a target could show an old but validly signed head, and nothing in the zone would be
+//! After the loss of all nodes, a target could show an old but validly signed head, and nothing in the zone would be
 //! left to notice. So the owner keeps a *head code* outside the zone: the number of a head and six words of its hash
 //! (`docs/dev/format.md` §8). It reveals whether a target shows this state, an older one, or another history.
 //!
@@ -20,7 +20,6 @@ pub struct HeadCode {
     words: [u16; WORDS],
 }
 
-/// Why a text is no head code.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum HeadCodeError {

@@ -1,9 +1,9 @@
-//! The owner's private keys must survive the loss of all devices, yet no target may read them. So they are stored in
+//! The owner's private keys must survive the loss of all nodes, yet no target may read them. So they are stored in
 //! `owner-key.json` (`docs/dev/format.md` §7), sealed under the recovery words and optionally under a passphrase.
 //!
-//! The file is on every target, so it is untrusted input. Each length and each KDF cost is checked before any work,
-//! and the decrypted keys must match the public halves that the file shows. A file that was swapped whole is only
-//! detected by comparing [`OwnerKeyFile::public`] with another source (the kit's fingerprint, the zone).
+//! The file is on every target, so it is untrusted input. Each length and each KDF cost is checked before any work, and
+//! the decrypted keys must match the public halves that the file shows. A swap of the whole file is only detected by
+//! comparing [`OwnerKeyFile::public`] with another source (the kit's fingerprint, the zone).
 
 mod b64;
 pub mod printed;
@@ -75,7 +75,6 @@ impl KdfCost {
     }
 }
 
-/// Why an owner key file could not be read, opened or changed.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
@@ -247,7 +246,6 @@ impl OwnerKeyFile {
         out
     }
 
-    /// Whether a passphrase opens it.
     pub fn has_passphrase(&self) -> bool {
         self.file.passphrase.is_some()
     }
@@ -257,7 +255,6 @@ impl OwnerKeyFile {
         &self.public
     }
 
-    /// Opens with the recovery words.
     pub fn open_with_words(&self, words: &Words) -> Result<OwnerKeys, KeyFileError> {
         let seal = &self.file.words;
         let name = self.public.fingerprint();
@@ -291,7 +288,7 @@ impl OwnerKeyFile {
         if bytes.len() > FILE_LEN_MAX {
             return Err(KeyFileError::TooLong { len: bytes.len() });
         }
-        // Serde's message could carry a stranger's text to the terminal, so only the position is passed on.
+        // Serde's message could carry untrusted text to the terminal, so only the position is passed on.
         let json = |e: serde_json::Error| KeyFileError::Json { line: e.line(), column: e.column() };
         let version: Version = serde_json::from_slice(bytes).map_err(json)?;
         if version.format != FORMAT {
@@ -399,7 +396,7 @@ fn encode_bundle(keys: &OwnerKeys) -> Zeroizing<Vec<u8>> {
         sign_seed: Base64Array::new(keys.sign_seed().0),
         previous,
     };
-    // Space for all of it at once: a vector that grows leaves copies behind.
+    // Preallocate: a vector that grows leaves copies in memory.
     let mut out = Zeroizing::new(Vec::with_capacity(FILE_LEN_MAX));
     serde_json::to_writer(&mut *out, &bundle).expect("plain values");
     out

@@ -29,7 +29,6 @@ pub const SPKI_LEN_MAX: usize = 600;
 pub const PKCS8_LEN_MAX: usize = 2_400;
 pub(crate) const EXPONENT: u64 = 65_537;
 
-/// Size of an owner key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RsaSize {
     Rsa3072,
@@ -37,7 +36,6 @@ pub enum RsaSize {
 }
 
 impl RsaSize {
-    /// Bits of the modulus.
     pub fn bits(self) -> usize {
         match self {
             Self::Rsa3072 => 3072,
@@ -55,7 +53,6 @@ impl RsaSize {
     }
 }
 
-/// Why a key is not taken as an owner key.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OwnerKeyError {
@@ -77,7 +74,6 @@ pub enum OwnerKeyError {
     Generate,
 }
 
-/// Why a data key could not be unwrapped.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum UnwrapError {
@@ -278,7 +274,6 @@ impl OwnerKeys {
         Ok(Self { current, previous, sign_seed, sign, public })
     }
 
-    /// The public halves.
     pub fn public(&self) -> &OwnerPublic {
         &self.public
     }

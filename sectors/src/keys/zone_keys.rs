@@ -139,7 +139,6 @@ impl ZoneKeys {
         }
     }
 
-    /// The secrets that are known.
     pub fn secrets(&self) -> ZoneSecrets {
         self.ring.read().secrets.clone()
     }
@@ -155,7 +154,6 @@ impl ZoneKeys {
         self.ring.write().active = epoch;
     }
 
-    /// The zone these keys belong to.
     pub fn zone(&self) -> ZoneId {
         self.zone
     }

@@ -176,7 +176,7 @@ impl PackWorker<'_> {
             units.push(unit);
         }
         units.push(self.patches(seq, units.len(), patches, extents)?);
-        // The next dump or moment looks its short chunks up in the index, so they must be listed there.
+        // The next dump or recovery point looks up its short chunks, so the index must list them.
         if mode == StoreMode::Stream || self.shared.settings.hashing != HashUse::Kept {
             for unit in &mut units {
                 unit.is_patches = false;

@@ -22,7 +22,7 @@ use crate::limits::CHUNK_MAX;
 use crate::page_cache::DropBehind;
 use crate::ransomware::content_profile::ProfileReader;
 
-/// Bytes read of a large file at a time. They are still in the processor's cache when they are interrupted.
+/// Bytes read of a large file at a time. They are still in the processor's cache when they are chunked.
 pub(super) const READ_LEN: usize = 256 << 10;
 /// A piece is sent once its chunks have this many bytes.
 pub(super) const PIECE_LEN: usize = 1 << 20;
@@ -45,7 +45,6 @@ pub(super) struct CutBuffer {
     kept: u64,
 }
 
-/// The file that is read.
 pub(super) struct FileInput<'a> {
     pub file: &'a File,
     pub behind: DropBehind,

@@ -31,7 +31,6 @@ pub fn is_zero(bytes: &[u8]) -> bool {
     bytes.chunks(ZEROS.len()).all(|some| some == &ZEROS[..some.len()])
 }
 
-/// Why the reading of a disk ends early.
 enum Halt {
     Closed,
     Unread(io::Error),

@@ -52,7 +52,7 @@ struct Feed<'a> {
     whole_databases: Vec<Vec<u8>>,
 }
 
-/// A large file that is open and ready to be interrupted.
+/// A large file that is open and ready to be chunked.
 struct OpenedLarge {
     file: OpenedFile,
     meta: Meta,
@@ -71,7 +71,6 @@ struct OpenedLarge {
     cut_spans: Vec<DataSpan>,
 }
 
-/// The facts of one reading of a large file.
 struct LargeReading {
     /// The file ended before its size.
     is_short: bool,
@@ -196,7 +195,7 @@ impl Feed<'_> {
         if !is_covered {
             return self.file(EntryChange::Put(seen));
         }
-        // A log of the base must not stay beside the new database. A full layer, which has `line`, just leaves it out.
+        // A log of the base must not stay beside the new database. A full layer, which has `line`, just omits it.
         if seen.had_base && seen.line.is_none() {
             return self.small(EntryChange::Gone(seen.path));
         }

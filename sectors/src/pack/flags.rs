@@ -26,7 +26,7 @@ const LETTERS: [(IFlags, char); 7] = [
 pub(super) struct FlaggedEntries {
     /// All flags that were found, and their entries.
     found: Mutex<(u32, AffectedPaths)>,
-    /// The last device that supports no flags. It is not asked again, because on a share each question is a round trip.
+    /// The last device that supports no flags. It is not queried again, because on a share each query is a round trip.
     without: AtomicU64,
 }
 

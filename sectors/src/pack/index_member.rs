@@ -1,5 +1,5 @@
-//! A sector must be readable without the zone's state. So its last tar member is an index that says where its catalog
-//! parts and system data are (`docs/dev/format.md` §4.1). It has nothing to do with the chunk index.
+//! A sector must be readable without the zone's state. So its last tar member is an index that locates its catalog
+//! parts and zone metadata (`docs/dev/format.md` §4.1). It has nothing to do with the chunk index.
 //!
 //! These types are the stored format. A new field must be optional, because older sectors lack it.
 
@@ -19,7 +19,7 @@ pub struct IndexJson {
     pub catalogs: Vec<IndexPart>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub system: Option<IndexSystem>,
-    /// Where the state lies, in the record of an offline backup.
+    /// Where the state is, in the record of an offline backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<(u64, u64)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -59,7 +59,6 @@ pub struct IndexAbove {
     pub folders: Vec<ParentFolder>,
 }
 
-/// One catalog part, in the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexPart {
     pub source: SourceId,
@@ -70,15 +69,15 @@ pub struct IndexPart {
     pub entries: u64,
 }
 
-/// Where the system data lies, in the index of a system sector.
+/// Where the zone metadata is, in a system sector's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexSystem {
     pub state: (u64, u64),
     pub secret: (u64, u64),
-    /// The channels for notifications, if the zone has any.
+    /// The notification channels, if the zone has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notices: Option<(u64, u64)>,
-    /// The records of devices.
+    /// The records of nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub devices: Option<(u64, u64)>,
 }

@@ -40,7 +40,6 @@ const PART_FLUSH_LEN: usize = 2 << 20;
 /// Space kept for the index member, the end of the tar and the rest that closes a sector.
 const CLOSING_SPACE: u64 = 64 << 10;
 
-/// The sector that is being written.
 struct CurrentSector {
     writer: SectorWriter,
     number: u32,
@@ -57,7 +56,6 @@ struct CurrentSector {
     in_time: u64,
 }
 
-/// The task under way.
 struct CurrentTask {
     source: SourceId,
     layer: LayerId,
@@ -190,7 +188,6 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
         Ok(())
     }
 
-    /// Bytes of the catalog part under way.
     fn part_len(&self) -> usize {
         match &self.current {
             Some(CurrentTask { part: Some(part), .. }) => part.len(),
@@ -233,13 +230,13 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
         open.writer.frames() >= frames || open.parts.len() >= parts || open.refs.len() >= refs
     }
 
-    /// Goes on to the next sector if the open one is due or crowded, or has no space for `need` bytes.
+    /// Moves to the next sector if the open one is due or crowded, or has no space for `need` bytes.
     fn make_space(&mut self, need: u64) -> Result<(), PackError> {
         let open = self.open.as_ref().ok_or(PackError::Threads)?;
         let at_least = if need > self.room() {
             need + 2 * CLOSING_SPACE
         } else if self.sectors.is_due(open.writer.raw_len()) || self.is_crowded() {
-            // Whole members that are on their way were promised the space of this class.
+            // Whole members in flight were promised the space of this class.
             open.writer.class_len()
         } else {
             return Ok(());
@@ -289,7 +286,7 @@ impl<'a, S: SectorSupply> SectorFiller<'a, S> {
         Ok(std::mem::take(&mut self.report))
     }
 
-    /// Appends a unit's frames to the open sector or to a new one, and then handles its news.
+    /// Appends a unit's frames to the open sector or a new one, and then handles its events.
     fn unit(&mut self, mut unit: PackUnit, read: &[u8], shared: &PackContext<'_>) -> Result<(), PackError> {
         let is_inside_member = self.current.as_ref().is_some_and(|current| current.inside);
         let catalog = 300 * unit.news.len() as u64;

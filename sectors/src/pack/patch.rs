@@ -5,7 +5,7 @@
 //! content that has moved is still found by the index.
 //!
 //! A run counts as unchanged only if its block hashes or its extent's fingerprint match, or if a disk reports it so. In
-//! every doubt it counts as changed. No run names a sector that is lost or has too few copies.
+//! doubt it counts as changed. No run names a sector that is lost or has too few copies.
 
 use std::ops::Range;
 
@@ -26,7 +26,7 @@ const JOINED_MAX: u64 = 4;
 /// Bytes that are taken at once where the former content has none.
 const STEP: u64 = 256 << 10;
 
-/// The place of unchanged bytes in the former content.
+/// Where unchanged bytes are in the former content.
 pub(super) enum UnchangedRun {
     /// A whole extent, and its block hashes.
     Whole(Extent, Vec<BlockHash>),
@@ -34,7 +34,7 @@ pub(super) enum UnchangedRun {
     Part { sector: u32, offset: u64 },
 }
 
-/// Takes the bytes of a file in order: unchanged ones with their place, and changed ones without.
+/// Takes a file's bytes in order: unchanged ones with their location, and changed ones without.
 pub(super) type RunSink<'a, E> = dyn FnMut(&[u8], Option<UnchangedRun>) -> Result<(), E> + 'a;
 
 pub(super) struct Patcher<'a> {
@@ -118,7 +118,7 @@ impl<'a> Patcher<'a> {
         self.next
     }
 
-    /// After [`Self::step`]: the former extent at the start of a range, if it lies whole in it. A hole is cut to fit.
+    /// After [`Self::step`]: the former extent at the start of a range, if it is entirely in it. A hole is clipped.
     pub fn within(&self, range: Range<u64>) -> Option<Extent> {
         match self.next? {
             Extent::Hole(len) => Some(Extent::Hole(range.end.min(self.rest_at + len) - range.start)),

@@ -48,7 +48,6 @@ const READ_TAR: u64 = 4 << 20;
 /// Bytes between two stretches that are still read together.
 const READ_GAP: u64 = 64 << 10;
 
-/// Content that could not be moved.
 #[derive(Debug)]
 pub(super) struct UnmovedContent {
     pub bytes: u64,
@@ -209,7 +208,6 @@ fn moving_bytes(shared: &PackContext<'_>, extents: &[Extent]) -> u64 {
     extents.iter().filter_map(|x| stretch_of(shared, x)).map(|(s, _)| s.len).sum()
 }
 
-/// Whether the lines are those of another zone.
 fn is_foreign(shared: &PackContext<'_>) -> bool {
     matches!(shared.moving, Some(ContentMove { foreign: Some(_), .. }))
 }
@@ -252,7 +250,7 @@ fn stretch_of(shared: &PackContext<'_>, extent: &Extent) -> Option<(Stretch, u64
     Some((Stretch { sector, offset, len, fingerprint, is_overlap: false }, 0))
 }
 
-/// The content, or the reason why it is unreadable, by its old place.
+/// The content, or why it is unreadable, by its old location.
 type Contents = HashMap<Place, Result<Vec<u8>, NoReadableCopy>>;
 
 /// The location of a stretch that needs no move, because a sector that stays and has enough copies holds it already.
@@ -389,7 +387,7 @@ fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> u64 {
 struct Mover<'a> {
     shared: &'a PackContext<'a>,
     contents: &'a Contents,
-    /// The stretches that are in this piece's tar already, by their old place.
+    /// The stretches already in this piece's tar, by their old location.
     here: HashMap<Place, Extent>,
     /// Those of them that are overlaps.
     overlaps: Vec<Extent>,

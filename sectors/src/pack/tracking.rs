@@ -18,12 +18,11 @@ use crate::tree::extents::Extents;
 pub enum HashUse {
     /// A backup reads the hashes of the last one, and writes its own.
     Kept,
-    /// A moment reads those of its base, and writes none. The index lists its patches, because the next moment is
+    /// A recovery point reads its base's, and writes none. The index lists its patches, because the next one is
     /// compared with the base too.
     Borrowed,
 }
 
-/// Whether the block hashes of a file are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BlockTracking {
     Never,

@@ -1,7 +1,6 @@
-//! The output of the middle stage. A worker compresses content before anybody knows in which sector and at which offset
-//! it will be.
+//! The output of the middle stage. A worker compresses content before its sector and offset are known.
 //!
-//! So a unit holds finished frames, and the news for the catalog with offsets that count from the unit's start. The
+//! So a unit holds finished frames, and the events for the catalog with offsets that count from the unit's start. The
 //! last stage puts all frames of a unit into one sector, and replaces [`HERE`] by that sector's number.
 
 use std::io;
@@ -41,7 +40,7 @@ pub(super) enum UnitFrame {
     Stored(BufferedChunk),
 }
 
-/// Frames that must go into one sector, and the news about them.
+/// Frames that must go into one sector, and their events.
 #[derive(Default)]
 pub(super) struct PackUnit {
     /// Compressed frames, one after another.
@@ -74,7 +73,7 @@ pub(super) enum UnitEvent {
     MovedLarge(Entry, Option<UnmovedContent>),
     /// More extents of the large file under way.
     Extents(Vec<Extent>),
-    /// Moved stretches that several extents share. The index learns where they lie, and no catalog names them.
+    /// Moved stretches that several extents share. The index learns their location, and no catalog names them.
     Overlaps(Vec<Extent>),
     /// More block hashes of the large file under way. `shares`: some of these blocks were stored before.
     Hashes {
@@ -92,7 +91,6 @@ pub(super) enum UnitEvent {
 }
 
 impl PackUnit {
-    /// Tar bytes so far.
     pub fn tar_len(&self) -> usize {
         let len = |frame: &UnitFrame| match frame {
             UnitFrame::Packed { tar_len, .. } => *tar_len,

@@ -40,7 +40,6 @@ const SMALL_RETRIES: u32 = 3;
 /// A file that was small in the scan is still read into memory up to this length.
 const GROWN_MAX: u64 = 8 * SMALL_FILE_MAX;
 
-/// A piece of work.
 pub(super) struct WorkPiece {
     pub seq: u64,
     /// Tar bytes it makes at most.
@@ -51,7 +50,7 @@ pub(super) struct WorkPiece {
 pub(super) enum PieceBody {
     /// Small entries and deletions, in path order.
     Batch(Vec<EntryChange>),
-    /// A stretch of a large file.
+    /// A range of a large file.
     Large {
         large: Arc<LargeFile>,
         mode: StoreMode,
@@ -85,7 +84,6 @@ pub(super) struct LargeFile {
     pub tracking: BlockTracking,
 }
 
-/// How a large file is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StoreMode {
     /// One ordinary member.
@@ -105,7 +103,7 @@ pub(super) enum PiecePart {
     Hole(u64),
     /// An extent of the former content, and its block hashes. The buffer does not have its bytes.
     Kept(Extent, Vec<BlockHash>),
-    /// Bytes that are inside an extent of the former content, at this place.
+    /// Bytes inside an extent of the former content, at this location.
     Inside {
         len: usize,
         sector: u32,
@@ -124,7 +122,6 @@ impl PiecePart {
     }
 }
 
-/// How reading a large file ended.
 #[derive(Default)]
 pub(super) struct LargeEnd {
     pub unsteady: bool,
@@ -336,7 +333,7 @@ impl PackWorker<'_> {
         }
     }
 
-    /// The stored entry of an unchanged file, with its form. `None` if the file cannot be read, or has changed since
+    /// The stored entry of an unchanged file, with its profile. `None` if the file is unreadable, or has changed since
     /// the scan. That is no failure, because the backup has its content. The next backup tries again.
     fn with_form(&self, seen: &ScannedEntry) -> Option<Entry> {
         let stored = seen.formless.as_ref()?;

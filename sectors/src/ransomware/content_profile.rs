@@ -22,7 +22,7 @@ use crate::fsx::read_full_at;
 
 /// The bytes at the start of a file by which its kind is recognised.
 pub const HEAD_LEN: usize = 4096;
-/// The bytes that are read of an unchanged local file whose form is incomplete.
+/// The bytes read of an unchanged local file whose profile is incomplete.
 pub const BEGINNING_LEN: u64 = 64 << 10;
 /// Shorter text files get no profile, which keeps catalogs small.
 const PROFILED_TEXT_MIN: u64 = 64 << 10;
@@ -51,7 +51,7 @@ pub enum ContentKind {
     Broken = 8,
     /// A file of age, GnuPG, KeePass or OpenSSL.
     Encrypted = 9,
-    /// Git LFS, git-annex or git-crypt has put it in the place of a file.
+    /// Git LFS, git-annex or git-crypt has put it in place of a file.
     Placeholder = 10,
     /// It is no file, it is empty, or only releases before 0.5.0 have read it.
     #[default]

@@ -1,8 +1,8 @@
 //! Before a restore, a user wants to know which files it would create, replace, keep or fail on.
 //!
 //! The dry run walks the same entries, and judges them with the same code (`judge`). It changes nothing on the disk, so
-//! it must remember the effects that a real run would have had: a directory that would be new or blocked, and the fate
-//! of each file with hard links.
+//! it must remember the effects of a real run: a directory that would be new or blocked, and the action for each file
+//! with hard links.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,6 @@ use crate::tree::entry::{Entry, EntryKind, is_at_or_below, is_below};
 /// The reason for entries below a directory that cannot be created.
 const NOT_MADE: &str = "its parent directory cannot be created";
 
-/// The action that a restore would take on a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlannedAction {
     /// Nothing is there.
@@ -47,7 +46,7 @@ pub struct DryRunFindings {
     pub left_by_cut: Vec<Vec<u8>>,
 }
 
-/// A directory on the current path that does not exist yet, and so decides the fate of all entries below it.
+/// A directory on the current path that does not exist yet, and so decides the action for all below it.
 enum Below {
     /// The existing entry is replaced, so everything below it is new.
     New(Vec<u8>),
@@ -66,7 +65,7 @@ struct DryRun<'a> {
     judge: EntryComparer<'a>,
     extractor: Extractor<'a>,
     below: Option<Below>,
-    /// The fates of entries that have hard links, by path in the root.
+    /// The actions for entries with hard links, by path in the root.
     holders: HashMap<Vec<u8>, Holder>,
     around: DryRunFindings,
 }
@@ -80,11 +79,11 @@ enum Holder {
     Under(Vec<u8>),
 }
 
-/// Gets a path in the source, the wish for it, and its fate.
+/// Gets a path in the source, its entry, and its action.
 type Each<'a> = dyn FnMut(&[u8], Option<&WantedEntry>, PlannedAction) + 'a;
 
-/// Calls `each` with the fate of every wish, in order, by its path in the source. It also reports other entries that
-/// would go: logs beside a database, and entries in the way of a folder. Without a root, the destination counts as
+/// Calls `each` with the action for every entry, in order, by its path in the source. It also reports other entries
+/// that would go: logs beside a database, and entries blocking a folder. Without a root, the destination counts as
 /// empty. A file is read only if its size matches and it is not known to be unchanged.
 pub fn dry_run<I>(
     wishes: I,
@@ -98,7 +97,7 @@ where
     I: Iterator<Item = Result<WantedEntry, CatalogError>>,
 {
     let mut wishes = ChunkLookahead::new(wishes);
-    // Without wishes, a restore creates no parent folders either.
+    // Without entries, a restore creates no parents either.
     if wishes.peek().is_none() {
         return Ok(DryRunFindings::default());
     }
@@ -176,7 +175,7 @@ fn lacks_privilege_for(kind: EntryKind) -> bool {
 }
 
 impl DryRun<'_> {
-    /// Predicts the fates of the folders above a source.
+    /// Plans actions for the folders above a source.
     fn parents(&mut self, top: &[u8]) {
         self.around.left_by_cut = self.extractor.see_left(b"");
         for (i, _) in top.iter().enumerate().filter(|(_, b)| **b == b'/') {
@@ -200,7 +199,7 @@ impl DryRun<'_> {
         matches!(&self.below, Some(Below::New(new)) if new == dir)
     }
 
-    /// Judges a parent folder that has no wish of its own. Returns a fate only if something blocks it.
+    /// Judges a parent folder without its own entry. Returns an action only if something blocks it.
     fn unlisted_folder(&mut self, at: &[u8]) -> Option<PlannedAction> {
         if let Some(below) = &self.below
             && is_at_or_below(at, below.dir())
@@ -270,7 +269,7 @@ impl DryRun<'_> {
         Some(holder)
     }
 
-    /// The fate of a hard link to `holder`.
+    /// Plans a hard link to `holder`.
     fn hard_link(&mut self, wish: &WantedEntry, at: &[u8], holder: &[u8]) -> PlannedAction {
         let first = match self.holders.get(holder) {
             Some(Holder::Same) => LinkTarget::At(holder),
@@ -283,7 +282,7 @@ impl DryRun<'_> {
         }
     }
 
-    /// The fate of a directory. `wish` is `None` for a parent folder without an entry of its own.
+    /// The action for a directory. `wish` is `None` for a parent folder without its own entry.
     fn folder(&mut self, at: &[u8], wish: Option<&WantedEntry>) -> PlannedAction {
         let root = self.judge.root;
         let mtime = wish.map(|w| w.entry.meta.mtime);

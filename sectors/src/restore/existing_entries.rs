@@ -14,7 +14,6 @@ use crate::tree::entry::{Entry, EntryKind, Extent, Meta};
 /// Bytes that are compared at once.
 const PIECE: usize = 256 << 10;
 
-/// The state of an entry's destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DestinationState {
     Nothing,
@@ -30,7 +29,6 @@ pub(super) enum DestinationState {
     },
 }
 
-/// The file that a hard link points to.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LinkTarget<'a> {
     /// It is there, at this path.
@@ -40,7 +38,6 @@ pub(super) enum LinkTarget<'a> {
     Unknown,
 }
 
-/// Compares stored entries with existing ones.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryComparer<'a> {
     pub root: &'a ExtractRoot,
@@ -50,7 +47,7 @@ pub(super) struct EntryComparer<'a> {
 }
 
 impl EntryComparer<'_> {
-    /// Compares the entry at `at` with a wish that is neither a directory nor a hard link.
+    /// Compares the entry at `at` with a wanted one that is no directory or hard link.
     pub fn at(
         &self,
         extractor: &mut Extractor<'_>,
@@ -126,7 +123,7 @@ impl EntryComparer<'_> {
             return false;
         }
         let same_time = now.mtime == entry.meta.mtime;
-        // Size and time alone fit other files too, such as another device's.
+        // Size and time alone fit other files too, such as another node's.
         let untouched = same_time && now.ino != 0 && (now.ino, now.ctime) == (entry.meta.ino, entry.meta.ctime);
         match now.kind {
             EntryKind::File if rule == Overwrite::IfChanged => same_time,
@@ -166,7 +163,6 @@ fn looks_restored_from(now: &Meta, stored: &Meta) -> bool {
         && (now.mode, now.uid, now.gid) == (stored.mode, stored.uid, stored.gid)
 }
 
-/// Whether a symlink with this target is at `at`.
 fn links_to(extractor: &mut Extractor<'_>, at: &[u8], target: &[u8]) -> bool {
     extractor.link_at(at).is_some_and(|found| found == target)
 }
@@ -223,7 +219,6 @@ pub fn has_content(file: &std::fs::File, entry: &Entry, key: &[u8; 32]) -> bool 
     true
 }
 
-/// Whether this range of the file is entirely a hole.
 fn is_hole(file: &std::fs::File, at: u64, len: u64) -> bool {
     match seek(file, SeekFrom::Data(at)) {
         Ok(data) => data >= at + len,

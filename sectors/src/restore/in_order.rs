@@ -79,7 +79,6 @@ impl ContentSupply {
     }
 }
 
-/// Some bytes of the file.
 #[derive(Debug)]
 pub struct FilePiece {
     bytes: Vec<u8>,
@@ -258,7 +257,6 @@ impl Stretch {
     }
 }
 
-/// The buffers of a reading thread.
 #[derive(Default)]
 struct ReadBuffers {
     raw: RawBuffer,

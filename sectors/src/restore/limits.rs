@@ -6,7 +6,6 @@ use crate::extract::{MissingProperty, MissingPropertyWarning};
 /// Example paths for each kind.
 const EXAMPLES: usize = 3;
 
-/// The entries that lack one kind of property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingPropertyGroup {
     pub lack: MissingProperty,
@@ -16,7 +15,6 @@ pub struct MissingPropertyGroup {
     pub paths: Vec<Vec<u8>>,
 }
 
-/// All kinds that were met.
 #[derive(Clone, Debug, Default)]
 pub struct MissingPropertyGroups(Vec<MissingPropertyGroup>);
 
@@ -25,7 +23,7 @@ impl MissingPropertyGroups {
         &self.0
     }
 
-    /// How much was left off on purpose. An entry counts once for each kind.
+    /// How much was omitted on purpose. An entry counts once for each kind.
     pub fn withheld(&self) -> u64 {
         self.0.iter().filter(|l| l.lack.is_withheld()).map(|l| l.files + l.dirs).sum()
     }

@@ -10,7 +10,7 @@ use super::MissingPropertyGroups;
 use crate::extract::MissingProperty;
 use crate::tree::entry::{Entry, EntryKind};
 
-/// The set-uid and set-gid bits. On a folder they give nobody a right.
+/// The set-uid and set-gid bits. On a folder they grant no privilege.
 const SET_ID: u32 = 0o6000;
 
 /// A filter over the entries of one catalog, in its order.
@@ -30,7 +30,7 @@ impl WithoutRights {
         Self { owner: Some((uid, gid)), ..Self::default() }
     }
 
-    /// Removes an entry's special rights. Returns `false` if the entry must be skipped. Reports name it below `top`.
+    /// Removes an entry's privileges. Returns `false` if the entry must be skipped. Reports name it below `top`.
     pub fn pass(&mut self, top: &[u8], entry: &mut Entry) -> bool {
         let is_dir = entry.meta.kind == EntryKind::Dir;
         let meta = &mut entry.meta;

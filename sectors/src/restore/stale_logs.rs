@@ -14,7 +14,7 @@ use crate::fsx;
 use crate::scan::database::{self, JOURNAL, SHARED, WAL};
 use crate::tree::entry::{EntryKind, path_cmp};
 
-/// An iterator over wishes, with a queue of those that were read ahead.
+/// An iterator over wanted entries, with a queue of those read ahead.
 pub(super) struct ChunkLookahead<I> {
     wishes: I,
     next: VecDeque<Result<WantedEntry, CatalogError>>,
@@ -34,7 +34,7 @@ impl<I: Iterator<Item = Result<WantedEntry, CatalogError>>> ChunkLookahead<I> {
         self.next.front()
     }
 
-    /// Whether a later wish has this path.
+    /// Whether a later entry has this path.
     fn has(&mut self, path: &[u8]) -> bool {
         while self.ends_before(path) {
             let Some(wish) = self.wishes.next() else { break };
@@ -108,8 +108,8 @@ fn look_beside<I: Iterator<Item = Result<WantedEntry, CatalogError>>>(
     Ok(found)
 }
 
-/// Predicts the fate of a possible database and its logs. `fate` is the prediction without logs. `each` gets the files
-/// that are put aside with it, by their paths in the source.
+/// Predicts the action for a possible database and its logs. `fate` is the prediction without logs. `each` gets the
+/// files put aside with it, by their paths in the source.
 pub(super) fn with_logs<I: Iterator<Item = Result<WantedEntry, CatalogError>>>(
     extractor: &mut Extractor<'_>,
     wishes: &mut ChunkLookahead<I>,

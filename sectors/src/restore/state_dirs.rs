@@ -1,5 +1,5 @@
-//! The destination may contain the live home of a zone, and the checkpoint may hold older files at the same paths. This
-//! filter skips every entry in such a state directory, and lists the homes for the report. Entries must come in path
+//! The destination may contain a zone's live state directory, and the checkpoint may hold older files at the same
+//! paths. This filter skips every entry in such directories, and lists them for the report. Entries must come in path
 //! order.
 
 use super::join;
@@ -12,7 +12,7 @@ pub(super) struct HomeFilter<'t> {
     home: Option<Vec<u8>>,
     /// The whole source is inside a state directory.
     all: bool,
-    /// The homes in which the restore would have written.
+    /// State directories that it would have written to.
     met: Vec<Vec<u8>>,
 }
 
@@ -54,7 +54,7 @@ impl<'t> HomeFilter<'t> {
         self.home.is_some()
     }
 
-    /// The homes that were left alone.
+    /// The skipped state directories.
     pub fn done(self) -> Vec<Vec<u8>> {
         self.met
     }

@@ -34,7 +34,6 @@ pub(crate) use reading::open_frames;
 /// Entries without content that one task creates.
 const TASK_SIMPLE: usize = 512;
 
-/// A file to be written.
 struct WantedFile {
     wish: WantedEntry,
     at: Vec<u8>,
@@ -228,7 +227,6 @@ impl RestoreWindow {
     }
 }
 
-/// The way in which a hard link is restored.
 enum LinkAction {
     Link(WantedEntry, Vec<u8>, Vec<u8>),
     Lost(Vec<u8>, Text, FailureCause),
@@ -332,7 +330,6 @@ impl WindowRun<'_, '_> {
         if self.progress.stop.load(Ordering::Relaxed) { Err(RestoreError::Interrupted) } else { Ok(()) }
     }
 
-    /// Creates a hard link.
     fn link(
         &self,
         extractor: &mut Extractor<'_>,
@@ -404,7 +401,7 @@ impl WindowRun<'_, '_> {
     /// Whether a file that is right already is a database with a log from another state. Then both are put aside as a
     /// pair, and the database is written again.
     fn has_other_log(&self, extractor: &mut Extractor<'_>, entry: &Entry, at: &[u8]) -> bool {
-        // Databases consist of pages, and a look at the size costs nothing.
+        // Databases consist of pages, and checking the size costs nothing.
         let may_be_database = entry.meta.size > 0 && entry.meta.size.is_multiple_of(512);
         if !may_be_database || !self.window.logs.has_other(extractor, at).unwrap_or(false) {
             return false;

@@ -1,8 +1,8 @@
 //! Consistent copies of the SQLite databases among a source's files.
 //!
-//! The last changes of `app.db` lie in `app.db-wal` or `app.db-journal` beside it. Files that are read one after the
-//! other while a program writes to them do not fit together. So whoever knows SQLite makes a whole copy
-//! ([`DatabaseCopier`]), and that is stored in place of them all.
+//! The last changes of `app.db` are in `app.db-wal` or `app.db-journal` beside it. Files that are read one after the
+//! other while a program writes to them are inconsistent. So SQLite-aware code makes a complete copy
+//! ([`DatabaseCopier`]), which is stored in place of them all.
 
 use std::fs::File;
 use std::sync::atomic::AtomicBool;
@@ -16,11 +16,11 @@ pub struct NoDatabaseCopy;
 
 /// Makes whole copies of databases in use.
 pub trait DatabaseCopier: Send + Sync + std::fmt::Debug {
-    /// A copy of the database `seen`, which is open as `file`: as it was at one moment, with all that was committed.
-    /// `None` if it rests, so that it can be read as any file. `again`: it changed while it was read so.
+    /// A point-in-time copy of the database `seen`, which is open as `file`, with all committed changes. `None` if it
+    /// is idle, so that it can be read like any file. `again`: it changed during such a read.
     ///
-    /// This process must open it only through [`ScannedEntry::open`]: closing another handle would end the locks that
-    /// keep writers away meanwhile.
+    /// This process must open it only through [`ScannedEntry::open`]: closing another handle would release the locks
+    /// that keep writers out meanwhile.
     fn copy(
         &self,
         seen: &ScannedEntry,

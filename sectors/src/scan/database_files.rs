@@ -24,17 +24,17 @@ const LOGS: [[u8; 4]; 5] = [
     3_007_000u32.to_be_bytes(),
 ];
 
-/// Whether a file that begins so is a log.
+/// Whether these first bytes are a log's.
 pub fn begins_log(content: &[u8]) -> bool {
     LOGS.iter().any(|log| content.starts_with(log))
 }
 
-/// The database that a file of this name belongs to, if there is one, and what the name ends in.
+/// The database that a file of this name belongs to, if any, and the name's suffix.
 pub fn owner(name: &[u8]) -> Option<(&[u8], &'static [u8])> {
     [WAL, JOURNAL, SHARED].into_iter().find_map(|end| Some((name.strip_suffix(end)?, end)))
 }
 
-/// Whether a file that begins so is a database.
+/// Whether these first bytes are a database's.
 pub fn begins_one(content: &[u8]) -> bool {
     content.starts_with(MAGIC)
 }

@@ -42,7 +42,7 @@ pub struct Differ<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry,
     holders: HashMap<(u64, u64), Vec<u8>>,
     /// The last path that could not be examined. Nothing at or below it counts as deleted.
     unseen: Option<Vec<u8>>,
-    /// The path that was left out last.
+    /// The most recently skipped path.
     skipped: Option<(Vec<u8>, SkipReason)>,
     /// Folders that became mount points since the base was made.
     covered: Vec<Vec<u8>>,
@@ -69,7 +69,7 @@ pub struct Differ<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry,
     renumbering: BTreeSet<u64>,
     /// The outermost folder above the scan's position that has another inode than in the base.
     exchanged: Option<Vec<u8>>,
-    /// The first path that rules leave out though the base holds it.
+    /// The first excluded path that the base still holds.
     pub newly_out: Option<Vec<u8>>,
     /// The first file that only the folder of a database server has.
     pub server: Option<Vec<u8>>,
@@ -84,11 +84,11 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
     }
 }
 
-/// Files that PostgreSQL, and MariaDB or MySQL, have in their data directory.
+/// Files in the data directory of PostgreSQL, and of MariaDB or MySQL.
 const SERVERS: [&[u8]; 2] = [b"PG_VERSION", b"ibdata1"];
 /// Problems kept for the report; all are counted.
 const ISSUES_MAX: usize = 1000;
-/// Paths that are named for each reason for which stored files are left out.
+/// Maximum paths listed for each reason why stored files are now skipped.
 const DROPPED_NAMED_MAX: usize = 5;
 
 /// Whether an entry's metadata show no change: same kind, times, mode and owner, and for all but directories the same
@@ -158,7 +158,6 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         Self { renumbering, ..self }
     }
 
-    /// Sets the folders that became mount points since the base was made.
     pub fn with_covered(self, covered: Vec<Vec<u8>>) -> Self {
         Self { covered, ..self }
     }
@@ -221,7 +220,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         self.kept.push(path.to_vec());
     }
 
-    /// Whether an entry of the base stays though the scan did not list it.
+    /// Whether a base entry is kept though the scan did not list it.
     fn is_kept(&self, stored: &Entry) -> bool {
         if let Some(unseen) = &self.unseen
             && is_at_or_below(&stored.path, unseen)
@@ -242,7 +241,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         !self.gone.is_empty() && stored.extents.sectors().any(|sector| self.gone.contains(&sector))
     }
 
-    /// Whether a path is at or below the one that was left out last.
+    /// Whether a path is at or below the last skipped one.
     fn is_in_skipped(&self, path: &[u8]) -> bool {
         match &self.skipped {
             Some((top, _)) => is_at_or_below(path, top),
@@ -377,7 +376,7 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         Some(self.put(seen, holder))
     }
 
-    /// The change that stores an entry anew. The bytes to be read are counted.
+    /// The change that stores an entry again. Counts the bytes to be read.
     fn put(&mut self, seen: ScannedEntry, holder: Option<Vec<u8>>) -> EntryChange {
         if let Some(holder) = holder {
             return EntryChange::Link { seen, holder };
@@ -432,8 +431,8 @@ impl<W: Iterator<Item = WalkItem>, B: Iterator<Item = Result<Entry, CatalogError
         if self.whole { None } else { Some(EntryChange::Gone(stored.path)) }
     }
 
-    /// Counts a missing file that may still exist: it is below the path that was left out last, below a new mount
-    /// point, or in a folder that a link has replaced.
+    /// Counts a missing file that may still exist: it is below the last skipped path, below a new mount point, or in a
+    /// folder that a link has replaced.
     fn note_dropped(&mut self, stored: &Entry) {
         if !matches!(stored.meta.kind, EntryKind::File | EntryKind::HardLink) {
             return;

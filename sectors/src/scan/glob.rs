@@ -44,7 +44,6 @@ pub fn is_cachedir_tag(content: &[u8]) -> bool {
     content.starts_with(CACHEDIR_SIGNATURE)
 }
 
-/// The reason why a pattern is refused.
 #[messages]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternProblem {
@@ -72,12 +71,11 @@ pub enum PatternProblem {
     BackwardRange,
     #[error("contains a NUL byte")]
     ZeroByte,
-    /// It can be read, and a source cannot be backed up with it.
+    /// It parses, but a source cannot be backed up with it.
     #[error("excludes files that were backed up before, so that none is left")]
     Everything,
 }
 
-/// A pattern that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternError {
     /// The line of the patterns file, from 1.
@@ -98,7 +96,6 @@ impl fmt::Display for PatternError {
     }
 }
 
-/// A set of exclude rules.
 #[derive(Clone, Debug, Default)]
 pub struct Excludes {
     patterns: Vec<Pattern>,
@@ -106,7 +103,7 @@ pub struct Excludes {
 }
 
 impl Excludes {
-    /// Compiles patterns. `caches`: directories with a valid `CACHEDIR.TAG` are left out too (see
+    /// Compiles patterns. `caches`: directories with a valid `CACHEDIR.TAG` are excluded too (see
     /// [`Excludes::caches`]).
     pub fn new(patterns: &[String], caches: bool) -> Result<Excludes, PatternError> {
         if let Some(extra) = patterns.get(PATTERNS_MAX) {
@@ -122,20 +119,19 @@ impl Excludes {
         Ok(Excludes { patterns: compiled, caches })
     }
 
-    /// Whether the walker shall look for `CACHEDIR.TAG` in every directory and, where [`is_cachedir_tag`] holds,
-    /// keep the directory and the tag and leave out all else in it.
+    /// Whether the walker looks for `CACHEDIR.TAG` in every directory and, where [`is_cachedir_tag`] holds, keeps the
+    /// directory and the tag and excludes the rest.
     pub fn caches(&self) -> bool {
         self.caches
     }
 
-    /// True if there is no rule at all.
     pub fn is_empty(&self) -> bool {
         self.patterns.is_empty() && !self.caches
     }
 
-    /// Whether an entry is left out, with all that is below it. `rel_path` is its path inside the source (empty for
-    /// the source's root, which is never left out), `abs_path` the absolute path; both without trailing slash. The
-    /// walker prunes: what is below an excluded directory is not asked for, and would not always fit by itself.
+    /// Whether an entry is excluded, with all below it. `rel_path` is its path inside the source (empty for the
+    /// source's root, which is never excluded), `abs_path` the absolute path; both without trailing slash. The walker
+    /// prunes: entries below an excluded directory are not checked, and would not always match on their own.
     pub fn matches(&self, rel_path: &[u8], abs_path: &[u8], is_dir: bool) -> bool {
         if rel_path.is_empty() || self.patterns.is_empty() {
             return false;
@@ -146,9 +142,9 @@ impl Excludes {
     }
 }
 
-/// Reads a patterns file: one pattern a line; blank lines and lines that begin with `#` are left out, white space
-/// around a pattern is dropped. Every pattern is checked, so that an error can name its line. `\#` begins a pattern
-/// with `#`, and `[ ]` stands for a space at an end.
+/// Reads a patterns file: one pattern per line; blank lines and lines that begin with `#` are ignored, and patterns are
+/// trimmed. Every pattern is checked, so that an error can name its line. `\#` begins a pattern with `#`, and `[ ]`
+/// stands for a space at either end.
 pub fn parse_patterns_file(text: &str) -> Result<Vec<String>, PatternError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut out = Vec::new();
@@ -239,7 +235,7 @@ impl Pattern {
         Ok(Pattern { components, dirs_only })
     }
 
-    /// Whether the pattern fits the whole path, whose first `root_depth` components name the source.
+    /// Whether it matches the whole path, whose first `root_depth` components name the source.
     fn fits(&self, path: &[&[u8]], root_depth: usize) -> bool {
         // The commonest patterns are one name: no need to look at more than the last component.
         if let ([GlobComponent::Any, only], Some(name)) = (self.components.as_slice(), path.last()) {
@@ -306,7 +302,7 @@ impl GlobToken {
             GlobToken::One => first_char(text).map(|(_, rest)| rest),
             GlobToken::Class { negated, ranges } => {
                 let (c, rest) = first_char(text)?;
-                // A byte that is no character is in no range, so only a negated class takes it.
+                // An invalid UTF-8 byte is in no range, so only a negated class matches it.
                 let within = c.is_some_and(|c| ranges.iter().any(|(a, b)| (*a..=*b).contains(&c)));
                 (within != *negated).then_some(rest)
             }
@@ -328,9 +324,9 @@ fn first_char(text: &[u8]) -> Option<(Option<char>, &[u8])> {
     }
 }
 
-/// Fits items to a whole text, where a `wild` item takes any stretch of it and every other item exactly one unit
-/// (`skip` passes over one). Only the last wild item is ever tried again, one unit further each time: that finds a fit
-/// if there is one, in time of items × text, whatever the pattern.
+/// Matches items against a whole text. A `wild` item matches any run, and every other item exactly one unit (`skip`
+/// passes over one). Only the last wild item backtracks, one unit at a time: that finds a match if there is one, in
+/// O(items × text) for any pattern.
 fn spread<I, T>(
     mut items: &[I],
     mut text: &[T],
@@ -365,7 +361,6 @@ fn spread<I, T>(
     }
 }
 
-/// The tokens of one component.
 fn tokens(text: &str) -> Result<Vec<GlobToken>, PatternProblem> {
     let mut out = Vec::new();
     let mut chars = text.chars().peekable();

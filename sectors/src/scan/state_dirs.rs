@@ -12,8 +12,7 @@ pub const MARKS: [&[u8]; 2] = [b"home.lock", b"zone.redb"];
 /// Where a state directory keeps its keys. A folder without it opens nothing, whatever its files are called.
 pub const KEYS: &[u8] = b"secrets";
 
-/// Whether a folder may be a state directory, by whether it holds a name. Whoever is about to write there takes it for
-/// one.
+/// Whether a folder may be a state directory, judged by the names in it. Code about to write there treats it as one.
 pub fn is_home(holds: impl FnMut(&[u8]) -> bool) -> bool {
     MARKS.into_iter().all(holds)
 }
@@ -38,7 +37,7 @@ pub fn keys_around(path: &Path) -> Option<PathBuf> {
     path.ancestors().find(|dir| has_keys(|name| is_there(dir, name))).map(Path::to_owned)
 }
 
-/// Finds homes with their keys among paths that come in the order of a catalog.
+/// Finds state directories with keys among paths in catalog order.
 #[derive(Debug, Default)]
 pub struct HomeFinder {
     /// Folders that hold the first mark, around what came last, and whether they hold keys.
@@ -53,7 +52,7 @@ impl HomeFinder {
             self.open.retain(|(d, _)| is_in(dir, d));
             self.open.push((dir.to_vec(), false));
         } else if let Some((_, keys)) = self.open.iter_mut().find(|(d, _)| d == dir) {
-            // Its name comes between those of the marks.
+            // Its name sorts between the marker files.
             *keys |= name == KEYS;
             if *keys && name == MARKS[1] {
                 self.found.insert(dir.to_vec());
@@ -61,13 +60,13 @@ impl HomeFinder {
         }
     }
 
-    /// The homes, as paths of their folders.
+    /// The paths of the state directories.
     pub fn found(self) -> BTreeSet<Vec<u8>> {
         self.found
     }
 }
 
-/// Whether a path is in one of these folders: the folders themselves do not.
+/// Whether a path is strictly inside one of these folders.
 pub fn is_under(path: &[u8], homes: &BTreeSet<Vec<u8>>) -> bool {
     !homes.is_empty() && homes.iter().any(|home| path != &home[..] && is_in(path, home))
 }

@@ -38,7 +38,6 @@ pub use scope::{PathSelection, ScanScope, database_of};
 /// Which entries are left out: path inside the source, and whether it is a directory.
 pub type ExcludeFilter = Arc<dyn Fn(&[u8], bool) -> bool + Send + Sync>;
 
-/// How to scan.
 #[derive(Clone)]
 pub struct WalkOptions {
     /// Threads besides the consumer's own.
@@ -49,7 +48,7 @@ pub struct WalkOptions {
     pub skip_caches: bool,
     /// Mount points that may hang, as paths inside the root. An excluded one is never touched.
     pub silent: Arc<HashSet<Vec<u8>>>,
-    /// Detect SQLite databases in use, and their logs. It is off where all files are of one moment, as in a snapshot.
+    /// Detect SQLite databases in use, and their logs. Off if all files are from one point in time, as in a snapshot.
     pub databases: bool,
 }
 
@@ -71,7 +70,6 @@ impl std::fmt::Debug for WalkOptions {
 /// The action named in a warning when a scan cannot even stat an entry.
 pub const LOOK_AT: &str = "look at";
 
-/// Why something was left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipReason {
     Excluded,
@@ -82,9 +80,9 @@ pub enum SkipReason {
     /// A virtual file system of the kernel: `/proc`, `/sys` and the like.
     Kernel,
     Cache,
-    /// SQLite keeps it beside a database, which is whole without it.
+    /// SQLite's sidecar of a database that is complete without it.
     Database,
-    /// The content of a Zoneward home, of any zone.
+    /// The content of any zone's state directory.
     Own,
 }
 
@@ -106,7 +104,7 @@ pub enum WalkItem {
 }
 
 impl WalkItem {
-    /// The result as if the root of its scan lay at `top` in a larger tree.
+    /// The result as if its scan's root were at `top` in a larger tree.
     pub fn below(mut self, top: &[u8]) -> Self {
         let (Self::Entry(ScannedEntry { path, .. }) | Self::Problem { path, .. } | Self::Skipped { path, .. }) =
             &mut self;
@@ -119,7 +117,6 @@ impl WalkItem {
     }
 }
 
-/// Why a scan cannot begin.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what} {path}")]
@@ -130,7 +127,6 @@ pub struct WalkError {
     pub source: io::Error,
 }
 
-/// The root of a scan.
 pub(crate) struct ScanRoot {
     /// The root itself, or for a single file the directory it is in.
     pub fd: OwnedFd,
@@ -150,14 +146,13 @@ struct OpenLevel {
     beside: DirDatabases,
 }
 
-/// Estimates the bytes of a file that are no holes. A file of which less than a quarter is allocated counts as sparse.
-/// A smaller difference may come from a file system that compresses.
+/// Estimates a file's bytes outside holes. A file of which less than a quarter is allocated counts as sparse. A smaller
+/// difference may come from a compressing file system.
 pub(crate) fn data_of(status: &crate::kernel::FileStatus, meta: &Meta) -> u64 {
     let allocated = status.blocks.saturating_mul(512);
     if allocated < meta.size / 4 { allocated } else { meta.size }
 }
 
-/// The result of looking up one name.
 pub(crate) enum NameStat {
     Known {
         meta: Meta,
@@ -176,7 +171,6 @@ pub(crate) enum NameStat {
     Failed(io::Error),
 }
 
-/// A running scan.
 pub struct Walk {
     root: Arc<ScanRoot>,
     options: WalkOptions,

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-/// The path of a file, told by those who work and asked by a display.
+/// A file's path, set by workers and polled by a display.
 #[derive(Debug, Default)]
 pub struct CurrentPath {
     wanted: AtomicBool,
@@ -21,7 +21,7 @@ impl CurrentPath {
         }
     }
 
-    /// The path that was told since this was last asked, or before; empty if none was.
+    /// The last reported path, possibly from before the last poll; empty if none.
     pub fn ask(&self) -> Vec<u8> {
         self.wanted.store(true, Ordering::Relaxed);
         self.path.lock().clone()

@@ -61,8 +61,8 @@ impl DiskSpace {
         self.check_leaving(len, FLOOR_MAX)
     }
 
-    /// For a file that work cannot do without, and that grows by `len` to `total` bytes. It may go below the floor
-    /// while it leaves as much free as it takes.
+    /// For an essential file that grows by `len` to `total` bytes. It may go below the floor as long as it leaves as
+    /// much free as it uses.
     pub fn check_essential(self, len: u64, total: u64) -> io::Result<()> {
         self.check_leaving(len, total.clamp(FREE_MIN, FLOOR_MAX))
     }
@@ -78,7 +78,6 @@ impl DiskSpace {
     }
 }
 
-/// The error of a full disk.
 pub fn full() -> io::Error {
     rustix::io::Errno::NOSPC.into()
 }

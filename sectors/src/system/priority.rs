@@ -36,7 +36,7 @@ pub fn worker<T>(body: impl FnOnce() -> T) -> impl FnOnce() -> T {
     move || {
         let me = Some(gettid());
         if priority == WorkerPriority::Low && getpriority_process(me).is_ok_and(|nice| nice < NICE) {
-            // Where a sandbox forbids it, the work is done all the same.
+            // If a sandbox forbids it, the work is done anyway.
             let _ = setpriority_process(me, NICE);
         }
         body()

@@ -1,5 +1,5 @@
-//! Clones of files that share their blocks with the original (`FICLONE`, on xfs, btrfs and others): the file as it was
-//! at one moment, for as long as it is read. A clone has no name and goes when it is closed.
+//! Clones of files that share their blocks with the original (`FICLONE`, on xfs, btrfs and others): a point-in-time
+//! view for as long as it is read. A clone has no name and is deleted when it is closed.
 
 use std::fs::File;
 use std::io;

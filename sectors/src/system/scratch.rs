@@ -7,7 +7,6 @@ use std::path::Path;
 
 use crate::{crypto, fsx, ids};
 
-/// A name that no other file has.
 pub(crate) fn unique_name() -> String {
     let mut random = [0; 12];
     crypto::fill_random(&mut random);

@@ -1,5 +1,5 @@
-//! The names of a system's users and groups (`docs/dev/format.md` §4.1). Catalogs hold only their numbers, and the next
-//! system may have given those to others.
+//! The names of a system's users and groups (`docs/dev/format.md` §4.1). Catalogs hold only their IDs, which another
+//! system may have assigned differently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,26 +16,26 @@ use crate::tree::entry::Entry;
 const LIST_MAX: u64 = 4 << 20;
 /// The most bytes in JSON that a backup keeps of either list: about 800 names.
 const KEPT_LEN_MAX: usize = 16 << 10;
-/// Bytes that a name takes in JSON beside itself.
+/// JSON overhead of one name, in bytes.
 const NAME_EXTRA: usize = 14;
 /// The most bytes of names in the index of one sector. Later layers in it keep none.
 const INDEX_SHARE: u64 = 4 << 20;
 /// Bytes of the id of a layer in JSON.
 const LAYER_LEN: u64 = 35;
-/// Numbers from here on belong to people, those below to services.
+/// IDs from here on belong to people, lower ones to services.
 const PEOPLE: u32 = 1000;
-/// The numbers that systems give to `nobody`.
+/// The IDs that systems give to `nobody`.
 const NOBODY: [u32; 3] = [65_534, 65_535, u32::MAX - 1];
 const SET_UID: u32 = 0o4000;
 const SET_GID: u32 = 0o2000;
 
-/// The tags of entries of an access list that name a user, and a group.
+/// The tags of ACL entries that name a user, and a group.
 const ACL_USER: [u8; 2] = [2, 0];
 const ACL_GROUP: [u8; 2] = [8, 0];
 
 type Numbers = BTreeMap<String, u32>;
 
-/// The numbers of users and groups, by their names. Root is left out: it is 0 everywhere.
+/// User and group IDs by name. Root is omitted: it is 0 everywhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SystemAccounts {
     pub users: Numbers,
@@ -140,10 +140,10 @@ impl IndexAccounts {
     }
 }
 
-/// Which users and groups are matched by name. All others keep their stored numbers.
+/// Which users and groups are matched by name. All others keep their stored IDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OwnerMapping {
-    /// The accounts of people. Those of services often stand for an account in a container.
+    /// Personal accounts. Service accounts often stand for an account in a container.
     #[default]
     Personal,
     All,
@@ -161,7 +161,7 @@ impl OwnerMapping {
     }
 }
 
-/// Gives the owners of entries the numbers that their names have on this system.
+/// Maps the owners of entries to the IDs that their names have on this system.
 #[derive(Debug)]
 pub struct Renumbering {
     users: Change,
@@ -175,9 +175,9 @@ struct Change {
     stored: Numbers,
     here: Numbers,
     mapping: OwnerMapping,
-    /// The number that owns the destination now.
+    /// The ID that owns the destination now.
     present: Option<u32>,
-    /// The stored numbers that were met, with those that they get. `None` if that would be another person's.
+    /// The stored IDs seen so far, with their new IDs. `None` if that would be another person's.
     met: BTreeMap<u32, Option<u32>>,
     warnings: BTreeSet<Text>,
 }
@@ -202,7 +202,7 @@ impl Change {
 
     fn judge(&mut self, was: u32) -> Option<u32> {
         let names = names_of(&self.stored, was).map(|name| (name, self.here.get(name).copied()));
-        // Of several names of one number, that counts which differs least.
+        // Of several names for one ID, the one that differs least counts.
         let Some((name, now)) = names.min_by_key(|(_, now)| (*now != Some(was), now.is_none())) else {
             return Some(was);
         };
@@ -266,8 +266,8 @@ fn is_access_list(name: &[u8]) -> bool {
 }
 
 impl Renumbering {
-    /// `present` has the user and the group that own the destination now. If one has a stored number under a new name,
-    /// it is the same account, renamed.
+    /// `present` has the user and the group that own the destination now. If one has a stored ID under a new name, it
+    /// is the same account, renamed.
     pub fn new(
         stored: SystemAccounts,
         here: SystemAccounts,
@@ -303,7 +303,7 @@ impl Renumbering {
         self.groups.pass(&mut folder.gid, &mut folder.mode, SET_GID);
     }
 
-    /// An ACL has a version, and entries of a tag, rights and a number. An entry that would name another person is
+    /// An ACL has a version, and entries of tag, permissions and ID. An entry that would name another person is
     /// removed.
     fn pass_list(&mut self, list: &mut Vec<u8>) {
         let number = |e: &[u8; 8]| u32::from_le_bytes([e[4], e[5], e[6], e[7]]);

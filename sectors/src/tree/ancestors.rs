@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// Folders that are kept for one source.
 pub const FOLDERS_MAX: usize = 64;
 
-/// One folder above a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentFolder {
     #[serde(rename = "m")]
@@ -24,8 +23,7 @@ impl ParentFolder {
     pub(crate) const JSON_LEN_MAX: u64 = 48;
 }
 
-/// The folders above an absolute path, the nearest first, without `/`. The list ends before one that cannot be looked
-/// at.
+/// The folders above an absolute path, the nearest first, without `/`. The list ends before one whose stat fails.
 pub fn read(source: &Path) -> Vec<ParentFolder> {
     let folders = source.ancestors().skip(1).filter(|folder| folder.parent().is_some()).take(FOLDERS_MAX);
     let of = |folder: &Path| {
@@ -36,7 +34,7 @@ pub fn read(source: &Path) -> Vec<ParentFolder> {
     folders.map_while(of).collect()
 }
 
-/// The rights of a folder's own group, if it has an ACL. Its mode then shows the most that any entry may have.
+/// The permissions of a folder's owning group, if it has an ACL. Its mode then shows the ACL mask.
 fn group_by_acl(folder: &Path) -> Option<u32> {
     const OWN_GROUP: [u8; 2] = [4, 0];
     let mut acl = vec![0; 64 << 10];

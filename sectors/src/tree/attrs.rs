@@ -38,7 +38,6 @@ pub fn meta_from(s: &FileStatus) -> Option<Meta> {
     })
 }
 
-/// Metadata of an open file.
 pub fn meta_of(fd: impl AsFd) -> io::Result<Meta> {
     gate(FileCall::Stat)?;
     let s = status_of(fd)?;

@@ -16,7 +16,6 @@ pub struct Stamp {
     pub nanos: u32,
 }
 
-/// The type of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
     File,
@@ -67,7 +66,7 @@ pub struct Entry {
     /// Target of a symbolic link, or for a hard link the path of the entry that holds the rest.
     pub link: Vec<u8>,
     pub extents: Extents,
-    /// The file changed while it was read, so its content may mix two moments.
+    /// The file changed while being read, so its content may mix two versions.
     pub unsteady: bool,
     pub form: ContentProfile,
 }

@@ -48,7 +48,6 @@ impl Extent {
         }
     }
 
-    /// True if it covers nothing.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -63,7 +62,6 @@ pub const fn hole_len(hole: u64) -> u64 {
     (hole | 1).ilog10() as u64 + 4
 }
 
-/// The folder to which long lists are spilled.
 #[derive(Clone, Debug)]
 pub struct ExtentsSpill {
     pub(crate) dir: PathBuf,
@@ -81,7 +79,7 @@ impl ExtentsSpill {
 pub struct ExtentTotals {
     /// Bytes of the file, with holes.
     pub len: u64,
-    /// The extents that are no holes, and their bytes.
+    /// The data extents (not holes), and their bytes.
     pub data_count: u64,
     pub data_len: u64,
     /// Bytes in a catalog, at most.
@@ -157,7 +155,7 @@ impl Extents {
         self.rest.iter().fold(spilled, ExtentTotals::with)
     }
 
-    /// The sectors that hold the content. One may come several times.
+    /// The sectors that hold the content, possibly with duplicates.
     pub fn sectors(&self) -> impl Iterator<Item = u32> {
         let spilled = self.spilled.iter().flat_map(|spilled| &spilled.sectors).copied();
         spilled.chain(self.rest.iter().filter_map(sector_of))
@@ -203,7 +201,6 @@ impl Extents {
         ExtentsIter::of(self)
     }
 
-    /// Iterates from the extent with the index `next`.
     pub fn iter_from(&self, next: usize) -> ExtentsIter<&Self> {
         ExtentsIter { next, ..ExtentsIter::of(self) }
     }

@@ -63,11 +63,10 @@ const REMOVED: &str = "removed";
 const PARITY: &str = "parity";
 const SUFFIX: &str = ".zws";
 
-/// The places at which a test can kill the process (`fsx::point`), in the order of a seal.
+/// The points at which a test can kill the process (`fsx::point`), in the order of a seal.
 pub const FAIL_POINTS: [&str; 4] =
     ["target-seal:before", "target-seal:synced", "target-seal:renamed", "target-object:before-rename"];
 
-/// A directory that keeps sectors.
 pub struct DirectoryTarget {
     shared: Arc<OpenDirectory>,
 }
@@ -85,11 +84,11 @@ struct OpenDirectory {
 struct DirectoryState {
     /// One object is replaced at a time within this process; other processes are kept out by a lock on the file.
     objects: Mutex<()>,
-    /// The largest class of sectors that the disk takes, as far as is known.
+    /// The largest sector class that the disk is known to accept.
     largest: AtomicU8,
     /// Bytes that were taken from the reserve on a full disk, and are not given back yet.
     lent: AtomicU64,
-    /// Bytes of the longest system data that a zone has announced.
+    /// Bytes of the longest zone metadata announced.
     system_len: AtomicU64,
 }
 
@@ -141,7 +140,7 @@ impl OpenDirectory {
         }
     }
 
-    /// The folder of a zone, made if missing. The error says which directory it was about.
+    /// The folder of a zone, created if missing. The error names the directory concerned.
     fn make_zone(&self, alias: ZoneAlias) -> Result<TargetDir, (OpSubject, io::Error)> {
         let zones = self.root.make(ZONES).map_err(|e| (OpSubject::Zones, e))?;
         zones.make(&alias.to_string()).map_err(|e| (OpSubject::Zone(alias), e))
@@ -177,7 +176,7 @@ fn open_again(op: Op, path: &Path, url: &str) -> Result<TargetDir, TargetError> 
 }
 
 impl DirectoryState {
-    /// The capabilities on a disk with this space: its free bytes, and whether it is FAT. A disk that is away has none.
+    /// The capabilities on a disk with this space: its free bytes, and whether it is FAT. An unavailable disk has none.
     fn capabilities(&self, room: Option<(u64, bool)>) -> Capabilities {
         let is_fat = matches!(room, Some((_, true)));
         let most = if is_fat { FAT_CLASS_LOG2_MAX } else { CLASS_LOG2_MAX };
@@ -194,7 +193,7 @@ impl DirectoryState {
     }
 }
 
-/// A directory that is not there is no error.
+/// A missing directory is not an error.
 fn opened(op: Op, place: OpSubject, dir: io::Result<TargetDir>) -> Result<Option<TargetDir>, TargetError> {
     match dir {
         Ok(dir) => Ok(Some(dir)),
@@ -212,13 +211,12 @@ fn names(op: Op, place: &OpSubject, dir: &TargetDir) -> Result<Vec<Option<String
 }
 
 impl DirectoryTarget {
-    /// Where a sealed copy is below a target's directory.
     pub fn path_of(alias: ZoneAlias, copy: CopyId) -> PathBuf {
         [ZONES, &alias.to_string(), SECTORS, &shard(copy), &sector_file(copy)].iter().collect()
     }
 
-    /// Makes a directory a target: an existing one, empty or not, or a new one. A directory that carries this id
-    /// already is opened; one that carries another is treated as `existing` says.
+    /// Makes a directory a target: an existing one, empty or not, or a new one. A directory that already has this id is
+    /// opened; one with another id is handled according to `existing`.
     pub fn create(path: &Path, id: TargetId, existing: ExistingTargetPolicy) -> Result<Self, TargetError> {
         let (path, url) = named(Op::CreateTarget, path)?;
         make_path(&path).map_err(|e| TargetError::from_io(Op::CreateTarget, &url, e))?;
@@ -237,7 +235,7 @@ impl DirectoryTarget {
         }
     }
 
-    /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
+    /// Opens a target. With an id, another target's marker is refused; without, the marker gives the id.
     pub fn open(path: &Path, id: Option<TargetId>) -> Result<Self, TargetError> {
         let op = Op::OpenTarget;
         let (path, url) = named(op, path)?;
@@ -277,7 +275,7 @@ fn named(op: Op, path: &Path) -> Result<(PathBuf, String), TargetError> {
     Ok((std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).components().collect(), text))
 }
 
-/// Makes a directory and those above it, durably.
+/// Creates a directory and its parents, durably.
 fn make_path(path: &Path) -> io::Result<()> {
     let mut missing = Vec::new();
     for dir in path.ancestors() {

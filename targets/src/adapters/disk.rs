@@ -18,7 +18,6 @@ use crate::target::{
 };
 use crate::transfer::rate_limit::{Flow, PacedFile};
 
-/// A directory target.
 pub(crate) struct DiskTarget {
     directory: Arc<ClosedDirectory>,
     lane: Option<Arc<DiskLane>>,
@@ -35,7 +34,7 @@ impl DiskTarget {
     pub fn on_share(path: &Path, id: TargetId) -> Result<Self, TargetError> {
         let directory = Arc::new(DirectoryTarget::open(path, Some(id))?.close());
         let asked = directory.clone();
-        // No client caches the free space, so this question reaches the server.
+        // No client caches the free space, so this probe reaches the server.
         let ask = move || drop(asked.open(Op::OpenTarget).map(|open| open.capabilities()));
         Ok(Self { lane: Some(Arc::new(DiskLane::new(&directory.url, ask))), directory })
     }

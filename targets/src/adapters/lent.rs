@@ -33,25 +33,24 @@ use crate::transfer::rate_limit::{Flow, FlowStopped, TransferDirection};
 pub use lender::Lender;
 pub use wire::{LenderCall, LenderError, LenderRequest};
 
-/// How long a line waits for one answer.
+/// The timeout of one call.
 pub const CALL_TIME: Duration = Duration::from_secs(45);
 /// Bytes of one read: a segment with its tag fits.
 const READ_LEN_MAX: usize = (1 << 20) + 4096;
-/// Reads under way: enough for 200 MB/s at 20 ms.
+/// Reads in flight: enough for 200 MB/s at 20 ms.
 const READS_MAX: usize = 4;
 /// Under an upload limit, so many calls share the bytes of a second.
 const LIMITED_CALLS_PER_S: u64 = 10;
 /// Sectors in one page of a listing.
 const PAGE_LEN: usize = if cfg!(test) { 7 } else { crate::limits::PAGE_LEN };
 
-/// Carries calls to the lender of one target.
 pub trait LenderConnection: Send + Sync {
-    /// Sends the parts of a call, and returns the lender's answer. It may give up as [`LenderError::Late`] when the
+    /// Sends the parts of a call, and returns the lender's answer. It may abort with [`LenderError::Late`] when the
     /// current [`Flow`] is interrupted.
     fn call(&self, call: &[Bytes]) -> Result<Vec<u8>, LenderError>;
 }
 
-/// A target that is used through another device.
+/// A target that is used through another node.
 #[derive(Clone)]
 pub struct LentTarget {
     id: TargetId,
@@ -90,7 +89,7 @@ impl From<FlowStopped> for LenderError {
 }
 
 impl LentTarget {
-    /// Sends nothing yet. `can` is what the target could do when `device` last looked at it.
+    /// Sends nothing yet. `can` is the target's capabilities when `device` last checked it.
     pub fn new(id: TargetId, url: &str, device: &str, can: Capabilities, line: Arc<dyn LenderConnection>) -> Self {
         let read_len = Arc::new(CallLen::for_url(url, READ_LEN_MAX));
         let write_len = Arc::new(CallLen::for_url(url, incoming::BATCH_LEN));
@@ -131,7 +130,7 @@ impl LentTarget {
         TargetError::Unreachable { op, what: self.describe(), reason }
     }
 
-    /// One call with bytes in both directions. A late one is repeated once: a disk may have been asleep.
+    /// One call with bytes in both directions. Retried once on timeout: a disk may have been asleep.
     fn exchange<T: DeserializeOwned>(&self, op: Op, call: &LenderCall<'_>) -> Result<(T, Bytes), TargetError> {
         let call = [call.to_bytes().into()];
         let once = || self.call(&call);

@@ -85,7 +85,6 @@ impl Drop for Upload {
     }
 }
 
-/// The clients of one run of the server.
 #[derive(Clone)]
 pub(crate) struct RcloneSockets {
     pub files: reqwest::Client,
@@ -144,12 +143,12 @@ impl Rclone {
         })
     }
 
-    /// rclone's own words for its last failure.
+    /// rclone's message for its last failure.
     pub fn last_error(&self) -> String {
         self.log.lock().last_error.clone()
     }
 
-    /// The drive's words, if it had no space for this file or folder. They are given once.
+    /// The drive's message, if it had no space for this file or folder. Returned once.
     pub fn take_no_space(&self, path: &Path) -> Option<String> {
         self.log.lock().take_no_space(path)
     }

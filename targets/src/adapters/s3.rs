@@ -1,9 +1,9 @@
 //! The `s3://` adapter: a bucket, or a folder in one, with the names of `docs/dev/format.md` section 1 as keys.
 //!
-//! A sector grows as a multipart upload under its final key and becomes visible, whole, when the upload is completed.
-//! What is on the way is known by an object `incoming/<copy>`: it names the upload, so that any node that opens the
-//! sector asks the store for the parts it holds and goes on behind them. A bucket's own rule that aborts unfinished
-//! uploads after some days tidies up what no node comes back to.
+//! A sector grows as a multipart upload under its final key and appears atomically when the upload is completed. An
+//! object `incoming/<copy>` names the upload in progress, so that any node that opens the sector can ask the store for
+//! its parts and resume after them. A bucket's lifecycle rule that aborts unfinished uploads after some days cleans up
+//! what no node resumes.
 
 mod client;
 mod dialect;
@@ -39,7 +39,6 @@ use crate::transfer::net::parts::{self, SectorKey};
 use crate::transfer::net::{MultipartWriter, WriterStart, run};
 use crate::url::S3Url;
 
-/// A bucket, or a folder in one, that keeps sectors.
 pub struct S3Target {
     client: Arc<S3Client>,
     id: TargetId,
@@ -54,8 +53,8 @@ fn incoming_key(alias: ZoneAlias, copy: CopyId) -> String {
 }
 
 impl S3Target {
-    /// Makes the folder a target. One that carries this id already is opened; one that carries another is treated as
-    /// `existing` says.
+    /// Makes the folder a target. One that already has this id is opened; one with another id is handled according to
+    /// `existing`.
     pub fn create(
         url: &S3Url,
         id: TargetId,
@@ -72,7 +71,7 @@ impl S3Target {
         Ok(Self { client, id })
     }
 
-    /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
+    /// Opens a target. With an id, another target's marker is refused; without, the marker gives the id.
     pub fn open(url: &S3Url, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         Self::open_by(S3Client::new(url, credentials)?, id)
     }
@@ -140,7 +139,7 @@ impl S3Target {
                     None => return Ok(all),
                 }
             }
-            // Pages without end and without names.
+            // An endless series of empty pages.
             let reason = t!("the server returns an endless listing");
             Err(TargetError::Protocol { op: Op::List, what: folder, reason })
         })
@@ -171,7 +170,7 @@ impl S3Target {
     }
 }
 
-/// Writes a marker. If another was quicker, its marker counts.
+/// Writes a marker. In a race, the first one wins.
 fn put_marker(client: &Arc<S3Client>, op: Op, id: TargetId) -> Result<(), TargetError> {
     let bytes = marker::render(id);
     let what = client.url().to_owned();
@@ -302,7 +301,7 @@ impl Target for S3Target {
 }
 
 impl Upkeep for S3Target {
-    /// A bucket is no mount point: with these credentials it is the same place, also when it is empty.
+    /// A bucket is not a mount point: with these credentials it is the same location, even when empty.
     fn repair(&self) -> Result<bool, TargetError> {
         let op = Op::OpenTarget;
         if read_marker(&self.client, op)?.is_some() {
@@ -400,7 +399,7 @@ struct S3Reader {
     key: String,
     what: String,
     len: u64,
-    /// Read when it is not the one that is to be seen.
+    /// The version to read, if not the visible one.
     version: Option<String>,
 }
 

@@ -1,8 +1,9 @@
 //! The adapter of the target server: `zoneward://host:port/#fingerprint`.
 //!
-//! Calls come from any thread and wait for one small runtime that all servers of the process share. Every exchange has
-//! a timeout and bounds for both bodies; what is safe to repeat is repeated a few times, appends from the offset that
-//! the server acknowledged. An answer that breaks the protocol is [`TargetError::Protocol`], and nothing of it is used.
+//! Calls come from any thread and block on one small runtime that the whole process shares. Every exchange has a
+//! timeout and size limits for both bodies. Idempotent requests are retried a few times; appends resume at the offset
+//! that the server acknowledged. A response that breaks the protocol is [`TargetError::Protocol`], and none of it is
+//! used.
 
 mod incoming;
 mod journals;
@@ -41,21 +42,21 @@ use crate::target::{
 use crate::transfer::error_text::{after_colon, in_body, plain};
 use crate::url::ServerUrl;
 
-/// How long [`Target::capabilities`] are taken for true.
+/// How long [`Target::capabilities`] are cached.
 const FRESH: Duration = Duration::from_secs(2);
-/// How long it is not asked again about itself when it did not answer: each question may cost the whole deadline.
+/// How long an unresponsive server is not asked for its description: each request may cost the whole timeout.
 const SILENT: Duration = Duration::from_secs(60);
 /// Pages of one listing: more than any zone has, so that a server cannot make one endless.
 const PAGES_MAX: usize = 64;
 
-/// How patient the adapter is.
+/// The adapter's timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     pub connect: Duration,
-    /// The silence that ends a request without bytes.
+    /// Idle timeout of a request without content.
     pub request: Duration,
     pub seal: Duration,
-    /// A request may be silent for a further second for so many of its bytes.
+    /// A request's idle timeout grows by one second per this many bytes.
     pub rate_min: u64,
 }
 
@@ -66,7 +67,6 @@ impl Default for Timing {
     }
 }
 
-/// A target server.
 pub struct ServerTarget {
     shared: Arc<RemoteServer>,
 }
@@ -152,7 +152,6 @@ impl ServerTarget {
         Ok(Self { shared: Arc::new(RemoteServer { link, url: text, id, known }) })
     }
 
-    /// Fetches the server's description of itself and of this account.
     pub fn document(&self) -> Result<ServerDocument, TargetError> {
         self.shared.fetch_document()
     }
@@ -164,7 +163,7 @@ impl ServerTarget {
         Ok(self.shared.ask(Op::List, &what, ask)?.json::<RemovedList>(Op::List, &what)?.removed)
     }
 
-    /// Makes a removed sector a sealed one again, before its lock ends. Only tests of the server ask for that.
+    /// Restores a removed sector before its lock ends. Only tests of the server use this.
     #[cfg(test)]
     pub(crate) fn take_back(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
         let ask = LinkRequest::new(Method::POST, format!("{ROOT}/zones/{alias}/removed/{copy}")).once();
@@ -449,7 +448,7 @@ impl Journals for ServerTarget {
 
 impl Upkeep for ServerTarget {
     fn reserve_for(&self, alias: ZoneAlias, system_len: u64) -> Result<(), TargetError> {
-        // Each server has space for short system data. Whole MiB spare most requests.
+        // Each server has space for short zone metadata. Whole MiB save requests.
         let is_short = system_len <= crate::limits::SYSTEM_LEN_MAX / 2;
         let len = if is_short { 0 } else { system_len.next_multiple_of(1 << 20) };
         let announced = self.shared.known.lock().document.system_bytes;
@@ -568,13 +567,13 @@ fn paged(path: String, last: Option<impl std::fmt::Display>) -> String {
     }
 }
 
-/// A page that is longer than the protocol allows is none: with the number of pages this bounds the memory for a list.
+/// Rejects a page that is longer than the protocol allows: with the page limit, this bounds the memory for a list.
 fn fits_a_page(what: &str, len: usize) -> Result<(), TargetError> {
     let how = || t!("it listed {len} entries on one page, more than {PAGE_LEN}");
     if len > PAGE_LEN { Err(LinkAnswer::misbehaves(Op::List, what, how())) } else { Ok(()) }
 }
 
-/// A list that is not sorted, or repeats itself, is none.
+/// Rejects a list that is unsorted or has duplicates.
 fn in_order<T>(what: &str, all: &[T], copy: impl Fn(&T) -> CopyId) -> Result<(), TargetError> {
     let sorted = all.windows(2).all(|w| matches!(w, [a, b] if copy(a) < copy(b)));
     if sorted { Ok(()) } else { Err(LinkAnswer::misbehaves(Op::List, what, "its list is not in order")) }

@@ -1,8 +1,8 @@
-//! The `sftp://` adapter: a directory that an SSH server shows, laid out as `docs/dev/format.md` section 1.
+//! The `sftp://` adapter: a directory on an SSH server, laid out as in `docs/dev/format.md` section 1.
 //!
-//! The system's `ssh` makes the line; SFTP is spoken here. A server must be able to rename over a file, and should be
-//! able to make files durable, as OpenSSH's can. No server can make names durable for us: after a loss of power in the
-//! very moment of a seal, a server may find the sector in `incoming/` again, whole, and the zone seals it once more.
+//! The system's `ssh` provides the connection; SFTP is implemented here. A server must be able to rename over a file,
+//! and should be able to sync files, as OpenSSH's can. No server can sync directories for us: after a power loss during
+//! a seal, the sector may be back in `incoming/`, complete, and the zone seals it again.
 
 mod connection;
 pub(crate) mod files;
@@ -44,10 +44,9 @@ use crate::transfer::net::object_names;
 use crate::transfer::net::parts::SectorKey;
 use crate::url::SftpUrl;
 
-/// Directories that are listed side by side. Each takes one of the server's handles.
+/// Directories that are listed concurrently. Each takes one of the server's handles.
 const LISTED_AT_ONCE: usize = 32;
 
-/// A directory behind an SSH server that keeps sectors.
 pub struct SftpTarget {
     place: Arc<RemoteFolder>,
     id: TargetId,
@@ -64,8 +63,8 @@ pub(crate) fn caveat(url: &SftpUrl, credentials: Option<&Credentials>) -> Option
 }
 
 impl SftpTarget {
-    /// Makes the directory a target. One that carries this id already is opened; one that carries another is treated as
-    /// `existing` says.
+    /// Makes the directory a target. One that already has this id is opened; one with another id is handled according
+    /// to `existing`.
     pub fn create(
         url: &SftpUrl,
         id: TargetId,
@@ -77,13 +76,13 @@ impl SftpTarget {
         let what = place.line.url().to_owned();
         if place.read_marker(op)?.is_none() {
             place.line.with(op, &what, |s| {
-                // Nothing is begun where it could not be used.
+                // Create nothing on a server that is unusable.
                 s.can_replace()?;
                 place.make_root(s)
             })?;
             let path = place.path(marker::NAME);
             let put = place.put(op, &what, &path, &path, marker::render(id).as_bytes(), false);
-            // If another was quicker, its marker counts.
+            // In a race, the first marker wins.
             if place.read_marker(op)?.is_none() {
                 put?;
             }
@@ -92,7 +91,7 @@ impl SftpTarget {
         Self::at(place, id)
     }
 
-    /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
+    /// Opens a target. With an id, another target's marker is refused; without, the marker gives the id.
     pub fn open(url: &SftpUrl, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         let place = Arc::new(RemoteFolder::new(url, credentials)?);
         let id = marker::opened(place.line.url(), place.read_marker(Op::OpenTarget)?, id)?;

@@ -38,7 +38,6 @@ use crate::transfer::net::parts::{self, SectorKey};
 use crate::transfer::net::{MultipartWriter, WriterStart, run};
 use crate::url::WebDavUrl;
 
-/// A folder of a WebDAV server that keeps sectors.
 pub struct WebDavTarget {
     client: Arc<DavClient>,
     id: TargetId,
@@ -50,8 +49,8 @@ fn read_marker(client: &Arc<DavClient>, op: Op) -> Result<Option<TargetId>, Targ
 }
 
 impl WebDavTarget {
-    /// Makes the folder a target. One that carries this id already is opened; one that carries another is treated as
-    /// `existing` says.
+    /// Makes the folder a target. One that already has this id is opened; one with another id is handled according to
+    /// `existing`.
     pub fn create(
         url: &WebDavUrl,
         id: TargetId,
@@ -74,7 +73,7 @@ impl WebDavTarget {
             run(&client, op, &what, |c| async move {
                 c.must_list(op, &text).await?;
                 c.make_root(op, &text).await?;
-                // If another was quicker, its marker counts.
+                // In a race, the first marker wins.
                 c.put_new(op, &text, object_names::MARKER, marker::render(id).into()).await
             })?;
         }
@@ -82,7 +81,7 @@ impl WebDavTarget {
         Ok(Self { client, id })
     }
 
-    /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
+    /// Opens a target. With an id, another target's marker is refused; without, the marker gives the id.
     pub fn open(url: &WebDavUrl, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         Self::open_with(DavClient::new(url, credentials)?, id)
     }

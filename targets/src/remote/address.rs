@@ -1,4 +1,4 @@
-//! The address of a place with files, as people type it after `--from`.
+//! The address of a remote file tree, as typed after `--from`.
 
 use std::fmt;
 use std::time::Duration;

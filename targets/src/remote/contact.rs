@@ -1,4 +1,4 @@
-//! What a login tells about a server beside its files, and why one got no answer.
+//! What a login reveals of a server besides its files, and why one got no answer.
 
 use zoneward_base::message::Text;
 
@@ -16,7 +16,7 @@ impl Remote {
         self.with(|client| client.is_closed(path))
     }
 
-    /// Finds the step at which a login has failed with this silence. `None` for a drive.
+    /// Finds the step at which an unanswered login failed. `None` for a drive.
     pub fn diagnose(&self, silence: Text) -> Option<ConnectFailure> {
         let (host, port) = self.address.computer()?;
         Some(reach(host, port, CONNECT_TIME).err().unwrap_or(ConnectFailure::Mute(port, silence)))

@@ -1,4 +1,4 @@
-//! A connection can break in the middle of a long file. Reading goes on at that offset, but only in the same version.
+//! A connection can break in the middle of a long file. Reading resumes at that offset, but only in the same version.
 //!
 //! The file must open with the same size and times, and the last bytes before the offset must be the same again.
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::broke;
 use crate::remote_client::{ItemKind, RemoteClient, RemoteFault, RemoteVersion};
 
-/// So many bytes before the offset are read again and compared.
+/// Bytes before the offset that are read again and compared.
 pub const OVERLAP_LEN: usize = 64 << 10;
 
 impl RemoteVersion {

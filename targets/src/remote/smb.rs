@@ -127,7 +127,7 @@ fn kind_of(attributes: u32, tag: u32) -> ItemKind {
     if attributes & REPARSE_POINT != 0 && tag & NAME_SURROGATE != 0 {
         ItemKind::Junction
     } else if attributes & DIRECTORY != 0 {
-        // Listing a folder of a cloud fetches only names.
+        // Listing a cloud folder fetches only names.
         ItemKind::Folder
     } else if attributes & ONLY_IN_CLOUD != 0 {
         ItemKind::Placeholder
@@ -167,7 +167,7 @@ fn close_request(file_id: FileId) -> CloseRequest {
 }
 
 fn is_steady(opened: &CreateResponse, closed: &CloseResponse) -> bool {
-    // A server need not tell of a file that it closes.
+    // A server need not return attributes on close.
     closed.flags & SMB2_CLOSE_FLAG_POSTQUERY_ATTRIB == 0
         || (opened.end_of_file, opened.last_write_time) == (closed.end_of_file, closed.last_write_time)
 }
@@ -344,7 +344,7 @@ impl Smb {
     }
 }
 
-/// The server would take a backslash in a name for the way into a folder, and give another file.
+/// The server would take a backslash in a name for a path separator, and return another file.
 fn check_name(path: &[u8]) -> Result<(), RemoteFault> {
     if path.contains(&b'\\') {
         Err(RemoteFault::Other(t!("SMB cannot request a name that contains a backslash")))
@@ -409,7 +409,7 @@ impl RemoteClient for Smb {
         let open = self.open_request_for(TO_BE_LISTED, path, NO_RECALL);
         let answers = block_on(self.ask(&[(Command::Create, &open, 0)]));
         match answers.and_then(|mut answers| parsed::<CreateResponse>(answers.next())) {
-            // The server ignores case, so this is a name that was respelled, or one that has just been made anew.
+            // The server ignores case, so this name has changed its spelling, or has just been recreated.
             Ok(opened) => block_on(self.close(opened.file_id)).map(|_| false).map_err(fault),
             Err(e) if matches!(e.status(), Some(NtStatus::DELETE_PENDING | NtStatus(ILLEGAL_CHARACTER))) => Ok(false),
             Err(e) if matches!(e.kind(), ErrorKind::NotADirectory | ErrorKind::InvalidName) => Ok(false),

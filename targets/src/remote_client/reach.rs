@@ -26,8 +26,8 @@ const MDNS_REST_TIME: Duration = Duration::from_millis(200);
 /// Addresses of one name that are tried.
 const ADDRESSES_MAX: usize = 8;
 
-/// Why a computer cannot be talked to. No text holds its name or address. Of several addresses, the greatest failure
-/// counts: it came furthest.
+/// Why a computer cannot be reached. No text holds its name or address. Of several addresses, the greatest failure
+/// counts: it got furthest.
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum ConnectFailure {
@@ -110,7 +110,7 @@ async fn connect(address: SocketAddr, time: Duration) -> Result<SocketAddr, Conn
     })
 }
 
-/// The address of a computer that is the first to take a connection. That is no login, so it locks no account.
+/// The first address of a computer that accepts a connection. That is not a login, so it locks no account.
 pub(crate) fn reach(host: &str, port: u16, time: Duration) -> Result<SocketAddr, ConnectFailure> {
     let addresses = look_up(host, port)?;
     runtime().map_err(failed)?.block_on(async {

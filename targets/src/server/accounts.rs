@@ -1,8 +1,8 @@
 //! Several zones share one server, and none may touch another's data or fill the disk.
 //!
 //! Each zone alias belongs to the account that first wrote to it, or to which the operator gave it. That is stored in
-//! `account.json`. Usage is counted from the disk at the start, and kept in memory; the trash counts until it is
-//! purged. A zone at its quota must still be able to write system data, because it cannot delete anything without.
+//! `account.json`. Usage is counted from the disk at startup, and kept in memory; the trash counts until it is purged.
+//! A zone at its quota must still be able to write its metadata, or it could not delete anything.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,7 +28,7 @@ const CLAIM_LEN_MAX: u64 = 4096;
 struct Claim {
     format: u32,
     account: String,
-    /// The length of the zone's system data, as it announced it.
+    /// The announced length of the zone metadata.
     #[serde(default)]
     system_bytes: u64,
 }
@@ -57,7 +57,7 @@ pub(crate) struct ServerAccounts {
     inner: Mutex<Inner>,
 }
 
-/// Space that is taken before the bytes arrive, and given back when they do not.
+/// Space that is reserved before the bytes arrive, and released if they do not.
 pub(crate) struct Reservation<'a> {
     accounts: &'a ServerAccounts,
     account: String,
@@ -156,7 +156,7 @@ impl ServerAccounts {
         fsx::sync_dir(&self.dir)
     }
 
-    /// Keeps space for a zone's system data, on the disk and in the quota.
+    /// Reserves space for zone metadata, on the disk and in the quota.
     pub fn set_system_len(
         &self,
         target: &DirectoryTarget,
@@ -176,14 +176,14 @@ impl ServerAccounts {
         Ok(target.upkeep().reserve_for(alias, len)?)
     }
 
-    /// The announced bytes of system data, of all zones of an account.
+    /// The announced metadata bytes of all zones of an account.
     pub fn system_len(&self, account: &str) -> u64 {
         let zones = self.zones_of(account);
         let inner = self.inner.lock();
         zones.iter().filter_map(|alias| inner.system_lens.get(alias)).sum()
     }
 
-    /// The bytes of an account's quota that only system data may take.
+    /// The bytes of an account's quota reserved for zone metadata.
     pub fn held_back(&self, account: &str) -> u64 {
         (self.system_len(account) * RESERVE_SYSTEMS).saturating_sub(SYSTEM_BEYOND_QUOTA)
     }
@@ -200,7 +200,7 @@ impl ServerAccounts {
         self.inner.lock().used.get(account).copied().unwrap_or(0)
     }
 
-    /// Takes space for `bytes` within the account's quota. System data may go beyond it.
+    /// Reserves `bytes` within the account's quota. Zone metadata may exceed it.
     pub fn reserve(&self, who: &TokenBearer, bytes: u64, is_system: bool) -> Result<Reservation<'_>, ServerRefusal> {
         let held_back = self.held_back(&who.name);
         let limit = |quota: u64| {
@@ -225,7 +225,6 @@ impl ServerAccounts {
         *self.inner.lock().used.entry(account.to_owned()).or_default() += bytes;
     }
 
-    /// Subtracts from an account's usage.
     pub fn give_back(&self, account: &str, bytes: u64) {
         if let Some(used) = self.inner.lock().used.get_mut(account) {
             *used = used.saturating_sub(bytes);

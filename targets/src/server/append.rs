@@ -62,7 +62,7 @@ impl Writing {
         let Some(running) = self.running.take() else { return Ok(()) };
         let (sink, buf, result, _) = running.await.map_err(failed_thread)?;
         self.spare = buf;
-        // After a failed write nobody may go on with this handle: its file is opened again.
+        // After a failed write this handle must not be used: its file is opened again.
         result?;
         self.sink = Some(sink);
         Ok(())
@@ -111,7 +111,7 @@ impl TargetServer {
         if held != announced.offset {
             return Err(ServerRefusal::offset(held, announced.offset));
         }
-        // A zone must write system data before it can delete anything, so short system data may use the reserve.
+        // A zone must write its metadata before it can delete anything, so short metadata may use the reserve.
         let len_max = SYSTEM_LEN_MAX.max(2 * self.accounts.system_len(&announced.who.name));
         let is_system =
             self.uploads.is_system(announced.key) && announced.offset.saturating_add(announced.len) <= len_max;

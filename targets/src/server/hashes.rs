@@ -24,7 +24,7 @@ pub(crate) struct LeafHasher {
 }
 
 impl LeafHasher {
-    /// Goes on at the leaf that holds `offset`; the bytes of it before `offset` must be added first.
+    /// Resumes at the leaf that holds `offset`; its bytes before `offset` must be added first.
     pub fn from(offset: u64) -> Self {
         Self { first: offset / LEAF_LEN as u64, done: Vec::new(), open: blake3::Hasher::new(), in_open: 0 }
     }
@@ -61,7 +61,6 @@ impl LeafHasher {
     }
 }
 
-/// Where a sector's hashes lie.
 pub(crate) fn path(own: &Path, alias: ZoneAlias, copy: CopyId) -> PathBuf {
     own.join("zones").join(alias.to_string()).join("hashes").join(copy.to_string())
 }
@@ -81,11 +80,11 @@ pub(crate) enum SectorHealth {
         crc: Option<u32>,
     },
     Damaged,
-    /// It has no hashes: it came another way than through this server.
+    /// It has no hashes: it was not uploaded through this server.
     Unknown,
 }
 
-/// Reads a sealed sector whole, `pace` being told of each piece, and compares.
+/// Reads and verifies a whole sealed sector, calling `pace` for each piece.
 pub(crate) fn check(
     own: &Path,
     alias: ZoneAlias,
@@ -111,7 +110,7 @@ pub(crate) fn check(
         let piece = buf.get_mut(..(len - at).min(LEAF_LEN as u64) as usize).unwrap_or_default();
         match reader.read_at(piece, at) {
             Ok(()) => {}
-            // Cut, or a disk that cannot read it back: damage, not a failure of the scrub.
+            // Truncated or unreadable: damage, not a failure of the scrub.
             Err(TargetError::Truncated { .. } | TargetError::Io { .. }) => return Ok(SectorHealth::Damaged),
             Err(e) => return Err(e),
         }

@@ -3,7 +3,7 @@
 //!
 //! One thread reloads the tokens, advances trusted time, purges the trash, and drops expired holds. Another scrubs: it
 //! reads each sector at a limited rate and compares it with the hashes from its upload. A purge must never come before
-//! the lock has ended in trusted time. A failed chore is reported as an [`ServerEvent`], and runs again later.
+//! the lock has ended in trusted time. A failed task is reported as a [`ServerEvent`], and runs again later.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ impl ScrubFindings {
     }
 }
 
-/// The threads of a server's chores; they end with it.
+/// A server's background threads; they end with it.
 pub(super) struct ServerChores {
     stop: Arc<(Mutex<bool>, Condvar)>,
     threads: Vec<JoinHandle<()>>,
@@ -80,7 +80,7 @@ impl Drop for ServerChores {
     }
 }
 
-/// Tells a chore to end.
+/// Tells a task to end.
 struct Stop(Arc<(Mutex<bool>, Condvar)>);
 
 impl Stop {
@@ -197,7 +197,7 @@ impl TargetServer {
         Ok(())
     }
 
-    /// Does work on the parity. A failure is reported, and stops no chore.
+    /// Does work on the parity. A failure is reported, and stops no task.
     fn tend(&self, alias: ZoneAlias, work: ParityWork) -> Vec<RepairedFile> {
         match self.target.upkeep().parity(alias, work) {
             Ok(mended) => mended,
@@ -221,7 +221,6 @@ impl TargetServer {
         }
     }
 
-    /// The last scrub's findings for a zone.
     pub(super) fn scrub_report(&self, alias: ZoneAlias) -> ScrubReport {
         let now = self.now_ms();
         let mended = self.tend(alias, ParityWork::Look);

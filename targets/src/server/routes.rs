@@ -42,7 +42,6 @@ use crate::target::{ObjectName, Target, TargetReader};
 type RouteResult = Result<HttpResponse, ServerRefusal>;
 type ServerData = Data<TargetServer>;
 
-/// All routes, over one server.
 pub(super) fn app(
     server: Arc<TargetServer>,
 ) -> App<
@@ -330,7 +329,7 @@ async fn begin(server: ServerData, req: HttpRequest) -> RouteResult {
 async fn offset(server: ServerData, req: HttpRequest) -> RouteResult {
     let (_, key) = server.at_copy(&req, TokenRole::Writer)?;
     if field(&req, WRITER).is_some() {
-        // A writer's sign of life.
+        // A writer's keep-alive.
         server.uploads.held_by(key, &writer(&req)?)?;
     }
     let len = on_disk(&server, move |s| Ok(s.target.incoming_len(key.0, key.1)?)).await?;
@@ -481,7 +480,7 @@ async fn removed(server: ServerData, req: HttpRequest) -> RouteResult {
     json(&RemovedList { removed: list.iter().take(PAGE_LEN).map(of).collect() })
 }
 
-/// Takes the newest removed sector of an id back.
+/// Restores the newest removed sector of an id.
 async fn take_back(server: ServerData, req: HttpRequest) -> RouteResult {
     let (_, (alias, copy)) = server.at_copy(&req, TokenRole::Writer)?;
     let work = move |s: &TargetServer| {

@@ -1,7 +1,7 @@
 //! Tokens: who may use a target server, for what, and how much. Stored as hashes; a token's text is shown once.
 //!
-//! An *account* is one zone's place on the server: its quota and its zone aliases. It may have several tokens, with
-//! different roles, and goes on when one of them is replaced.
+//! An *account* is one zone's share of the server: its quota and its zone aliases. It may have several tokens, with
+//! different roles, and persists when one is replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,6 @@ use crate::protocol::{TOKEN_PREFIX, TokenRole};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Why the tokens cannot be read or changed.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
@@ -35,14 +34,14 @@ pub enum TokenError {
     NoSuchToken(String),
 }
 
-/// One zone's place.
+/// One zone's share.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Account {
     /// Most bytes it may keep; none: as much as the disk holds.
     pub quota_bytes: Option<u64>,
-    /// Most zone aliases that it may begin.
+    /// Most zone aliases it may create.
     pub zones_max: u32,
-    /// Aliases that the operator gave it, beside those it began itself.
+    /// Aliases that the operator gave it, besides those it created.
     #[serde(default)]
     pub zones: BTreeSet<ZoneAlias>,
 }
@@ -61,7 +60,6 @@ pub struct TokenRecord {
     pub expires_ms: Option<u64>,
 }
 
-/// The settings of a new token.
 #[derive(Clone, Debug, Default)]
 pub struct NewToken {
     pub account: String,
@@ -74,7 +72,6 @@ pub struct NewToken {
     pub days: Option<u32>,
 }
 
-/// All tokens and accounts of a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Tokens {
     format: u32,
@@ -117,14 +114,12 @@ impl Tokens {
     }
 }
 
-/// The token file of a data directory.
 pub struct TokenFile {
     dir: PathBuf,
     path: PathBuf,
 }
 
 impl TokenFile {
-    /// The token file of the server that keeps its data in `data`.
     pub fn of(data: &Path) -> Self {
         let dir = data.join(super::OWN);
         Self { path: dir.join("tokens.json"), dir }
@@ -148,7 +143,7 @@ impl TokenFile {
         Ok(tokens)
     }
 
-    /// Makes a token. Its text is the answer, and is nowhere else.
+    /// Creates a token. Its text is returned, and stored nowhere.
     pub fn add(&self, new: &NewToken) -> Result<(Zeroizing<String>, TokenRecord), TokenError> {
         let named = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let len = new.account.len();
@@ -183,7 +178,7 @@ impl TokenFile {
         Ok((text, record))
     }
 
-    /// Ends a token, by its id or the beginning of it. What its account keeps stays.
+    /// Revokes a token, by its id or an id prefix. Its account's data stays.
     pub fn remove(&self, id: &str) -> Result<TokenRecord, TokenError> {
         self.change(|all| {
             let fits: Vec<usize> = (0..all.tokens.len())

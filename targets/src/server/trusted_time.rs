@@ -1,9 +1,9 @@
 //! Removed sectors are locked for some days. If the wall clock measured those, a wrong or forged time could end all
 //! locks at once. So locks run on trusted time.
 //!
-//! It starts at the wall clock's time, and grows only by the time that both the wall clock and the monotonic clock saw
-//! pass. Both run on while the machine sleeps. A jump of the wall clock credits nothing and is reported. Time while the
-//! server is off is not credited either. So a lock may last longer than it says, but never shorter.
+//! It starts at the wall clock's time, and advances only by the time that passed on both the wall clock and the
+//! monotonic clock. Both run while the machine sleeps. A jump of the wall clock adds nothing and is reported. Time
+//! while the server is off does not count either. So a lock may last longer than it says, but never shorter.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -28,7 +28,7 @@ pub(crate) struct TrustedTime {
 }
 
 impl TrustedTime {
-    /// Credits a step of both clocks, or reports the jump.
+    /// Adds a step of both clocks, or reports the jump.
     pub fn step(&mut self, wall_ms: i64, monotonic: Duration) -> Option<ClockJump> {
         let monotonic_ms = i64::try_from(monotonic.as_millis()).unwrap_or(i64::MAX);
         let by_ms = wall_ms.saturating_sub(monotonic_ms);
@@ -47,7 +47,6 @@ struct File {
     credited_ms: u64,
 }
 
-/// The clock of a data directory.
 pub(crate) struct TrustedClock {
     path: PathBuf,
     credit: TrustedTime,
@@ -89,7 +88,7 @@ impl TrustedClock {
         self.credit.credited_ms
     }
 
-    /// Credits the time since the last tick, or returns the jump.
+    /// Adds the time since the last tick, or returns the jump.
     pub fn tick(&mut self) -> Option<ClockJump> {
         let wall = SystemTime::now();
         let monotonic = monotonic();

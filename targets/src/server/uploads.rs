@@ -1,8 +1,8 @@
-//! Uploads in progress. Two writers must never append to one sector, but a dead writer must not block it for ever.
+//! Uploads in progress. Two writers must never append to one sector, but a dead writer must not block it forever.
 //!
 //! So a writer holds a sector, as under a lease. It chooses its own id, which makes a repeated request idempotent. The
-//! hold expires [`WRITER_HOLD`] after its last sign of life, and then another writer may go on at the acknowledged
-//! offset. A writer of a later epoch need not wait: the zone has given up on the earlier one. A running append is never
+//! hold expires [`WRITER_HOLD`] after its last keep-alive, and then another writer may resume at the acknowledged
+//! offset. A writer of a later epoch need not wait: the zone has abandoned the earlier one. A running append is never
 //! interrupted. Bytes are written in order, so after any crash the file's length is the offset to resume at.
 
 use std::collections::HashMap;
@@ -80,12 +80,12 @@ pub(crate) type UploadSlot = Arc<tokio::sync::Mutex<Option<UploadFile>>>;
 struct UploadHold {
     writer: String,
     epoch: Option<u64>,
-    /// System data, which may use the reserve: a zone must write it before it can delete anything.
+    /// Zone metadata, which may use the reserve: a zone must write it before deleting anything.
     system: bool,
     account: String,
     seen: Instant,
     slot: UploadSlot,
-    /// The end of the last whole append. Dropping it refuses the appends that wait.
+    /// The end of the last complete append. Dropping it refuses waiting appends.
     appended: watch::Sender<u64>,
 }
 
@@ -130,7 +130,7 @@ impl Uploads {
         self.0.lock()
     }
 
-    /// For tests: as if no sign had come for so long.
+    /// For tests: simulates this much idle time.
     #[cfg(test)]
     pub fn forget(&self, time: std::time::Duration) {
         self.map().values_mut().for_each(|held| held.seen = Instant::now().checked_sub(time).unwrap_or(held.seen));
@@ -161,7 +161,7 @@ impl Uploads {
         if let Some(held) = map.get_mut(&key) {
             if held.writer == writer {
                 held.seen = Instant::now();
-                // It begins again because it gave up its appends in flight.
+                // It restarts because it abandoned its in-flight appends.
                 held.appended = watch::Sender::new(0);
                 return Ok(held.slot.clone());
             }
@@ -185,7 +185,7 @@ impl Uploads {
         Ok(slot)
     }
 
-    /// Whether a held sector is system data.
+    /// Whether it is held as zone metadata.
     pub fn is_system(&self, key: UploadKey) -> bool {
         self.map().get(&key).is_some_and(|held| held.system)
     }
@@ -268,7 +268,7 @@ impl TargetServer {
         self.uploads.map().values().map(|held| held.appended.receiver_count()).sum()
     }
 
-    /// Begins a sector, or goes on with it.
+    /// Begins or resumes a sector.
     pub(crate) async fn begin(
         self: &Arc<Self>,
         key: UploadKey,
@@ -289,7 +289,7 @@ impl TargetServer {
         filled
     }
 
-    /// Seals a sector at `len` bytes; the writer's hold ends, whatever comes of it.
+    /// Seals a sector at `len` bytes; the writer's hold ends, whatever the outcome.
     pub(crate) async fn seal(
         self: &Arc<Self>,
         key: UploadKey,
@@ -347,7 +347,6 @@ impl TargetServer {
         Ok(())
     }
 
-    /// Reads from an unsealed sector.
     fn read_incoming(&self, (alias, copy): UploadKey, offset: u64, buf: &mut [u8]) -> Result<(), ServerRefusal> {
         if buf.is_empty() {
             return Ok(());

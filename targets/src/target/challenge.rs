@@ -14,9 +14,9 @@ use crate::limits::PROOF_SPANS_MAX;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Challenge {
-    /// 32 bytes in hex, told once.
+    /// 32 bytes in hex, sent once.
     key: Digest,
-    /// Offset, length and stride of each stretch of windows, in order.
+    /// Offset, length and stride of each span of windows, in order.
     spans: Vec<(u64, u64, u64)>,
     /// The first window that is asked for, counted over all spans, and how many.
     first: u64,

@@ -24,20 +24,20 @@ pub trait Journals: Sync {
     /// Fills `buf` from `offset` of a journal, or fails.
     fn read(&self, alias: ZoneAlias, id: CopyId, offset: u64, buf: &mut [u8]) -> Result<(), TargetError>;
 
-    /// Deletes a journal with all its pieces. Nothing there is fine.
+    /// Deletes a journal with all its pieces. Succeeds if missing.
     fn delete(&self, alias: ZoneAlias, id: CopyId) -> Result<(), TargetError>;
 }
 
-/// What a target does by itself to stay usable: its marker, reserved space, parity and proofs.
+/// A target's self-maintenance: its marker, reserved space, parity and proofs.
 pub trait Upkeep: Sync {
-    /// Puts back what makes the place this target, if its store lost it and the place is surely the same. Answers
-    /// whether it was gone. A store that may be another disk at the same address never does, for an empty mount point
-    /// is no target: where its marker is gone, it fails.
+    /// Restores the target's marker, if its store lost it and the location is surely the same. Returns whether it was
+    /// missing. A store that may be another disk at the same address never does, because an empty mount point is not a
+    /// target: it fails if its marker is missing.
     fn repair(&self) -> Result<bool, TargetError> {
         Ok(false)
     }
 
-    /// Keeps space for system data of this length from now on, if the target keeps a reserve.
+    /// Reserves space for zone metadata of this length from now on, if there is a reserve.
     fn reserve_for(&self, _: ZoneAlias, _system_len: u64) -> Result<(), TargetError> {
         Ok(())
     }
@@ -71,12 +71,12 @@ pub trait Versioning: Sync {
         Ok(Protection::default())
     }
 
-    /// From now on, what is put here is locked for so many seconds where the target can lock; 0: not at all.
+    /// Locks new objects for this many seconds from now on, if the target supports locks; 0: no lock.
     fn lock_for(&self, _seconds: u64) {}
 
-    /// Where removing only hides: brings back what somebody hid of the `living` sectors, makes locks longer that end
-    /// soon, and, with `purge`, removes for good what the zone removed and no lock keeps. A bounded amount each time;
-    /// said again, it goes on.
+    /// Where removal only hides: restores `living` sectors that somebody hid, extends locks that end soon, and, with
+    /// `purge`, permanently deletes what the zone removed and no lock keeps. Each call does a bounded amount; the next
+    /// one continues.
     fn protect(&self, _: ZoneAlias, _living: &BTreeSet<CopyId>, _purge: bool) -> Result<ProtectionReport, TargetError> {
         Ok(ProtectionReport::default())
     }
@@ -90,7 +90,7 @@ pub trait Versioning: Sync {
 
 /// What an open target knows about its server. None of these calls waits for the network.
 pub trait Connection: Sync {
-    /// The name of the device through which it is used; `None` if it is at hand.
+    /// The name of the node through which it is used; `None` if used directly.
     fn through(&self) -> Option<&str> {
         None
     }
@@ -100,8 +100,7 @@ pub trait Connection: Sync {
         OperatorOffer::default()
     }
 
-    /// The way in which the store wants to be asked, as a text for [`crate::open_knowing`]; `None` if it is the usual
-    /// one.
+    /// The store's request style, as a text for [`crate::open_knowing`]; `None` if it is the usual one.
     fn dialect(&self) -> Option<String> {
         None
     }
@@ -111,7 +110,7 @@ pub trait Connection: Sync {
         false
     }
 
-    /// Says that first copies of about so many bytes are about to be written.
+    /// Hints that first copies of roughly this size are about to be written.
     fn prepare_for(&self, _bytes: u64) {}
 }
 
@@ -186,9 +185,9 @@ pub struct OfferedPrice {
 pub struct Protection {
     /// Removing an object only hides it behind a marker.
     pub versions: Option<bool>,
-    /// It can be told to refuse every removal until a moment ([`Versioning::lock_for`]).
+    /// It can refuse every removal until a given time ([`Versioning::lock_for`]).
     pub locks: Option<bool>,
-    /// Days that it keeps what is removed by itself, if it says so.
+    /// Days that it automatically keeps removed data, if reported.
     pub kept_days: Option<u32>,
 }
 
@@ -201,17 +200,16 @@ impl Default for Protection {
 /// The result of [`Versioning::protect`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtectionReport {
-    /// The number of rounds in which each lock is looked at once; 0 if the target has no locks.
+    /// The number of rounds needed to check each lock once; 0 if the target has no locks.
     #[serde(default)]
     pub rounds: u64,
-    /// Sectors and objects whose lock was made longer.
+    /// Sectors and objects whose lock was extended.
     pub extended: u64,
     /// Objects whose lock is missing or ends soon, because the target refused to extend it.
     pub unlocked: u64,
-    /// Sectors that somebody had hidden, and that are to be seen again.
+    /// Sectors that somebody had hidden, and that are visible again.
     pub brought_back: Vec<CopyId>,
-    /// Sectors that somebody has hidden: their bytes are still there and can be read, but the mark could not be taken
-    /// away.
+    /// Sectors that somebody has hidden: their bytes are still readable, but the delete marker could not be removed.
     pub hidden: Vec<CopyId>,
     /// Objects that the zone removed and the target still keeps: they are locked, or only others may purge them.
     pub kept: u64,
@@ -224,16 +222,16 @@ pub struct ProtectionReport {
 pub enum ParityWork {
     /// Changes nothing.
     Look,
-    /// Writes the repaired files anew. A server or a lending node does that in its own time.
+    /// Rewrites the repaired files. A server or a lending node does that in its own time.
     Rewrite,
     /// Deletes parity that has no sector.
     Sweep,
-    /// Makes the parity of a sector unless it is whole. `crc` is that of all its bytes, which the caller has verified.
-    /// A server does this in its scrub instead.
+    /// Creates a sector's parity unless it is intact. `crc` is that of all its bytes, which the caller has verified. A
+    /// server does this in its scrub instead.
     Protect { copy: CopyId, crc: u32 },
 }
 
-/// A file in which a read met damage, and repaired it.
+/// A file that a read found damaged, and repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RepairedFile {
     /// `None`: the target's marker.

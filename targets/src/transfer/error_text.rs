@@ -1,18 +1,18 @@
-//! A store's own words in a refusal. They often hold the only hint at the cause, and nobody vouches for them.
+//! A store's own error message. It is often the only hint at the cause, and it is untrusted.
 
 use serde_json::Value;
 use zoneward_base::message::Text;
 
 use crate::transfer::xml;
 
-/// Characters of a store's words that are kept.
+/// Characters kept of a store's message.
 const LEN_MAX: usize = 200;
 /// A shorter secret would be found in any text.
 const SECRET_LEN_MIN: usize = 4;
 /// By these words a store says that it is full, where its code says only "denied" or "failed".
 const NO_SPACE: [&str; 4] = ["storage cap exceeded", "no space left", "disk quota exceeded", "insufficient storage"];
 
-/// One short line that cannot steer a terminal.
+/// One short line without terminal controls.
 pub(crate) fn plain(text: &str) -> String {
     let turns_text = |c: char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let words = text.split(|c: char| c.is_control() || c.is_whitespace() || turns_text(c)).filter(|w| !w.is_empty());
@@ -33,7 +33,7 @@ pub(crate) fn in_body<'s>(body: &[u8], secrets: impl IntoIterator<Item = &'s str
     plain(&secrets.fold(message.unwrap_or_default(), |text, secret| text.replace(secret, "…")))
 }
 
-/// The words as the end of a sentence of ours.
+/// The message as a suffix to one of ours.
 pub(crate) fn after_colon(said: impl std::fmt::Display) -> Text {
     let said = Text::of(said);
     if said.is_empty() { said } else { t!(": {said}") }

@@ -59,7 +59,7 @@ where
     })?
 }
 
-/// Carries a future out and waits for what it gives. Every future here has its own time limit.
+/// Runs a future and waits for its result. Every future here has its own timeout.
 pub(crate) fn wait<T: Send + 'static>(
     timeouts: RequestTimeouts,
     future: impl Future<Output = T> + Send + 'static,
@@ -80,7 +80,7 @@ fn wait_boxed(
     let (tx, rx) = mpsc::sync_channel(1);
     let future = Flow::inherit(future);
     runtime.spawn(async move {
-        // The caller is there until it has heard.
+        // The caller waits for the result.
         let _ = tx.send(timeouts.with(future).await);
     });
     rx.recv().ok()

@@ -1,11 +1,11 @@
 //! Rate limits and cancellation for the content that goes to and from targets.
 //!
-//! An adapter buffers many MiB, so a limit on its input leaves bursts on the line, and a stop waits for the buffers.
-//! Both must act where the bytes leave. But one open target serves many steps, and each step stops by itself.
+//! An adapter buffers many MiB, so a limit on its input leaves bursts on the wire, and a stop waits for the buffers.
+//! Both must act where the bytes leave. But one open target serves many steps, and each step stops separately.
 //!
-//! So a step uses its targets through [`Flow::govern`], which makes its flow the current one during each call that
-//! moves content. An adapter asks [`Flow::current`] before it sends a piece, and hands the flow to the tasks that it
-//! starts. Without a current flow nothing is limited: that keeps listings and heads out of the queue.
+//! So a step uses its targets through [`Flow::govern`], which makes its flow current during each call that moves
+//! content. An adapter asks [`Flow::current`] before it sends a piece, and hands the flow to the tasks that it starts.
+//! Without a current flow nothing is limited: that keeps listings and heads out of the queue.
 
 mod bandwidth;
 mod governed;
@@ -27,7 +27,7 @@ use crate::errors::{Op, TargetError};
 
 /// How often a waiting transfer looks at its stop flag and at the limits.
 pub(crate) const POLL: Duration = Duration::from_millis(200);
-/// A transfer goes on so long after a stop. On a quick line it ends in that time, and nothing is sent twice.
+/// A transfer continues this long after a stop. On a fast link it ends by then, and nothing is sent twice.
 const GRACE: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
@@ -60,7 +60,7 @@ struct Stop {
 pub(crate) struct FlowStopped;
 
 impl FlowStopped {
-    /// Callers treat it as a broken line: the target is not to blame, and the sector can be resumed.
+    /// Callers treat it as a disconnect: the target is not to blame, and the sector can be resumed.
     pub fn named(self, op: Op, what: &str) -> TargetError {
         TargetError::Unreachable { op, what: what.to_owned(), reason: Text::of(&self) }
     }
@@ -132,7 +132,7 @@ impl Flow {
         self.shared.is_none() || Self::current().shared.is_some()
     }
 
-    /// Makes a call that tidies up, and so must pass after a stop too.
+    /// Makes a cleanup call, which must work after a stop too.
     pub(crate) fn exempt<T>(call: impl FnOnce() -> T) -> T {
         CURRENT.sync_scope(Self::default(), call)
     }

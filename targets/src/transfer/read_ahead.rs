@@ -44,7 +44,7 @@ struct Plan {
 struct ReadAheadState {
     /// Sorted by offset.
     pieces: Vec<Piece>,
-    /// The piece behind the furthest one that was asked for.
+    /// The piece after the furthest one that was requested.
     front: usize,
     /// No piece before this one waits for a request.
     next: usize,
@@ -179,7 +179,7 @@ impl Plan {
         state
     }
 
-    /// How far ahead a piece lies, and its index.
+    /// How far ahead a piece is, and its index.
     fn find(&self, range: &Range<u64>) -> Option<(usize, usize)> {
         let state = self.state.lock();
         let index = state.pieces.binary_search_by_key(&range.start, |p| p.range.start).ok()?;
@@ -220,7 +220,6 @@ impl Plan {
         bytes
     }
 
-    /// The work of one thread.
     fn fetch_all(&self) {
         while let Some((run, range)) = self.claim() {
             let streamed = run.len() > BATCH;

@@ -1,4 +1,4 @@
-//! Small questions to an XML answer that nobody vouches for. Whole listings are read with serde.
+//! Small queries on an untrusted XML response. Whole listings are read with serde.
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
@@ -11,7 +11,7 @@ fn reader(body: &[u8]) -> Reader<&[u8]> {
     reader
 }
 
-/// The text of the first element of this name, in any namespace; `None` if there is none, or it is interrupted.
+/// The text of the first element of this name, in any namespace; `None` if there is none, or it is truncated.
 pub(crate) fn text_of(body: &[u8], name: &str) -> Option<String> {
     let mut reader = reader(body);
     let mut text: Option<String> = None;
@@ -33,7 +33,7 @@ pub(crate) fn text_of(body: &[u8], name: &str) -> Option<String> {
     }
 }
 
-/// Whether the body is one whole document, with a root of one of these names.
+/// Whether the body is one complete document with one of these root names.
 pub(crate) fn is_whole(body: &[u8], roots: &[&str]) -> bool {
     let mut reader = reader(body);
     let mut has_root = false;

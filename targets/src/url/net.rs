@@ -22,7 +22,7 @@ pub struct S3Url {
     pub bucket: String,
     /// Folder in the bucket, without slashes around it; empty: the bucket itself.
     pub folder: String,
-    /// Region, where the host does not tell it.
+    /// Region, if the host does not imply it.
     pub region: Option<String>,
 }
 
@@ -78,7 +78,6 @@ fn split(rest: &str) -> Result<Parts<'_>, UrlError> {
     Ok(Parts { host, path, query })
 }
 
-/// The host, and the port if there is one.
 fn host_port(host: &str) -> (&str, Option<&str>) {
     match host.rsplit_once(':') {
         Some((name, port)) if !port.contains(']') => (name, Some(port)),
@@ -137,7 +136,7 @@ impl S3Url {
         Ok(Self { server: server(tls, parts.host), bucket: bucket.to_owned(), folder: folder.to_owned(), region })
     }
 
-    /// The region to sign for at first: the one given, the one that the host's name tells, or the usual one.
+    /// The region to sign for at first: the one given, the one in the host's name, or the default.
     pub fn region(&self) -> &str {
         let reported = || {
             let (host, _) = host_port(&self.server.host);

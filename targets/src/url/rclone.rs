@@ -40,7 +40,7 @@ impl RcloneUrl {
         Some(Self::new(remote, folder)?).filter(|url| !url.below_top().is_empty()).ok_or(UrlError::NoRemote)
     }
 
-    /// The remote's top, as rclone writes it.
+    /// The remote's root, in rclone's syntax.
     pub(crate) fn top(&self) -> String {
         format!("{}:{}", self.remote, if self.folder.starts_with('/') { "/" } else { "" })
     }

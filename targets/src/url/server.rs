@@ -11,12 +11,12 @@ use zoneward_base::ids::Digest;
 use super::UrlError;
 
 pub(super) const SCHEME: &str = "zoneward";
-/// Where a target server listens, if nobody says otherwise.
+/// The default port of a target server.
 pub const DEFAULT_PORT: u16 = 7443;
 /// Bytes of a DNS name.
 const HOST_LEN_MAX: usize = 253;
 
-/// Where a target server is, and who it must be.
+/// A target server's address and identity.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ServerUrl {
     /// A name, or an address; an IPv6 address without its brackets.

@@ -1,9 +1,9 @@
 //! Protects backups against somebody who has a target's credentials, on targets with object locks or versions.
 //!
 //! Locks expire, and a deletion in a versioned bucket hides a file behind a delete marker. So a periodic round extends
-//! the locks of live copies and brings back hidden ones. Nothing is remembered: each round asks the target. A lock
-//! lasts twice the zone's grace period and is extended after a third of that time. So live data stays longer than the
-//! grace period, whatever happens to the nodes.
+//! the locks of live copies and undeletes hidden ones. Nothing is remembered: each round queries the target. A lock
+//! lasts twice the zone's grace period and is extended after a third of that time. So live data outlasts the grace
+//! period, whatever happens to the nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,22 +19,22 @@ pub fn lock_s(state: &State) -> u64 {
     u64::from(state.policy.grace_s) * 2
 }
 
-/// How a target protects data against deletion, as it is shown to a person.
+/// A target's protection against deletion, as shown to the user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProtectionStatus {
-    /// A deletion only hides the object. `None`: the target does not let us ask.
+    /// A deletion only hides the object. `None`: the target refuses the query.
     pub versions: Option<bool>,
     /// The target refuses to delete locked objects.
     pub locks: Option<bool>,
-    /// Days for which the target keeps deleted objects by itself.
+    /// Days for which the target itself retains deleted objects.
     #[serde(default)]
     pub kept_days: Option<u32>,
     /// Objects that could not be locked.
     pub unlocked: u64,
-    /// Sectors that are hidden, and could not be brought back.
+    /// Hidden sectors that could not be undeleted.
     pub hidden: u64,
-    /// Sectors that were hidden and were brought back since the first round.
+    /// Hidden sectors that were undeleted since the first round.
     pub brought_back: u64,
     /// Objects that the zone removed and the target still keeps.
     pub kept: u64,
@@ -87,18 +87,15 @@ impl ProtectionStatus {
     }
 }
 
-/// The protection that a target itself reports.
 pub fn known(target: &dyn Target) -> Result<ProtectionStatus, TargetError> {
     let Protection { versions, locks, kept_days } = target.versioning().protection()?;
     Ok(ProtectionStatus { versions, locks, kept_days, ..ProtectionStatus::default() })
 }
 
-/// The result of one round at one target.
 #[derive(Debug, Default)]
 pub struct ProtectionRound {
     pub guard: ProtectionStatus,
     pub hidden: Vec<CopyId>,
-    /// The time until the next round.
     pub pause: Duration,
 }
 
@@ -126,7 +123,7 @@ pub fn protect(
         ..before.unwrap_or_default()
     };
     target.versioning().lock_for(lock_s(state));
-    // Copies that are abandoned or no longer needed must not be brought back.
+    // Copies that are abandoned or no longer needed must not be undeleted.
     let keeps_replaced = zoneward_model::retention::deletion::keeps_replaced_sectors(state, id);
     let is_live = |c: &&zoneward_model::records::Copy| {
         c.target == id && if c.unneeded.is_some() { keeps_replaced } else { c.state != CopyState::Abandoned }

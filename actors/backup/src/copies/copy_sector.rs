@@ -56,7 +56,7 @@ impl CopyProgress {
 pub enum UnfinishedCopyPolicy {
     /// The bytes that were sent stay, and the next holder of the work sends the rest.
     Keep,
-    /// The same after a stop or a lost connection. Any other failure deletes the copy, because nobody retries soon.
+    /// The same after a stop or a lost connection. Any other failure deletes the copy, because no retry follows soon.
     KeepIfCut,
 }
 
@@ -74,7 +74,6 @@ impl UnfinishedCopyPolicy {
         !is_stopped && !is_away
     }
 
-    /// Deletes the unfinished copy, if this error calls for that.
     pub(crate) fn apply(self, zone: &mut Zone, copy: CopyId, out: &TargetOut, e: &ZoneError) -> Result<(), ZoneError> {
         if self.deletes_after(e) {
             out.abandon();
@@ -89,7 +88,7 @@ impl UnfinishedCopyPolicy {
 /// Bytes go out in order, so the target always holds a prefix, and any node can send the rest. The bytes depend only on
 /// the raw sector and on the copy's record in the state, so two attempts never differ.
 ///
-/// Each segment is read from whichever copy has it right, so a whole copy can be made of several that are damaged at
+/// Each segment is read from whichever copy has it intact, so a good copy can be made from several that are damaged in
 /// different places. Those are then marked, so that they are rebuilt too.
 pub(crate) fn copy_sector(
     zone: &mut Zone,
@@ -261,7 +260,7 @@ fn send(
     progress: &CopyProgress,
 ) -> Result<(u64, Option<Vec<PieceHash>>), ZoneError> {
     let layout = reader.layout();
-    // Whole segments only: one that arrived in part is sent again.
+    // Complete segments only: a partial one is sent again.
     let first = (0..layout.segments()).find(|i| SectorLayout::segment_at(i + 1).min(layout.leaves_at()) > held);
     let first = first.unwrap_or(layout.segments());
     let from =

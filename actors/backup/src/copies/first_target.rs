@@ -1,7 +1,7 @@
 //! Chooses the target that gets the first copy of a sector.
 //!
 //! The packer streams a sector to that target while it packs, and all further copies are read from there. So the target
-//! must take such a stream, and should be near. A source that has chosen its targets never gets another one.
+//! must accept such a stream, and should be near. A source that has chosen its targets never gets another one.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,12 +25,11 @@ pub(crate) fn first_target_of(zone: &Zone, choice: &TargetChoice) -> Result<Targ
     first_target_but(zone, &unchosen(zone, choice), 0)
 }
 
-/// The targets that a choice leaves out.
 pub(crate) fn unchosen(zone: &Zone, choice: &TargetChoice) -> BTreeSet<TargetId> {
     zone.state().targets.keys().copied().filter(|id| !zone.state().is_chosen(choice, *id)).collect()
 }
 
-/// True if a source has chosen targets, and none of them takes a first copy now.
+/// True if a source has chosen targets, and none accepts a first copy now.
 pub(crate) fn lacks_target(zone: &Zone, source: &Source) -> bool {
     !source.targets.is_empty() && first_target_of(zone, &source.targets).is_err()
 }
@@ -57,17 +56,17 @@ fn takes_first_copy(zone: &Zone, id: TargetId, target: &dyn Target, class_log2: 
     !known.paused && can.ordered_write && can.max_class_log2 >= class_log2
 }
 
-/// The greatest wins: a target that is still there, then the nearest, then the one with most space, in steps of 16 GiB.
+/// The greatest wins: a target that is still present, then the nearest, then the one with most space, in steps of 16
+/// GiB.
 fn rank(zone: &Zone, id: TargetId, target: &dyn Target) -> (bool, Reverse<TargetDistance>, u64, Reverse<TargetId>) {
     let free = target.capabilities().free_bytes;
     let is_disk = zone.state().targets.get(&id).is_some_and(|known| known.is_disk());
-    // A disk that does not tell its space has gone since it was opened.
+    // A disk that reports no free space figure has gone since it was opened.
     let is_there = free.is_some() || !is_disk;
     let distance = TargetDistance::to(target, zone.state(), zone.node());
     (is_there, Reverse(distance), free.unwrap_or(u64::MAX) >> 34, Reverse(id))
 }
 
-/// Says why no target takes a first copy.
 fn why_none(zone: &Zone) -> Text {
     let unreachable = zone.unreachable().iter();
     let failures: Vec<Text> =

@@ -7,7 +7,7 @@ use zoneward_sectors::ids::SectorId;
 
 /// The hashes that a copy of this sector can do without.
 pub(crate) fn spare(state: &State, sector: SectorId) -> SkippedHashing {
-    // System data is short, and loses its keys with any source that becomes write-only.
+    // System data is small, and loses its keys when any source becomes write-only.
     let keeps_keys = match state.sectors.get(&sector) {
         Some(known) => !known.write_only && !known.system,
         None => false,

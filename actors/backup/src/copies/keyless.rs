@@ -94,7 +94,6 @@ impl SealedCopy {
         self.input.announce(&mut pieces.map(|k| self.layout.piece(k)), SEGMENTS_AHEAD)
     }
 
-    /// The bytes of piece `k`.
     fn bytes(&self, k: u64, buf: &mut Vec<u8>) -> Result<(), SectorReadError> {
         let at = self.layout.piece(k);
         buf.resize((at.end - at.start) as usize, 0);
@@ -123,7 +122,7 @@ impl SealedCopy {
             self.bytes(k, buf)?;
             how.read(buf.len() as u64);
             let piece = *blake3::hash(buf).as_bytes();
-            // A table names the damaged piece. Without one, only the whole copy can be verified.
+            // A table identifies the damaged piece. Without one, only the whole copy can be verified.
             if let Some(table) = &self.table
                 && table.get(k as usize) != Some(&piece)
             {
@@ -160,7 +159,7 @@ pub fn forget_pieces(home: &StateDir, state: &State) {
     }
 }
 
-/// The sectors that these layers need and that only the owner can read. Empty if the owner's key is at hand.
+/// The sectors that these layers need and that only the owner can read. Empty if the owner's key is available.
 pub fn closed(zone: &Zone, layers: &[LayerId]) -> BTreeSet<SectorId> {
     if zone.has_owner_keys() {
         return BTreeSet::new();

@@ -1,7 +1,7 @@
-//! Finds copies that a target has lost, without reading any: its list of files is compared with the state.
+//! Finds copies that a target has lost, without reading any: its listing is compared with the state.
 //!
-//! A copy that the list lacks is marked as lost, so that it is rebuilt. A lost one that is listed again counts again.
-//! The state must be older than the list. Otherwise a copy that was stored in between would look lost.
+//! A copy missing from the listing is marked as lost, so that it is rebuilt. A lost one that reappears counts again.
+//! The state must be older than the listing, or a copy that was stored in between would look lost.
 
 use zoneward_model::commands::Command;
 use zoneward_model::planning::rotation::compare_list;
@@ -11,8 +11,7 @@ use zoneward_targets::{SectorListing, Target, TargetError};
 use zoneward_zone::Authority;
 use zoneward_zone::errors::ZoneError;
 
-/// Lists a target. If a file has another length than the state says, the target is asked again: parity may repair its
-/// end.
+/// Lists a target. If a file's length differs from the state's, the target is queried again: parity may repair its end.
 pub fn of(state: &State, target: &dyn Target, alias: ZoneAlias) -> Result<SectorListing, TargetError> {
     let mut listing = target.list(alias)?;
     for (copy, listed_len) in &mut listing.sectors {
@@ -46,7 +45,7 @@ pub fn compare(
         .filter(|c| !zoneward_zone::storage::archived::is_marked(c))
         .map(|c| (c.id, CopyState::Stored));
     for (copy, state) in lost.chain(back) {
-        // A refusal means that another copy took its place meanwhile.
+        // A refusal means that another copy has replaced it meanwhile.
         authority.offer(Command::MarkCopy { copy, state })?;
     }
     Ok(listed.whole.iter().map(|c| c.id).collect())

@@ -1,8 +1,8 @@
 //! Opens a copy of a sector for writing: a new one, or one that was interrupted.
 //!
-//! Each copy is encrypted under a random data key of its own. To *mint* a copy is to make that key and a signed header,
-//! and to record both in the zone's state. That must happen before the first byte is sent. So any node can resume or
-//! delete an unfinished copy, and a resumed copy has the same header and key.
+//! Each copy is encrypted under its own random data key. To *mint* a copy is to create that key and a signed header,
+//! and to record both in the zone's state. That must happen before the first byte is sent, so that any node can resume
+//! or delete an unfinished copy, and a resumed copy has the same header and key.
 
 use std::sync::Arc;
 
@@ -24,7 +24,6 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::copies::SAMPLES;
 
-/// The writer of one copy on a target. Several threads may share it.
 pub(crate) struct TargetOut {
     incoming: RwLock<Option<Box<dyn IncomingSector>>>,
     /// Computes the expected answers to later audits from the bytes that pass. `None` if that is not possible.
@@ -59,7 +58,6 @@ impl TargetOut {
         }
     }
 
-    /// Throws away what was written.
     pub fn abandon(&self) {
         if let Some(incoming) = self.take() {
             // If the removal fails, the next run finds the file and removes it.
@@ -129,7 +127,6 @@ pub(crate) fn record_stripes(zone: &mut Zone, copy: CopyId, out: &TargetOut, len
     }
 }
 
-/// The signed header of a copy, with its key wrapped for the owner.
 pub fn mint_header(zone: &Zone, (target, copy): (TargetId, CopyId), class_log2: u8, dek: &Secret32) -> Header {
     let alias = zone.keys().alias(target);
     let cert = zone.identity().certificate();
@@ -139,7 +136,6 @@ pub fn mint_header(zone: &Zone, (target, copy): (TargetId, CopyId), class_log2: 
     Header::mint(core, &wrapped, dek, cert, zone.signer())
 }
 
-/// Mints a copy of `sector` for `target`.
 pub(crate) fn mint_copy(
     zone: &mut Zone,
     sector: SectorId,
@@ -174,7 +170,7 @@ pub(crate) fn mint_copy(
     if is_system {
         keep_reserve(zone, opened.as_ref(), alias);
     }
-    // Only the packer turns to another target.
+    // Only the packer falls back to another target.
     let probe = is_first_copy && !is_system;
     let how = BeginOptions { epoch: zone.epoch(), urgent: is_urgent(zone, sector, target), is_new: true, probe };
     let incoming = opened.begin(alias, copy, how)?;
@@ -186,13 +182,13 @@ pub(crate) fn mint_copy(
     Ok(MintedCopy { copy, header, keys, out })
 }
 
-/// Tells a target the length of the system data, so that a prune finds space for it when the target is full.
+/// Reports the system data's length to a target, so that a prune finds space for it when the target is full.
 pub(crate) fn keep_reserve(
     zone: &Zone,
     target: &dyn zoneward_targets::Target,
     alias: zoneward_sectors::ids::ZoneAlias,
 ) {
-    // The newest may be a small difference.
+    // The newest may be a small delta.
     let longest = zone.state().sectors.unsettled().filter(|s| s.system).map(|s| s.raw_len).max();
     if let Some(len) = longest
         && len > 0

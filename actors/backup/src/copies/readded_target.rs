@@ -1,7 +1,7 @@
 //! A target that was removed from the zone and added again still has its files, but the state has forgotten those
-//! copies and their keys. This file makes them count again, so that they need not be uploaded anew.
+//! copies and their keys. This module registers them again, so that they need not be uploaded again.
 //!
-//! Each file's header still has its key, wrapped for the owner. A file counts only if a device of the zone signed that
+//! Each file's header still has its key, wrapped for the owner. A file counts only if a node of the zone signed that
 //! header, and its trailer names a sector that the state still has. A single command records it as stored, because a
 //! copy that a crash left open would be deleted.
 
@@ -24,7 +24,7 @@ use crate::copies::unwrapped;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RediscoveredCopies {
-    /// Copies that count again.
+    /// Copies that were registered again.
     pub taken: u64,
     /// Files that may be such copies, and cannot be opened.
     pub unopened: u64,

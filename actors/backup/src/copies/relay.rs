@@ -1,4 +1,4 @@
-//! Copies a sector that the zone has no key to, and so cannot encrypt anew: the stored bytes go to another target
+//! Copies a sector that the zone has no key to, and so cannot re-encrypt: the stored bytes go to another target
 //! unchanged.
 //!
 //! Each piece is verified against its hash before it is sent, so damage never spreads. Any node can resume an
@@ -62,7 +62,6 @@ pub(crate) fn relay_sector(
     Err(NoReadableCopy { why, damage, owner_only }.into())
 }
 
-/// The unfinished copy of a sector on a target.
 fn begun(zone: &Zone, sector: SectorId, target: TargetId) -> Option<BackupCopy> {
     let open = |c: &&BackupCopy| c.target == target && c.state == CopyState::Open;
     zone.state().copies.of(sector).find(open).cloned()
@@ -162,7 +161,7 @@ fn open_on(
 /// Sends the pieces that the target lacks, in order. `SealedCopy::read` verifies each one first.
 fn send(sealed: &SealedCopy, out: &TargetOut, held: u64, progress: &CopyProgress) -> Result<u64, ZoneError> {
     let layout = sealed.layout();
-    // Whole pieces only: a part of one is sent again.
+    // Complete pieces only: a partial one is resent.
     let first = (0..layout.pieces()).find(|k| layout.piece(*k).end > held).unwrap_or(layout.pieces());
     let from = layout.piece(first).start;
     progress.begin_at(from);

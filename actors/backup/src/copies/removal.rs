@@ -1,8 +1,8 @@
-//! Deletes copies that the zone has given up or no longer needs, whether they were sealed or not.
+//! Deletes copies that the zone has abandoned or no longer needs, whether they were sealed or not.
 //!
-//! A prune of an old zone frees tens of thousands, so they go in batches that share their syncs and their command.
-//! The file goes first and its record second: after a crash the record is still there, and the deletion is repeated.
-//! The state may have changed since the plan was made, so [`DeletionRule`] is asked again before each batch.
+//! A prune of an old zone frees tens of thousands, so they go in batches that share their syncs and their command. The
+//! file goes first and its record second: after a crash the record is still there, and the deletion is repeated. The
+//! state may have changed since the plan was made, so [`DeletionRule`] is checked again before each batch.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,7 +22,7 @@ pub(crate) fn remove(zone: &mut Zone, id: TargetId, copies: &[CopyId], stop: &At
         batch.retain(|copy| state.copies.get(copy).is_some_and(|copy| rule.may_delete(copy)));
         let mut deleted = Vec::new();
         let outcome = delete_files(zone, id, &batch, stop, &mut deleted);
-        // The files that went before a failure are recorded too.
+        // Files deleted before a failure are recorded too.
         record_deleted(zone, &deleted)?;
         outcome?;
     }

@@ -1,9 +1,9 @@
-//! A target may be full, or its file system may limit the length of a file. Offering it the same sector again and again
-//! would keep all other work waiting.
+//! A target may be full, or its file system may limit file size. Offering it the same sector again and again would
+//! block all other work.
 //!
-//! So each refusal is remembered as the longest sector that the target may still take, and the planner gets those
-//! limits as a [`TargetCapacities`]. They hold for an hour ([`Refused`]).
-//! A deletion on the target lifts its limit. System data is never deferred by a refusal.
+//! So each refusal is remembered as the largest sector that the target may still accept, and the planner gets those
+//! limits as a [`TargetCapacities`]. They last an hour ([`Refused`]). A deletion on the target lifts its limit. System
+//! data is never deferred by a refusal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -22,7 +22,6 @@ use zoneward_zone::errors::ZoneError;
 /// Time until a refused sector is offered again, unless something is deleted from the target before.
 const BELIEVED: Duration = Duration::from_secs(3600);
 
-/// The target's own error, if one is among the causes of this error.
 pub fn target_error(e: &ZoneError) -> Option<&TargetError> {
     let mut next: Option<&(dyn Error + 'static)> = Some(e);
     while let Some(e) = next {
@@ -40,13 +39,13 @@ pub fn target_error(e: &ZoneError) -> Option<&TargetError> {
     None
 }
 
-/// Bytes of the longest file on a target that takes sectors up to this class.
+/// Bytes of the largest file on a target that accepts sectors up to this class.
 fn longest(class_log2: u8) -> u64 {
     (2u64 << class_log2) - 1
 }
 
-/// The longest sector that a target may take after it refused one of `len` bytes. `None` if the error is neither a lack
-/// of space nor a limit on files.
+/// The largest sector that a target may accept after it refused one of `len` bytes. `None` if the error is neither lack
+/// of space nor a file size limit.
 fn taken_after(e: &ZoneError, len: u64) -> Option<u64> {
     match target_error(e)? {
         TargetError::Full { .. } => Some(len.saturating_sub(1)),
@@ -56,7 +55,7 @@ fn taken_after(e: &ZoneError, len: u64) -> Option<u64> {
 }
 
 /// The target and the length of the copy that this work makes. `None` for other work, and for system data, which is
-/// short.
+/// small.
 fn content(state: &State, work: &Work) -> Option<(TargetId, u64)> {
     let Work::Copy { sector, target } = *work else { return None };
     if state.sectors.get(&sector)?.system {
@@ -65,7 +64,7 @@ fn content(state: &State, work: &Work) -> Option<(TargetId, u64)> {
     Some((target, stored_len(state, sector)))
 }
 
-/// Refuses a copy that is longer than files on its target's disk may be, before anything of it is sent.
+/// Refuses a copy that exceeds the file size limit of its target's disk, before any of it is sent.
 pub(crate) fn refuse_long(state: &State, target: &dyn Target, sector: SectorId) -> Result<(), TargetError> {
     let class_log2 = target.capabilities().max_class_log2;
     if class_log2 >= CLASS_LOG2_MAX || stored_len(state, sector) <= longest(class_log2) {
@@ -74,7 +73,7 @@ pub(crate) fn refuse_long(state: &State, target: &dyn Target, sector: SectorId) 
     Err(TargetError::FilesEnd { op: Op::Open, what: format!("a copy of sector {sector}"), class_log2 })
 }
 
-/// The limits that the targets report: their space, and that some disks take no long files.
+/// The limits that the targets report: their space, and the file size limit of some disks.
 pub(crate) fn reported(zone: &Zone) -> TargetCapacities {
     let mut reported = TargetCapacities::default();
     reported.absent = Some(zone.absent());
@@ -89,12 +88,11 @@ pub(crate) fn reported(zone: &Zone) -> TargetCapacities {
     reported
 }
 
-/// Whether this work's target may take it.
 pub(crate) fn fits(state: &State, takes: &TargetCapacities, work: &Work) -> bool {
     content(state, work).is_none_or(|(target, len)| takes.fits(target, len))
 }
 
-/// Messages about targets that lack copies because they take no long files.
+/// Messages about targets that lack copies because of a file size limit.
 pub(crate) fn too_long_warnings(state: &State, reported: &TargetCapacities) -> Vec<Text> {
     let mut unlimited = TargetCapacities::default();
     unlimited.absent.clone_from(&reported.absent);
@@ -112,7 +110,7 @@ pub(crate) fn too_long_warnings(state: &State, reported: &TargetCapacities) -> V
 pub struct Refused(Mutex<Refusals>);
 
 impl Refused {
-    /// Remembers the limit and returns true, if the work failed because its target is full or takes no such long files.
+    /// Remembers the limit and returns true, if the work failed because its target is full or limits file size.
     pub fn note(&self, state: &State, work: &[Work], e: &ZoneError) -> bool {
         let Some(first) = work.first() else { return false };
         let Some((target, len)) = content(state, first) else { return false };
@@ -126,7 +124,6 @@ impl Refused {
         self.0.lock().0.keys().copied().collect()
     }
 
-    /// Lowers the limits of the targets that refused a sector.
     pub fn narrow(&self, state: &State, limits: TargetCapacities) -> TargetCapacities {
         self.0.lock().takes(|target| held(state, target), Instant::now(), limits)
     }
@@ -140,7 +137,7 @@ fn held(state: &State, target: TargetId) -> usize {
 
 #[derive(Debug)]
 struct CapacityRefusal {
-    /// Bytes of the longest sector that the target may take still.
+    /// Bytes of the largest sector that the target may still accept.
     most: u64,
     /// The number of its copies at the last check.
     held: usize,

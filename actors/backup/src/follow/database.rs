@@ -1,9 +1,9 @@
 //! A database's files cannot be copied change by change, but its transaction log can be replayed to any time. So this
-//! follower receives the server's log into a buffer, and each moment holds the part that its base and the earlier
-//! moments lack. A *mark* ties a position in the log to this device's clock.
+//! follower buffers the server's log, and each recovery point holds the part that its base and the earlier points lack.
+//! A *mark* ties a log position to this node's clock.
 //!
-//! The recorded log must continue the base's without a hole. If it does not, or the buffer is full, the follower
-//! records nothing more and asks for a new base.
+//! The recorded log must continue the base's without a gap. If it does not, or the buffer is full, the follower stops
+//! recording and requests a new base.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -25,19 +25,19 @@ use zoneward_zone::follow_status::FollowStatus;
 
 use super::{BackupNeed, MomentRecorder, SourceFollower};
 
-/// The timeout after which the connection to a silent server is made anew.
+/// The timeout for reconnecting to an unresponsive server.
 const SILENCE: Duration = Duration::from_secs(60);
 
 struct Database {
     timeouts: WaitLimits,
     log_receiver: Option<LogReceiver>,
-    /// The base that moments build on, and its files.
+    /// The base of the recovery points, and its files.
     stored: Option<(CheckpointId, LogLayout)>,
     /// Why nothing can be recorded on that base.
     broken: Option<Text>,
-    /// The end of the log in the run's moments.
+    /// The end of the log in the run's recovery points.
     recorded: Option<LogPosition>,
-    /// The last mark, if it brought no news. It is stored with the next news, and proves that those came after it.
+    /// The last mark, if it had no changes. It is stored with the next changes, and proves that they came after it.
     quiet: Option<LogMark>,
 }
 
@@ -96,7 +96,7 @@ impl SourceFollower for Database {
 }
 
 impl Database {
-    /// Whether the run's moments hold log beyond the end of the base's.
+    /// Whether the run has recorded log beyond the end of the base's.
     fn is_ahead_of_base(&self) -> bool {
         let Some((_, stored)) = &self.stored else { return false };
         match (&self.recorded, &stored.end) {

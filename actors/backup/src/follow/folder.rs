@@ -1,10 +1,10 @@
-//! Scanning a large folder every few seconds would be too slow. So this follower compares only the paths that file
-//! events name with the last moment, and records what differs. Events can be missed, so the whole folder is also
-//! scanned each hour in the background. A folder that raises no events is polled each minute instead.
+//! Scanning a large folder every few seconds would be too slow. So this follower compares only the paths in file events
+//! with the last recovery point, and records what differs. Events can be missed, so the whole folder is also scanned
+//! hourly in the background. A folder that raises no events is scanned each minute instead.
 //!
-//! A moment must not claim more than was seen. Its time is taken after the reading, a gap begins if the next look comes
-//! late, and it counts the files whose last change it lacks (`late`). If more has changed than fits, the follower
-//! records nothing and asks for a backup.
+//! A recovery point must not claim more than was seen. Its time is taken after the read, a gap begins if the next poll
+//! is late, and it counts the files whose last change it lacks (`late`). If more has changed than fits, the follower
+//! records nothing and requests a backup.
 
 mod late;
 mod patched;
@@ -40,7 +40,7 @@ use super::{BackupNeed, MomentRecorder, SourceFollower};
 use crate::journal::changes::of_catalog;
 use crate::journal::spool::COMPACT_LEN;
 
-/// A moment stands for the folder until this long after the look that confirmed it. Then a gap begins.
+/// A recovery point stays valid for this long after the poll that confirmed it. Then a gap begins.
 const LAG_MS: u64 = 10_000;
 /// The time between two scans of a folder that raises no events.
 const POLL_EVERY: Duration = Duration::from_secs(60);
@@ -48,9 +48,9 @@ const POLL_EVERY: Duration = Duration::from_secs(60);
 const SCAN_EVERY: Duration = Duration::from_secs(3600);
 /// The most paths that may differ from the base. They are held in memory.
 const CHANGED_MAX: usize = 200_000;
-/// The bytes in the journal that are reckoned for a change, beside its content.
+/// Estimated journal bytes for a change, excluding its content.
 const CHANGE_OVERHEAD: u64 = 1024;
-/// A follower that was given too much tries again after this time, if no new base has come.
+/// An overloaded follower retries after this time, if there is no new base.
 const SWAMPED_WAIT: Duration = Duration::from_secs(600);
 const SWAMPED: &str = "too many changes to fit in the journal: recording resumes after the next backup";
 
@@ -60,19 +60,19 @@ type Scan = JoinHandle<Result<Option<Vec<Vec<u8>>>, ZoneError>>;
 struct Folder {
     hints: EventHints,
     stop: Arc<AtomicBool>,
-    /// The base of the last moment, and how that moment differs from it, in path order.
+    /// The base of the last recovery point, and the differences from it, in path order.
     base: Option<CheckpointId>,
     changed: Arc<Vec<CatalogLine>>,
-    /// Whether the run has changes that are worth a fold.
+    /// Whether the run has changes worth compacting.
     has_news: bool,
     late: LateFiles,
     patched: PatchedFiles,
     suspicion: RansomwareSuspicion,
-    /// When the last look began.
+    /// When the last poll began.
     looked_ms: u64,
     scanned: Instant,
     scan: Option<Scan>,
-    /// The base on which the changes were too much to record, and when that was.
+    /// The base on which there were too many changes to record, and when.
     swamped: Option<(CheckpointId, Instant)>,
 }
 
@@ -133,7 +133,6 @@ impl SourceFollower for Folder {
     }
 }
 
-/// The line with this path among sorted lines.
 fn line_of<'l>(lines: &'l [CatalogLine], path: &[u8]) -> Option<&'l CatalogLine> {
     lines.get(lines.binary_search_by(|line| path_cmp(line.path(), path)).ok()?)
 }
@@ -206,7 +205,7 @@ fn add_differences(
     Ok(())
 }
 
-/// Compares the whole folder with the last moment. Returns the paths that differ; `None` if they are too many.
+/// Compares the whole folder with the last recovery point. Returns the paths that differ; `None` if too many.
 fn scan_all(
     zone: &Zone,
     source: &Source,
@@ -240,7 +239,7 @@ impl Folder {
         let found_by_scan = self.scan_beside(zone, source, recorder, is_polled)?;
         let begun_ms = now_ms();
         scope.merge(self.hints.take());
-        // A look that was swamped has used up its events without recording them.
+        // An overloaded poll has consumed its events without recording them.
         if is_polled || found_by_scan.is_none() || self.swamped.take().is_some() {
             scope = ScanScope::all();
         }
@@ -257,14 +256,14 @@ impl Folder {
         }
         self.suspicion.count(&recorded);
         self.keep(recorded);
-        // The next fold judges them too.
+        // The next compaction checks them too.
         dropped("compare two catalogs", self.suspicion.look(zone, source, recorder.base.id, &self.changed));
         reported.late = self.late.paths().len() as u64;
         reported.missed += missed as u64;
         Ok(true)
     }
 
-    /// The paths in which the last moment may differ from the new base.
+    /// The paths in which the last recovery point may differ from the new base.
     fn begin_run(&mut self, zone: &Zone, source: &Source, recorder: &MomentRecorder) -> Result<ScanScope, ZoneError> {
         let changed = std::mem::take(&mut self.changed);
         let late = std::mem::take(&mut self.late);
@@ -372,7 +371,7 @@ impl Folder {
                     done.report.new_bytes == 0 && done.lines.iter().all(|line| is_recorded(&self.changed, line));
                 if !is_repeat {
                     packed = Some(done);
-                    // The first look of a run also reads again what the base was not sure of. That is worth no fold.
+                    // A run's first poll also rereads what was uncertain in the base. That needs no compaction.
                     let has_real_changes = counts.new + counts.changed + counts.gone > traces;
                     if has_real_changes || !recorder.is_new_run() {
                         self.has_news = true;
@@ -394,8 +393,8 @@ impl Folder {
         Ok(Some(lines))
     }
 
-    /// Extends the time that the last moment covers, after a look that began at `begun_ms`. Returns the span of a new
-    /// moment, if one is needed: for news, or after a gap.
+    /// Extends the time that the last recovery point covers, after a poll that began at `begun_ms`. Returns the span of
+    /// a new point, if changes or a gap require one.
     fn confirm_last(
         &self,
         recorder: &mut MomentRecorder,
@@ -403,7 +402,7 @@ impl Folder {
         begun_ms: u64,
         lag_ms: u64,
     ) -> Option<TimeSpan> {
-        // The time is taken after the reading, so a moment never holds anything later than its time.
+        // The time is taken after the read, so a recovery point never holds anything later than its time.
         let at_ms = now_ms();
         let gap_from_ms = self.looked_ms + lag_ms;
         if let Some(last) = recorder.mark()
@@ -417,14 +416,14 @@ impl Folder {
             let from_ms = if recorder.is_new_run() { at_ms } else { last.span.from_ms };
             return Some(TimeSpan { from_ms, until_ms: at_ms });
         }
-        // There is no moment yet, this look came too late, or the clock went back.
+        // No recovery point yet, this poll was too late, or the clock went back.
         if at_ms > gap_from_ms {
             recorder.confirm(gap_from_ms);
         }
         Some(TimeSpan { from_ms: at_ms, until_ms: at_ms })
     }
 
-    /// Merges the lines of a new moment into the difference from the base.
+    /// Merges a new recovery point's lines into the difference from the base.
     fn keep(&mut self, lines: Vec<CatalogLine>) {
         if !lines.is_empty() {
             let all = Arc::make_mut(&mut self.changed);

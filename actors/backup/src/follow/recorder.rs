@@ -1,9 +1,9 @@
-//! Followers find changes, and this module writes them to the journal as the moments of one source. Changes pass the
-//! same packer as in a backup, and its sectors become records. The recorder numbers the moments of a run, and begins a
-//! new run when the base changes or the spool begins again.
+//! Writes the changes that followers find to the journal, as the recovery points of one source. Changes pass through
+//! the same packer as in a backup, and its sectors become records. The recorder numbers the points of a run, and begins
+//! a new run when the base changes or the spool restarts.
 //!
-//! A moment may name only content in its own journal or in its base, because other journals are deleted on their own.
-//! It is written in the last of its records, so it never counts before its content is durable.
+//! A recovery point may refer only to content in its own journal or its base, because other journals are deleted
+//! independently. It is written in its last record, so it never counts before its content is durable.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -35,14 +35,14 @@ use crate::packing::chunk_index::learn;
 
 /// Changes of this many bytes are worth loading the base's chunks, for deduplication.
 const LEARN_MIN: u64 = 1 << 20;
-/// After the owner's prune, moments that no target has taken for this long call for a backup.
+/// After the owner's prune, recovery points that stay unsent for this long trigger a backup.
 const UNSENT_MS: u64 = 10_000;
-/// The most late files that a moment names.
+/// The most late files that a recovery point lists.
 const LATE_NAMED_MAX: usize = 10;
 /// The most bytes of each such name.
 const LATE_NAME_LEN_MAX: usize = 200;
 
-/// The chunks that a moment may name: those in its own journal, and those of the base.
+/// The chunks that a recovery point may refer to: its own journal's and the base's.
 struct KnownChunks {
     journal: CopyId,
     index: ChunkIndex,
@@ -66,7 +66,7 @@ pub struct MomentRecorder {
     pub base: MomentBase,
     /// The base's catalog.
     pub layers: Vec<LayerId>,
-    /// The last moment, and the time until which it is known to be true.
+    /// The last recovery point, and until when it is known to be current.
     last: Option<(RecoveryPoint, u64)>,
     is_new_run: bool,
     /// The spool's era in which the run began.
@@ -92,7 +92,7 @@ impl MomentRecorder {
         }
     }
 
-    /// Prepares a look with this handle. Another base begins a new run.
+    /// Prepares a poll with this handle. A different base begins a new run.
     pub fn begin_look(&mut self, zone: &mut Zone, base: MomentBase, layers: &[LayerId]) {
         let era = self.spool.era(zone.state());
         if self.is_given_up(zone, era) {
@@ -110,19 +110,19 @@ impl MomentRecorder {
         self.table = Some(zone.table().clone());
     }
 
-    /// Whether the run's journals may have gone for lack of space. Nothing can follow their moments.
+    /// Whether the run's journals may have been dropped for lack of space. Their recovery points cannot be continued.
     fn is_given_up(&self, zone: &Zone, era: u64) -> bool {
         era != self.era && space::pruned_ms(zone.state(), self.base.id).is_some()
     }
 
-    /// Whether the owner has made space for moments that still wait for it. A backup has to use that space first.
+    /// Whether the owner has freed space that recovery points still wait for. A backup must use that space first.
     pub fn needs_backup(&self, zone: &Zone) -> bool {
         let Some(since_ms) = self.spool.unsent_since_ms(zone.state(), self.source) else { return false };
         let is_stuck = now_ms().saturating_sub(since_ms) >= UNSENT_MS;
         is_stuck && space::awaits_backup(zone.state(), self.source)
     }
 
-    /// Whether the next moment is the first of a run. It must then hold all differences to the base.
+    /// Whether the next recovery point is the first of a run. It must then hold all differences from the base.
     pub fn is_new_run(&self) -> bool {
         self.is_new_run
     }
@@ -137,14 +137,15 @@ impl MomentRecorder {
         Some(MomentMark { moment: moment.id, span: TimeSpan { from_ms: moment.from_ms, until_ms: *until_ms } })
     }
 
-    /// Notes in memory that the last moment covers the time up to this one.
+    /// Notes in memory that the last recovery point is valid until this time.
     pub fn confirm(&mut self, until_ms: u64) {
         if let Some((_, known_ms)) = &mut self.last {
             *known_ms = until_ms.max(*known_ms);
         }
     }
 
-    /// Records how long the last moment stayed current, as a moment without changes. That precedes a gap or a stop.
+    /// Records how long the last recovery point stayed current, as a point without changes. That precedes a gap or a
+    /// stop.
     pub fn write_mark(&mut self, zone: &Zone) -> Result<(), ZoneError> {
         if self.is_given_up(zone, self.spool.era(zone.state())) {
             return Ok(());
@@ -208,7 +209,7 @@ impl MomentRecorder {
         Ok(PackedChanges { report, ..records.packed })
     }
 
-    /// Records the moment at the end of `span`. A span with another start than the last one follows a gap.
+    /// Records the recovery point at the end of `span`. A span whose start differs from the last one's follows a gap.
     pub fn record(
         &mut self,
         zone: &Zone,
@@ -224,7 +225,7 @@ impl MomentRecorder {
             Some(packed) => (packed.writer, packed.layer, packed.parts, packed.last),
             None => (self.spool.writer(zone, self.source)?, LayerId::random(), Vec::new(), None),
         };
-        // The next look begins a new run, which has these changes too.
+        // The next poll begins a new run, which has these changes too.
         if self.is_given_up(zone, self.spool.era(zone.state())) {
             return Ok(());
         }
@@ -254,7 +255,7 @@ impl MomentRecorder {
     }
 }
 
-/// Takes the packer's sectors. The last one is deferred, to share a record with its moment.
+/// Receives the packer's sectors. The last is deferred, to share a record with its recovery point.
 struct Records<'a> {
     zone: &'a Zone,
     source: SourceId,

@@ -1,9 +1,9 @@
-//! Most system sectors hold only the difference from a whole one, their *base* (decision 0402). If the base is lost, no
-//! such head can be recovered.
+//! Most system sectors hold only a delta from a full one, their *base* (decision 0402). If the base is lost, no such
+//! head can be recovered.
 //!
-//! Hundreds of heads may lead to one base, and a zone without a daemon audits nothing. So the base is probed before
-//! each difference is written, and on each target before a head leads to it. If the first probe fails, the whole state
-//! is written instead.
+//! Hundreds of heads may depend on one base, and a zone without a daemon audits nothing. So the base is probed before
+//! each delta is written, and on each target before a head depends on it. If the first probe fails, the full state is
+//! written instead.
 
 use std::io::ErrorKind;
 
@@ -21,7 +21,6 @@ use zoneward_zone::util::failure_log;
 
 use super::headchain::HeadCopy;
 
-/// The index of a system sector.
 #[derive(Serialize, Deserialize)]
 pub struct SystemIndex {
     #[serde(flatten)]
@@ -30,12 +29,12 @@ pub struct SystemIndex {
     pub base: Option<IndexBase>,
 }
 
-/// How the reader of a difference finds its base.
+/// How the reader of a delta finds its base.
 #[derive(Serialize, Deserialize)]
 pub struct IndexBase {
     pub sector: SectorId,
     pub raw_id: Digest,
-    /// The copies that there were when the difference was written. Later ones are found by their length.
+    /// The copies that existed when the delta was written. Later ones are found by their length.
     pub copies: Vec<HeadCopy>,
     pub stored_len: u64,
 }
@@ -52,7 +51,7 @@ impl IndexBase {
     }
 }
 
-/// The difference that is due in `state`, if its base can be read on this target.
+/// The delta that is due in `state`, if its base can be read on this target.
 pub(super) fn next_difference<'a>(
     zone: &mut Zone,
     state: &'a State,
@@ -70,13 +69,13 @@ pub(super) fn next_difference<'a>(
     Ok(if is_readable { Some(next) } else { None })
 }
 
-/// True if a target's copy of a base answers and looks right. One that is gone or damaged is reported to the zone.
+/// True if a target's copy of a base is readable and looks right. A missing or damaged one is reported to the zone.
 pub(super) fn probe(zone: &mut Zone, base: SectorId, target: TargetId) -> Result<bool, ZoneError> {
     let copy = zone.state().copies.of(base).find(|c| c.target == target && c.is_stored()).cloned();
     let Some(copy) = copy else { return Ok(false) };
     let Err(e) = read_sample(zone, &copy) else { return Ok(true) };
     let verdict = match &e {
-        // A disk that was taken out has lost nothing.
+        // An unplugged disk has lost nothing.
         SectorReadError::Io(io) if io.kind() == ErrorKind::NotFound => {
             let is_there = zone.target(target).is_some_and(|opened| opened.upkeep().repair().is_ok());
             if is_there { Some(CopyState::Lost) } else { None }
@@ -92,7 +91,7 @@ pub(super) fn probe(zone: &mut Zone, base: SectorId, target: TargetId) -> Result
     Ok(false)
 }
 
-/// Checks header and length. On a disk of this device, where reading is free, also the end and one random segment.
+/// Checks header and length. On a local disk, where reading is free, also the end and one random segment.
 fn read_sample(zone: &Zone, copy: &Copy) -> Result<(), SectorReadError> {
     let opener = zone.opener_with(None);
     let len = opener.sealed(copy)?.len()?;

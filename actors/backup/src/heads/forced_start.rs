@@ -1,8 +1,7 @@
-//! A node may go on alone after the others were lost, while a target cannot be asked. That target may show newer heads
-//! of the lost nodes. Once this node has written as many heads, the numbers no longer reveal that fork.
+//! A node may force quorum after the others were lost, while a target is unreachable. That target may have newer heads
+//! from the lost nodes. Once this node has written as many heads, the numbers no longer reveal that fork.
 //!
-//! So the state directory keeps a note of each such start, and [`lineage`](super::lineage) checks every head against
-//! it.
+//! So the state directory records each such start, and [`lineage`](super::lineage) checks every head against it.
 
 use serde::{Deserialize, Serialize};
 use zoneward_model::records::State;
@@ -13,10 +12,9 @@ use crate::heads::headchain::{HeadPayload, SignedHead};
 
 const STARTS_MAX: usize = 64;
 
-/// The state with which a node went on alone.
+/// The state with which a node forced quorum.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ForceQuorumState {
-    /// The generation that it began.
     generation: u32,
     /// The number of the newest head that it knew.
     head: u64,
@@ -34,12 +32,12 @@ impl ForceQuorumState {
         Self { generation, head, head_hash, next_seq: state.next_seq, roster: state.roster().map(|r| r.serial) }
     }
 
-    /// Whether the lost nodes wrote this head, and the node went on without it.
+    /// Whether the lost nodes wrote this head, and the node continued without it.
     pub fn missed(&self, head: &HeadPayload) -> bool {
         head.generation < self.generation && head.n > self.head
     }
 
-    /// Whether this is the head from which the node went on. Its state has no record of that head's system data.
+    /// Whether the node continued from this head. Its state has no record of that head's system data.
     pub fn began_at(&self, head: &SignedHead) -> bool {
         match self.head_hash {
             Some(hash) => hash == head.payload_hash(),
@@ -47,7 +45,7 @@ impl ForceQuorumState {
         }
     }
 
-    /// Whether the state has got no checkpoint, device or key since.
+    /// Whether the state has gained no checkpoint, node or key since.
     pub fn is_all_of(&self, state: &State) -> bool {
         (self.next_seq, self.roster) == (state.next_seq, state.roster().map(|r| r.serial))
     }
@@ -57,7 +55,7 @@ fn file(home: &StateDir) -> HomeFile<Vec<ForceQuorumState>> {
     HomeFile::of(&files::WENT_ALONE, home.dir())
 }
 
-/// The noted starts. Most homes have none.
+/// The recorded starts. Usually there are none.
 pub fn read(home: &StateDir) -> Vec<ForceQuorumState> {
     file(home).load_if_readable().unwrap_or_default()
 }

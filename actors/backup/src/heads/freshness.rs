@@ -31,14 +31,13 @@ use crate::heads::lineage::{HeadRecord, is_own};
 /// Bytes of a pointer at most.
 pub const POINTER_LEN_MAX: u64 = 1 << 20;
 
-/// A target's answer when it was asked for its head.
+/// The result of reading a target's head.
 pub(crate) type ReadHead = Result<Vec<u8>, TargetError>;
 
 pub(crate) fn read_head(target: &dyn Target, alias: ZoneAlias) -> ReadHead {
     target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX)
 }
 
-/// The result of comparing a target with the state's record of it.
 #[derive(Debug, Default)]
 pub struct HeadCheck {
     /// The state was wrong about the target, and has been corrected. Work that was planned before may no longer be due.
@@ -65,8 +64,8 @@ pub fn verify_head(zone: &mut Zone, id: TargetId) -> Result<HeadCheck, ZoneError
 
 /// Like [`verify_head`], for a head that is about to be replaced. `first` is the caller's read of it.
 ///
-/// A bad block heals only when the head is written again, but a share or a server can give the same errors for a while.
-/// So if the head cannot be read, the target's files decide: another history's head would name an unknown sector.
+/// A bad block is repaired only by rewriting the head, but a share or a server can give the same errors temporarily. So
+/// if the head is unreadable, the target's files decide: another history's head would name an unknown sector.
 pub(super) fn verify_before_write(
     zone: &mut Zone,
     id: TargetId,
@@ -130,8 +129,8 @@ pub(crate) fn shows_recorded_head(zone: &Zone, id: TargetId, target: &dyn Target
     matches_record(zone.state(), id, &read_head(target, zone.keys().alias(id)))
 }
 
-/// Returns `None` if the target shows the recorded head. Otherwise it updates the state and reads the head again:
-/// another node may just have written one, and a read error may pass. The zone's state is older than the result.
+/// Returns `None` if the target has the recorded head. Otherwise it updates the state and rereads the head: another
+/// node may just have written one, and a read error may be transient. The zone's state is older than the result.
 fn differing_head(
     zone: &mut Zone,
     id: TargetId,
@@ -261,8 +260,8 @@ fn has_unknown_sectors(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Re
     Ok(unknown.iter().any(|(copy, _)| !zone.state().copies.contains_key(copy)))
 }
 
-/// Fails if the target gave no answer about its head, which may then be a newer one. Other errors stay in the answer:
-/// the file may be missing or damaged.
+/// Fails if the target did not respond, since its head may then be a newer one. Other errors stay in the result: the
+/// file may be missing or damaged.
 fn demand_answer(read: ReadHead) -> Result<ReadHead, TargetError> {
     match read {
         Err(e @ (TargetError::Unreachable { .. } | TargetError::Throttled { .. } | TargetError::Busy { .. })) => Err(e),
@@ -317,7 +316,7 @@ pub fn demand_own_head(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
     }
 }
 
-/// Fails if a target shows that the zone went on without this state directory.
+/// Fails if a target shows that the zone continued without this state directory.
 pub fn demand_newest(zone: &mut Zone) -> Result<(), ZoneError> {
     let heads = TargetHeads::read(zone);
     zone.chore(|authority| authority.confirmed_view())?;
@@ -332,7 +331,7 @@ impl TargetHeads {
         Self(parallel::each(zone.targets(), |(id, target)| (*id, read_head(target.as_ref(), zone.keys().alias(*id)))))
     }
 
-    /// Like [`Self::read`], without the targets that have not answered in time. Their calls end by themselves.
+    /// Like [`Self::read`], without the targets that time out. Their calls finish in the background.
     pub fn read_within(zone: &Zone, time: Duration) -> Self {
         let (answer, answers) = crossbeam_channel::bounded(zone.targets().len());
         for (id, target) in zone.targets() {
@@ -373,8 +372,8 @@ impl TargetHeads {
         Ok(warnings)
     }
 
-    /// Refuses to go on if a target shows that the zone went on without this state directory. With `go_on` the owner
-    /// confirms that this state directory is the right one, and the unknown heads are abandoned.
+    /// Fails if a target shows that the zone continued without this state directory. With `go_on` the owner confirms
+    /// that this state directory is the right one, and the unknown heads are abandoned.
     pub fn refuse_older_home(&self, zone: &mut Zone, go_on: bool) -> Result<(), ZoneError> {
         for (id, read) in &self.0 {
             if let Some(head) = unknown_head(zone, *id, read) {

@@ -1,5 +1,5 @@
-//! A recovery has only the owner's key, and the heads that the targets show may be old, forged, or signed by a stolen
-//! device. This file verifies a head, and says which of two heads wins (`docs/dev/format.md` §8).
+//! A recovery has only the owner's key, and the heads on the targets may be old, forged, or signed by a stolen node.
+//! This module verifies a head, and decides which of two heads wins (`docs/dev/format.md` §8).
 //!
 //! The owner signs for the first voter of a generation: that is *the owner's approval*. When the voters change, a
 //! majority of both the old and the new ones signs a head, the *handover*. Each head is signed by a majority of its
@@ -28,7 +28,6 @@ use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, NodeId, SectorId, Sour
 /// The most signatures of a head that are checked. A zone has seven nodes at most.
 const SIGNATURES_MAX: usize = 16;
 
-/// `pointer.json`, as it is written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PointerFile {
@@ -50,7 +49,7 @@ pub struct PointerFile {
 #[serde(deny_unknown_fields)]
 pub struct TargetLag {
     pub alias: ZoneAlias,
-    /// For each, the number of the newest checkpoint that has it whole there, or 0.
+    /// For each, the number of its newest complete checkpoint there, or 0.
     pub sources: BTreeMap<SourceId, u64>,
 }
 
@@ -63,7 +62,7 @@ pub struct SignedTargetLag {
 }
 
 impl SignedTargetLag {
-    /// The signed bytes. They hold for one head only.
+    /// The signed bytes. They are valid for one head only.
     pub fn message(payload: &str, text: &str) -> Vec<u8> {
         [b"zoneward/1 behind".as_slice(), &sha256(&[payload.as_bytes()]).0, text.as_bytes()].concat()
     }
@@ -102,7 +101,6 @@ struct Pointer1 {
     signature: String,
 }
 
-/// The signed content of a head.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeadPayload {
@@ -120,7 +118,6 @@ pub struct HeadPayload {
     pub voters: BTreeSet<NodeId>,
 }
 
-/// One copy of the system sector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeadCopy {
@@ -129,7 +126,7 @@ pub struct HeadCopy {
     pub header_hash: Digest,
 }
 
-/// A head that at least one node signed whose key the owner certified.
+/// A head signed by at least one node whose key the owner certified.
 #[derive(Clone, Debug)]
 pub struct SignedHead {
     /// A node that signed it.
@@ -143,7 +140,7 @@ pub struct SignedHead {
     /// Its exact text.
     pub text: String,
     pub payload: HeadPayload,
-    /// How voters handed over until it was made, if the owner's approval reaches it.
+    /// The voter handovers up to this head, if the owner's approval reaches it.
     pub standing: Option<VerifiedChain>,
     /// `None` unless it is validly signed, so that missing sectors count as damage.
     pub behind: Option<TargetLag>,
@@ -165,7 +162,6 @@ pub struct TrustedVoters {
     pub standing: VerifiedChain,
 }
 
-/// The result of comparing two heads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeadComparison {
     Same,
@@ -184,7 +180,6 @@ pub enum HeadComparison {
 }
 
 impl SignedHead {
-    /// The identity of this file, as the state records it for a target.
     pub fn pointer(&self) -> HeadPointer {
         HeadPointer { n: self.payload.n, hash: self.file_hash }
     }
@@ -194,7 +189,6 @@ impl SignedHead {
         sha256(&[self.text.as_bytes()])
     }
 
-    /// Compares `other` with this head.
     pub fn against(&self, other: &SignedHead) -> HeadComparison {
         if self.text == other.text {
             return HeadComparison::Same;
@@ -209,7 +203,7 @@ impl SignedHead {
             (Some(_), None) if by_number == HeadComparison::Older => HeadComparison::Older,
             (Some(_), None) => HeadComparison::Unvouched,
             (None, Some(_)) if by_number == HeadComparison::Newer => HeadComparison::Newer,
-            // A head that the owner vouched for wins. The comparison in the other direction reports that.
+            // An owner-approved head wins. The comparison in the other direction reports that.
             (None, Some(_)) => HeadComparison::Overrules,
             (Some(mine), Some(theirs)) => mine.against(theirs, (self.payload.n, other.payload.n), by_number),
         }
@@ -222,7 +216,7 @@ impl VerifiedChain {
         (self.generation, self.handovers.len())
     }
 
-    /// True if the owner's approval came to `later` by way of this standing, or began a later generation.
+    /// True if the owner's approval reached `later` through this chain, or began a later generation.
     pub fn leads_to(&self, later: &Self) -> bool {
         let is_continued = self.generation == later.generation && later.handovers.starts_with(&self.handovers);
         is_continued || self.generation < later.generation

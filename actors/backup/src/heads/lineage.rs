@@ -1,8 +1,8 @@
 //! Decides whether a head on a target belongs to this zone's history, and what the state should record about it.
 //!
-//! Head numbers alone cannot tell: a state directory that was restored from an old copy uses the same numbers again. So
-//! a head counts as our own only if the state has evidence for it. Any other head may be the only way to another
-//! history's backups.
+//! Head numbers alone are not enough: a state directory restored from an old copy reuses the same numbers. So a head
+//! counts as our own only if the state has evidence for it. Any other head may be the only way to another history's
+//! backups.
 
 use zoneward_model::health::restorable::RestorableBackups;
 use zoneward_model::records::{Checkpoint, Head, HeadPointer, State};
@@ -12,8 +12,8 @@ use crate::heads::forced_start::ForceQuorumState;
 use crate::heads::headchain::{HeadPayload, SignedHead};
 use crate::heads::system::is_taken_over;
 
-/// Whether this state, or one that it descends from, wrote the head that a target shows. `starts` are the recoveries
-/// that could not ask every target.
+/// Whether this state, or an ancestor of it, wrote the head on a target. `starts` are the recoveries that could not
+/// reach every target.
 pub fn is_own(state: &State, starts: &[ForceQuorumState], target: TargetId, head: &SignedHead) -> bool {
     let record = state.targets.get(&target);
     let recorded = record.and_then(|record| record.pointer);
@@ -90,7 +90,6 @@ impl HeadRecord {
         Self { pointer: head.pointer(), shown: Some(RestorableBackups::default()) }
     }
 
-    /// Writes the record into a state that is not in a store yet.
     pub fn put_into(self, state: &mut State, target: TargetId) {
         if let Some(record) = state.targets.get_mut(&target) {
             record.pointer = Some(self.pointer);

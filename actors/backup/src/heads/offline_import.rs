@@ -1,12 +1,12 @@
-//! Brings backups into the zone's state that were made outside its log: offline backups, and those of a history that a
-//! device has given up (decision 0137).
+//! Imports backups that were made outside the zone's log: offline backups, and those of a history that a node has
+//! abandoned (decision 0137).
 //!
-//! They are found as [records](super::offline_record) on the targets, or in the state that a state directory has kept.
-//! The rules in [`zoneward_model::planning::offline_backup::import`] turn each into commands. This file first checks
+//! They are found as [records](super::offline_record) on the targets, or in a state saved in a state directory. The
+//! rules in [`zoneward_model::planning::offline_backup::import`] turn each into commands. This module first checks
 //! which copies the targets still have, and seals their keys under the zone's secret.
 //!
-//! Adopting twice does no harm, so a state directory deletes its own notes only afterwards. One bad record must not
-//! keep the others out.
+//! Importing is idempotent, so a state directory deletes its own notes only afterwards. One bad record must not block
+//! the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,22 +39,21 @@ use zoneward_zone::util::log::chain;
 
 use super::offline_record::{self, OfflineRecord};
 
-/// The timeout for reading one target's files that turn out to be no records. A hostile target can invent any number.
+/// The timeout for reading one target's files that turn out not to be records. A hostile target can invent any number.
 const WASTE_MAX: Duration = Duration::from_secs(60);
 
 /// Commits a command, and returns the state with it.
 pub(crate) type Commit<'a> = &'a mut dyn FnMut(Command) -> Result<Arc<State>, ZoneError>;
 
-/// An offline backup that was found on a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OfflineBackup {
     pub device: String,
     pub time_ms: u64,
-    /// Why the zone does not take it.
+    /// Why the zone rejects it.
     pub refused: Option<Text>,
 }
 
-/// One zone's adoptions, with the targets at hand.
+/// One zone's imports, from the available targets.
 pub struct OfflineImport<'a> {
     pub state: Arc<State>,
     pub keys: &'a ZoneKeys,
@@ -62,7 +61,7 @@ pub struct OfflineImport<'a> {
     pub owner: Option<&'a OwnerKeys>,
     pub targets: &'a Targets,
     pub say: Commit<'a>,
-    /// The offline backups that were adopted or refused.
+    /// The offline backups that were imported or refused.
     pub found: Vec<OfflineBackup>,
     /// The first target that failed. The others were searched all the same.
     pub failure: Option<ZoneError>,
@@ -86,7 +85,7 @@ impl<'a> OfflineImport<'a> {
         }
     }
 
-    /// The files of a target with their lengths, from a cache. `None` if the target is not at hand, or fails.
+    /// A target's files with their lengths, from a cache. `None` if the target is unavailable or fails.
     fn list(&mut self, id: TargetId) -> Option<&BTreeMap<CopyId, u64>> {
         let list = || match self.targets.get(&id)?.list(self.keys.alias(id)) {
             Ok(listing) => Some(listing.sectors.into_iter().collect()),
@@ -98,7 +97,7 @@ impl<'a> OfflineImport<'a> {
         self.listed.entry(id).or_insert_with(list).as_ref()
     }
 
-    /// Whether a target at hand lacks a copy. A file of another length is asked about, because parity may repair its
+    /// Whether an available target lacks a copy. A file of a different length is queried, because parity may repair its
     /// end.
     fn lacks(&mut self, copy: &Copy) -> bool {
         let Some(files) = self.list(copy.target) else { return false };
@@ -113,7 +112,7 @@ impl<'a> OfflineImport<'a> {
         }
     }
 
-    /// Whether the zone has never heard of a record's backup, and its targets have none of the new sectors whole.
+    /// Whether a record's backup is unknown to the zone, and its targets have none of the new sectors intact.
     fn is_destroyed(&mut self, record: &State) -> bool {
         let is_new = |copy: &&Copy| match record.sectors.get(&copy.sector) {
             Some(sector) => record.checkpoints.contains_key(&sector.checkpoint),
@@ -128,12 +127,12 @@ impl<'a> OfflineImport<'a> {
         new_copies.into_iter().all(|copy| self.lacks(copy))
     }
 
-    /// Adopts the records on these targets, oldest first. `passed` remembers the files that are no records, or are
+    /// Imports the records on these targets, oldest first. `passed` remembers files that are not records, or are
     /// refused.
     pub fn of_records(&mut self, on: &[TargetId], passed: &mut BTreeSet<CopyId>) -> Result<(), ZoneError> {
         let owner = self.state.zone.as_ref().and_then(|z| z.owner_signer());
         let owner = owner.ok_or(ZoneError::State { what: "the owner's signing key" })?;
-        // Only their places are kept: each record may be as long as the zone's state.
+        // Only their locations are kept: each record may be as large as the zone's state.
         let mut records = Vec::new();
         for (id, target) in self.targets.iter().filter(|(id, _)| on.contains(id)) {
             let mut wasted = Duration::ZERO;
@@ -144,7 +143,7 @@ impl<'a> OfflineImport<'a> {
                     continue;
                 }
                 let begun = Instant::now();
-                // One retry: a record that is passed over would later look like that of a forgotten backup.
+                // One retry: a skipped record would later look like that of a forgotten backup.
                 let read = || offline_record::read((self.keys, self.owner), &owner, &**target, file);
                 match read().or_else(|_| read()) {
                     Ok(Some(found)) => {
@@ -209,7 +208,7 @@ impl<'a> OfflineImport<'a> {
                     }
                     None
                 }
-                // One record that is wrong must not keep the others out.
+                // One bad record must not block the others.
                 Err(e) if e.is_refusal() => Some(chain(&e)),
                 Err(e) => return Err(e),
             },
@@ -222,7 +221,7 @@ impl<'a> OfflineImport<'a> {
         Ok(())
     }
 
-    /// Adopts the backups of another history. `keys` open its copies. Returns how many the zone lacked.
+    /// Imports the backups of another history. `keys` open its copies. Returns how many the zone lacked.
     pub fn of_history(&mut self, other: &State, keys: &ZoneKeys) -> Result<usize, ZoneError> {
         let mut count = 0;
         for checkpoint in other.complete() {
@@ -240,8 +239,8 @@ impl<'a> OfflineImport<'a> {
         Ok(count)
     }
 
-    /// Adopts the backups in a state directory's former state and in its private one. Each is deleted after its
-    /// adoption.
+    /// Imports the backups in a state directory's former state and in its private one. Each is deleted after its
+    /// import.
     pub fn of_home(&mut self, home: &StateDir) -> Result<(), ZoneError> {
         let path = files::FORMER_STATE.path(home.dir());
         if path.exists() {
@@ -259,7 +258,7 @@ impl<'a> OfflineImport<'a> {
             lock => lock?,
         };
         if let Some(private) = offline_state::read(home)? {
-            // The target with their records may be away.
+            // The target with their records may be offline.
             for checkpoint in private.offline_backups().into_iter().filter(|c| c.is_complete()) {
                 let is_gone = self.are_targets_removed(&private, checkpoint.id);
                 match self.take(record(&private, checkpoint), self.keys, &[]) {
@@ -276,7 +275,7 @@ impl<'a> OfflineImport<'a> {
         offline_state::remove(home)
     }
 
-    /// Whether an offline backup has copies, and all of them lie on targets that the zone has removed.
+    /// Whether an offline backup has copies, and all are on targets that the zone has removed.
     fn are_targets_removed(&self, private: &State, checkpoint: CheckpointId) -> bool {
         let mut has_copies = false;
         for copy in private.copies.values() {
@@ -292,7 +291,7 @@ impl<'a> OfflineImport<'a> {
         has_copies
     }
 
-    /// Has the zone adopt the checkpoint of a record. Returns false if no backup was added.
+    /// Imports a record's checkpoint into the zone. Returns false if no backup was added.
     fn take(&mut self, mut record: State, keys: &ZoneKeys, leftovers: &[Copy]) -> Result<bool, ZoneError> {
         let state = self.state.clone();
         let is_known = |c: &Copy| state.copies.get(&c.id).is_some_and(Copy::is_stored);
@@ -327,7 +326,7 @@ impl<'a> OfflineImport<'a> {
     }
 }
 
-/// Runs adoptions on a state that no store keeps yet, as `node`.
+/// Runs imports, as `node`, on a state that is not in a store yet.
 pub fn in_state<T>(
     state: &mut State,
     (node, keys, targets): (NodeId, &ZoneKeys, &Targets),
@@ -342,7 +341,7 @@ pub fn in_state<T>(
     adopt(&mut OfflineImport { owner, ..OfflineImport::new(first, keys, targets, say) })
 }
 
-/// Adopts the waiting backups where no daemon does. A zone of one device has only what its own home kept.
+/// Imports pending backups if no daemon does. A single-node zone has only those in its own state directory.
 pub(crate) fn without_daemon(zone: &mut Zone) -> Result<(), ZoneError> {
     let home = zone.home.clone();
     let keys = zone.keys().clone();
@@ -355,11 +354,11 @@ pub(crate) fn without_daemon(zone: &mut Zone) -> Result<(), ZoneError> {
     let say = &mut |command| zone.propose(command).map(|()| zone.shared_state());
     let mut adoption = OfflineImport::new(state, &keys, &targets, say);
     adoption.of_home(&home)?;
-    // A target that fails is named by the backup itself.
+    // The backup itself reports a failing target.
     adoption.of_records(&Vec::from_iter(targets.keys().copied()), &mut BTreeSet::new())
 }
 
-/// Keeps a state whose backups the zone is to adopt once this node has the zone's new one.
+/// Saves a state whose backups are to be imported once this node has the zone's new state.
 pub fn put_aside(home: &std::path::Path, state: &State) -> Result<(), HomeError> {
     let mut json = Vec::new();
     export_state(state, &mut json).map_err(io_at("export", &files::STATE.path(home)))?;

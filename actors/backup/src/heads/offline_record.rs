@@ -1,9 +1,9 @@
-//! An offline backup is made without the zone, so no state and no head knows it. If its device is lost, it must still
-//! be found. So it leaves a *record* on each target: a sector with the state that its restore needs
-//! (`docs/dev/format.md` §8.3).
+//! An offline backup is made without the zone, so no state or head refers to it. It must still be found if its node is
+//! lost. So it leaves a *record* on each target: a sector with the state that its restore needs (`docs/dev/format.md`
+//! §8.3).
 //!
 //! No state has the key of a record, so that key is derived from the zone's secret and the file's id. A file that such
-//! a key opens is a record for certain, and damage in it is reported. Any other unknown file is passed over.
+//! a key opens is certainly a record, and damage in it is reported. Any other unknown file is skipped.
 
 use std::sync::Arc;
 
@@ -34,17 +34,15 @@ use super::system::class_for;
 use crate::copies::new_copy::{TargetOut, mint_header};
 use crate::copies::unwrapped;
 
-/// A record, as it was found on a target.
 #[derive(Debug)]
 pub(crate) struct OfflineRecord {
     pub state: State,
     /// The node that signed its header.
     pub sealer: NodeId,
-    /// Its own file, which is to be deleted after the adoption.
+    /// Its own file, to be deleted after the import.
     pub file: Copy,
 }
 
-/// Writes a record to a target.
 pub(crate) fn write(
     zone: &Zone,
     target: &dyn Target,

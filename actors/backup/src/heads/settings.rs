@@ -1,9 +1,9 @@
 //! Settings reach the targets with the system data of a backup. A change between two backups would be lost with the
-//! devices, so this file notices it and writes system data without a backup (decision 0331).
+//! nodes, so this module detects it and writes system data without a backup (decision 0331).
 //!
-//! The second half of a system sector's id is a keyed hash of the settings in it. So each device can tell from the
-//! state alone whether the targets have the current ones, at any feature level. The hash must cover nothing that the
-//! zone's own work changes, or system data would be written without end.
+//! The second half of a system sector's id is a keyed hash of the settings in it. So each node can tell from the state
+//! alone whether the targets have the current ones, at any feature level. The hash must cover nothing that the zone's
+//! own work changes, or system data would be written endlessly.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ const RANDOM_LEN: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnsavedSettings(CheckpointId, Digest);
 
-/// Everything in the state that people set.
+/// Everything in the state that users set.
 fn of_state(state: &State) -> Value {
     let policy = &state.policy;
     let zone = state.zone.as_ref().map(|z| (&z.name, z.sector_min_log2, z.zstd_level, z.generation));
@@ -56,13 +56,13 @@ fn of_state(state: &State) -> Value {
         store,
         Vec::from_iter(tagged.map(|c| (c.id, &c.tags))),
     ]);
-    // A rise of the level must reach the targets at once.
+    // A higher feature level must reach the targets at once.
     json!([settings, state.feature_level()])
 }
 
 /// The digest of the settings in system data with these members.
 pub(super) fn digest(state: &State, records: &DeviceRecords, notifications: Option<&[u8]>) -> Digest {
-    // The file of notifications also records each message, which is no setting.
+    // The notifications file also logs each message, which is not a setting.
     let notifications: Value = notifications.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
     let channels = json!([notifications["channels"], notifications["chats"]]);
     sha256(&[of_state(state).to_string().as_bytes(), channels.to_string().as_bytes(), &records.to_json()])
@@ -130,11 +130,11 @@ pub fn save(zone: &mut Zone) -> Result<Option<UnsavedSettings>, ZoneError> {
     Ok(Some(unsaved))
 }
 
-/// The settings that only this device's state directory has: the console's logins, and those of its mirrors.
+/// The settings that only this node's state directory has: the credentials of the console and of its mirrors.
 fn private(zone: &Zone) -> Result<PrivateSettings, ZoneError> {
     let file = HomeFile::<serde_json::Map<String, Value>>::of(&files::CONSOLE, zone.home.dir());
     let mut console = file.load().map_err(|e| io_at("read", file.path())(e.into()))?.unwrap_or_default();
-    // Browsers sign in anew: they may have been lost with the device.
+    // Browsers sign in again: they may have been lost with the node.
     console.insert("all".into(), json!([]));
     let console = Value::Object(console);
     let has_login = !console["password"].is_null() || console["people"].get(0).is_some();
@@ -149,7 +149,7 @@ fn private(zone: &Zone) -> Result<PrivateSettings, ZoneError> {
     Ok(private)
 }
 
-/// The contents of this device's record, as its files have them now.
+/// The contents of this node's record, from its current files.
 struct OwnSettings {
     private: PrivateSettings,
     leave: DeviceConsent,
@@ -167,7 +167,7 @@ impl OwnSettings {
     }
 }
 
-/// Brings this device's own record up to date. If one of its files cannot be read, the record stays as it is.
+/// Updates this node's own record. If one of its files is unreadable, the record stays unchanged.
 pub fn note_own(zone: &Zone) -> Result<(), ZoneError> {
     let own = OwnSettings::read(zone)?;
     Ok(DeviceRecords::edit(zone.home.dir(), |all| {

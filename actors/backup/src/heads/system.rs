@@ -1,7 +1,7 @@
 //! Writes the two things that a recovery needs besides the owner's key (`docs/dev/format.md` §6 and §8).
 //!
-//! The *system sector* holds the zone's state, its secrets and the devices' settings. The *head* is a small file on
-//! each target that names the newest system sector. A majority of the voters signs it.
+//! The *system sector* holds the zone's state, its secrets and the nodes' settings. The *head* is a small file on each
+//! target that names the newest system sector. A majority of the voters signs it.
 //!
 //! A target gets a head only after it has the system sector that the head names. [`publish`] is the only function that
 //! writes heads, and it first compares the present one with the record ([`freshness`](super::freshness)).
@@ -169,7 +169,7 @@ fn newest_system_ids(state: &State) -> Option<(SectorId, Digest, CheckpointId)> 
 }
 
 /// A state that came from a target does not list the system sector that held it. A head for the newest one that it
-/// lists would hide the last backup, or the last settings. So this writes the system data anew.
+/// lists would hide the last backup, or the last settings. So this rewrites the system data.
 fn catch_up(zone: &mut Zone) -> Result<(), ZoneError> {
     let state = zone.state();
     let Some(newest) = state.newest().map(|checkpoint| checkpoint.id) else { return Ok(()) };
@@ -191,7 +191,6 @@ pub(crate) fn is_taken_over(state: &State) -> bool {
     !state.sectors.contains_key(&head.sector)
 }
 
-/// The result of [`publish`].
 #[derive(Debug, Default)]
 pub struct Publication {
     /// False if the target turned out to need other work first. The next plan has that work.
@@ -265,7 +264,7 @@ fn signed_behind(
 ) -> Result<Option<SignedTargetLag>, ZoneError> {
     let mut sources = shown.behind.clone();
     if shown.is_full {
-        // Such a source will not become whole, so a recovery should bring those of its files that are there.
+        // Such a source will never be complete, so a recovery should restore the files that are there.
         sources.retain(|_, seq| *seq > 0);
     }
     if sources.is_empty() {
@@ -379,8 +378,8 @@ pub(crate) fn signed(zone: &mut Zone, head: &Head) -> Result<PointerFile, ZoneEr
     if !is_majority(&electorate.voters, &signed_by) {
         return Err(ZoneError::Unsigned { n: head.n, by: signed_by.len(), of: electorate.voters.len() });
     }
-    // If too few of the former voters are left, the head has only its signatures until they are back, or until the
-    // owner vouches anew. So has a head whose handover does not fit into the pointer. Backups go on in both cases.
+    // If too few former voters are left, the head has only its signatures until they return or the owner approves
+    // again. So has a head whose handover does not fit in the pointer. Backups continue in both cases.
     let has_space = handovers_of(zone.state()).len() < HANDOVERS_MAX;
     let handed_over = match &former_voters {
         Some(former) if *former == electorate.voters => true,

@@ -15,7 +15,7 @@ use zoneward_sectors::format::pax;
 use zoneward_sectors::format::sector_writer::{SectorWriteError, SectorWriter};
 use zoneward_sectors::limits::SEGMENT_LEN;
 
-/// A state, or its difference from a base.
+/// A state, or its delta from a base.
 pub(super) struct StateMember<'a> {
     pub state: &'a State,
     pub difference: Option<NextDifference<'a>>,
@@ -60,7 +60,6 @@ impl Write for ByteCounter {
     }
 }
 
-/// Collects members into full frames.
 pub(super) struct SystemTarWriter<'a> {
     sector: &'a mut SectorWriter,
     frames: &'a mut FrameWriter,

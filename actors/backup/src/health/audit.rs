@@ -1,13 +1,11 @@
-//! A target may lose or change a copy without a word. So daemons *audit* copies: they verify some or all of their
-//! bytes, and tell the zone, which rebuilds the bad ones (decision 0029). This module does one batch of
-//! [`Work::Audit`], and reports it in one `Audited` command under the audit's lease. If the node dies, the leader ends
-//! its lease and another node audits the copies. Nothing of a copy is kept.
+//! A target may silently lose or change a copy. So daemons *audit* copies: they verify some or all of their bytes, and
+//! report to the zone, which rebuilds the bad ones (decision 0029). This module does one batch of [`Work::Audit`], and
+//! reports it in one `Audited` command under the audit's lease. If the node dies, the leader ends its lease and another
+//! node audits the copies. Nothing of a copy is kept.
 //!
 //! A target that can compute gets a challenge over the whole copy (`docs/dev/format.md` §3.4), whose answer is known.
 //! Each challenge's key is used once. After a wrong answer the whole copy is read at once, which finds the damage or
-//! clears the copy. A target that does not answer, or a disk that was taken out, must not make a copy count as damaged.
-
-mod meter;
+//! clears the copy. An unresponsive target or an unplugged disk must not make a copy count as damaged.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,11 +13,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
+use zoneward_model::health::audits::ledger::{AuditBookmark, SpentBudget};
 use zoneward_model::health::audits::{AuditDepth, AuditResult, AuditedCopy, budget, due_on, may_be_away};
 use zoneward_model::health::stripes::StripeSet;
 use zoneward_model::limits::ISSUE_LEN_MAX;
 use zoneward_model::planning::plan::Work;
-use zoneward_model::records::{Copy as BackupCopy, CopyState, State};
+use zoneward_model::records::{Copy as BackupCopy, Copy, CopyState, State};
 use zoneward_sectors::format::encryption::SectorLayout;
 use zoneward_sectors::format::sector_reader::SectorReadError;
 use zoneward_sectors::format::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_key};
@@ -34,22 +33,19 @@ use zoneward_zone::storage::archived;
 use zoneward_zone::storage::copy_reader::SectorOpener;
 use zoneward_zone::util::log::chain;
 
-use self::meter::AuditMeter;
-use crate::copies::SAMPLES;
-use crate::copies::any_of;
 use crate::copies::copy_sector::CopyProgress;
+use crate::copies::{SAMPLES, any_of};
 use crate::heads::freshness::verify_head;
 use crate::health::verify_copy::{ExaminedCopy, SegmentBuffers, are_whole_together};
 use crate::health::{identify, parity_repair};
 
-/// Segments that are read where the target has proved the whole copy: it must also hand out what it has.
+/// Segments that are read after the target has proved the whole copy: it must also serve the data.
 const SAMPLES_PROVED: u64 = 2;
 
-/// The message for a target that holds a whole copy but answers its challenge wrongly.
+/// The message for a target that holds an intact copy but fails its challenge.
 const MISPROVED: &str = "its target answered an integrity challenge for the entire copy incorrectly, although every byte was correct \
      when read";
 
-/// Copies of one target that are audited together.
 pub(crate) struct AuditBatch {
     pub target: TargetId,
     pub copies: Vec<(CopyId, AuditDepth)>,
@@ -67,7 +63,7 @@ impl AuditBatch {
     }
 }
 
-/// Audits a batch of copies, and tells the zone the results. `doubt` is called for a target that does not answer.
+/// Audits a batch of copies, and reports the results to the zone. `doubt` is called for an unresponsive target.
 pub(crate) fn audit(
     zone: &mut Zone,
     batch: &AuditBatch,
@@ -147,10 +143,10 @@ pub(crate) fn audit(
     if stopped { Err(ZoneError::Interrupted) } else { Ok(()) }
 }
 
-/// Softens the verdict on a damaged copy if all others of its sector were abandoned before. While the copies are whole
-/// together, this one must go on counting, so that whole ones are rebuilt from them. It is reported as silent, so it is
-/// audited again, and given up if it is still there after a day. Any other verdict is returned as it is. `None`: the
-/// audit was stopped.
+/// Softens the verdict on a damaged copy if all others of its sector were already abandoned. While the copies together
+/// have all the data, this one must still count, so that intact ones are rebuilt from them. It is reported as silent,
+/// so it is audited again, and abandoned if it is still there after a day. Any other verdict is returned unchanged.
+/// `None`: the audit was stopped.
 pub(super) fn spare_if_last(
     zone: &Zone,
     copy: &BackupCopy,
@@ -171,7 +167,7 @@ pub(super) fn spare_if_last(
     }
 }
 
-/// Whether a target is at hand, and can answer a challenge.
+/// Whether a target is available and can answer a challenge.
 fn can_prove(zone: &Zone, target: TargetId) -> bool {
     zone.target(target).is_some_and(|target| target.capabilities().proves)
 }
@@ -209,7 +205,6 @@ fn send_challenge(target: &dyn Target, copy: &BackupCopy, opener: &SectorOpener)
     Some(answer_of(&key, copy.id, windows, &parts) == right_answer)
 }
 
-/// The audits of one batch.
 struct Auditor<'a> {
     opener: &'a SectorOpener,
     progress: &'a CopyProgress,
@@ -219,7 +214,7 @@ struct Auditor<'a> {
     /// The target has not answered a challenge. It gets no further one, because each may cost a timeout.
     is_mute: bool,
     meter: AuditMeter,
-    /// The answers for future challenges, of the copies that were read whole.
+    /// The answers for future challenges, of the fully read copies.
     sets: Vec<StripeSet>,
 }
 
@@ -248,7 +243,7 @@ impl Auditor<'_> {
             self.is_mute = answer_is_right.is_none();
         }
         let read = match (depth, answer_is_right) {
-            // No budget holds this up: it is the first step of a repair.
+            // No budget delays this: it is the first step of a repair.
             (_, Some(false)) => self.read(zone, copy, AuditDepth::WHOLE, SAMPLES),
             (AuditDepth::Header, _) => self.read_header(copy),
             (_, Some(true)) => self.read(zone, copy, depth, SAMPLES_PROVED),
@@ -295,7 +290,7 @@ impl Auditor<'_> {
         let is_whole = chosen.len() as u64 == units;
         let ends_reading = is_whole || matches!(depth, AuditDepth::Full { to, .. } if to >= units);
         let next_key = copy.stripes.as_ref().map_or(0, |s| s.next);
-        // A whole read also computes the answers to future challenges.
+        // A full read also computes the answers to future challenges.
         let mut learning = None;
         if is_whole {
             examined.begin_full_read(zone, copy);
@@ -358,13 +353,12 @@ pub(super) fn judge_failure(zone: &Zone, copy: &BackupCopy, e: &SectorReadError)
         }
         e if archived::is_cause(e) => Some(archived::found()),
         e if e.is_damage() => Some(AuditResult::Wrong { why }),
-        // A disk that was taken out meanwhile is looked at when it is back.
+        // A disk that was unplugged meanwhile is checked when it is back.
         _ if may_be_away(target) => None,
         _ => Some(AuditResult::Silent { why }),
     }
 }
 
-/// How much was read.
 enum ReadOutcome {
     Part,
     All,
@@ -383,4 +377,49 @@ fn draw(sample_count: u64, units: u64) -> Vec<u64> {
 /// One line of bounded length.
 fn in_short(text: &Text) -> Text {
     text.map_plain(&|plain| plain.replace(char::is_control, " ")).shortened(ISSUE_LEN_MAX - '…'.len_utf8())
+}
+
+// Reading from a target may cost money, so audits have a budget. This module counts the bytes that they read, and
+// records them in the target's ledger, also after a failure or a stop. The ledger also gets a bookmark, from which a
+// long read resumes.
+
+/// If its node dies, at most this many bytes of a full read are missing from the ledger. They are read again.
+const UNRECORDED_MAX: u64 = 128 << 20;
+
+struct AuditMeter {
+    target: TargetId,
+    is_budgeted: bool,
+    unrecorded: SpentBudget,
+    bookmark: Option<AuditBookmark>,
+}
+
+impl AuditMeter {
+    pub fn new(batch: &AuditBatch) -> Self {
+        Self {
+            target: batch.target,
+            is_budgeted: batch.is_budgeted,
+            unrecorded: SpentBudget::default(),
+            bookmark: None,
+        }
+    }
+
+    /// Charges the opener's latest bytes to audits of this depth.
+    pub fn count(&mut self, opener: &SectorOpener, depth: AuditDepth) {
+        let counter = if depth.is_full() { &mut self.unrecorded.readings } else { &mut self.unrecorded.samples };
+        *counter += opener.take_read_bytes();
+    }
+
+    /// Notes that a full read has verified everything before this segment.
+    pub fn advance(&mut self, zone: &mut Zone, copy: &Copy, segment: u64) -> Result<(), ZoneError> {
+        self.bookmark = Some(AuditBookmark { copy: copy.id, segment, after_ms: copy.read_or_written_ms() });
+        if self.unrecorded.total() < UNRECORDED_MAX { Ok(()) } else { self.record(zone) }
+    }
+
+    pub fn record(&mut self, zone: &mut Zone) -> Result<(), ZoneError> {
+        let spent = std::mem::take(&mut self.unrecorded);
+        if self.is_budgeted && spent.total() > 0 {
+            zone.propose(Command::CountAudits { target: self.target, spent, bookmark: self.bookmark.take() })?;
+        }
+        Ok(())
+    }
 }

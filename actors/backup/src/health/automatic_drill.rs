@@ -1,8 +1,8 @@
-//! A dump tool's exit code proves little, so a database's own device drills its backups without being asked (decision
-//! 0310). This module tells which drills are due, and makes them. The daemon and `backup` share it.
+//! A dump tool's exit code proves little, so a database's own node drills its backups automatically (decision 0310).
+//! This module finds the due drills and runs them. The daemon and `backup` share it.
 //!
-//! The private copy runs beside the live server and must not harm it. So a watchdog stops the drill if memory runs
-//! short, and the drill then counts as put off, not as failed.
+//! The test instance runs beside the live server and must not harm it. So a watchdog stops the drill if memory runs
+//! short, and the drill then counts as postponed, not as failed.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use zoneward_zone::util::log::chain;
 use super::drill::{DrillChooser, DrillResult, drill, newest_of, record};
 use crate::repack::readers::ReaderLock;
 
-/// KiB of memory that must stay available. Without any, the kernel may end the live server.
+/// KiB of memory that must stay available. Without any, the kernel may kill the live server.
 const MEMORY_KIB_MIN: u64 = 128 << 10;
 
 #[derive(Debug)]
 pub enum DrillAttempt {
     Made(DrillResult),
-    /// The device could not make the drill, for this reason.
+    /// The node could not run the drill, for this reason.
     PutOff(Text),
     /// It stays due.
     Stopped,
@@ -45,12 +45,12 @@ impl DrillAttempt {
     }
 }
 
-/// Whether a device makes the drills of a source.
+/// Whether a node runs the drills of a source.
 pub fn is_of(state: &State, source: &Source, node: NodeId) -> bool {
     state.drills_unasked(source) && state.readers(source).any(|id| id == node)
 }
 
-/// The sources that a device is to drill now, each with its newest backup.
+/// The sources that a node is to drill now, each with its newest backup.
 pub fn due(state: &State, node: NodeId) -> impl Iterator<Item = (&Source, &Checkpoint)> {
     let own_sources = state.sources.values().filter(move |source| is_of(state, source, node));
     own_sources.filter_map(move |source| {
@@ -70,7 +70,7 @@ fn last_reading(state: &State, source: &Source) -> Option<(u64, u64)> {
     None
 }
 
-/// Drills a source, until `halt` has a reason against it.
+/// Drills a source, until `halt` gives a reason to stop.
 pub fn attempt(
     zone: &Zone,
     checkpoint: &Checkpoint,

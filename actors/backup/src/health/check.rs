@@ -4,8 +4,8 @@
 //! copies still hold them (`lost`).
 //!
 //! A check proposes no command: its caller acts on the report. On targets it writes missing parity and the files that
-//! parity has repaired. In a bucket with versions it also extends locks and brings back hidden files, but purges
-//! nothing. A thing that could not be reached is a finding, but no damage.
+//! parity has repaired. In a versioned bucket it also extends locks and undeletes hidden files, but purges nothing.
+//! Something unreachable is a finding, but not damage.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::unix::fs::PermissionsExt;
@@ -35,7 +35,6 @@ mod reading;
 mod sweep;
 mod targets;
 
-/// How much to read.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum CheckDepth {
     /// Headers, trailers, indexes, catalogs, listings.
@@ -46,7 +45,6 @@ pub enum CheckDepth {
     Everything,
 }
 
-/// Something that is not as it should be.
 #[derive(Clone, Debug)]
 pub struct CheckFinding {
     pub target: Option<TargetId>,
@@ -57,11 +55,10 @@ pub struct CheckFinding {
     pub damage: bool,
     /// The target says that it does not have the copy.
     pub missing: bool,
-    /// The thing was checked and no backup is damaged, but a person should act.
+    /// It was checked and no backup is damaged, but the user should act.
     pub warning: bool,
 }
 
-/// The result of a check.
 #[derive(Debug, Default)]
 pub struct CheckReport {
     pub sectors: u64,
@@ -69,7 +66,7 @@ pub struct CheckReport {
     pub segments_read: u64,
     pub bytes_read: u64,
     pub catalogs: u64,
-    /// Catalogs that only the owner's key opens, and of which this node keeps no copy: they were not read.
+    /// Catalogs that were not read: only the owner's key opens them, and this node has no copy.
     pub closed_catalogs: u64,
     /// Copies that only the owner's key opens: judged by their stored bytes alone.
     pub keyless: u64,
@@ -77,9 +74,9 @@ pub struct CheckReport {
     pub findings: Vec<CheckFinding>,
     /// Those of them that parity has repaired.
     pub mended: u64,
-    /// A list of files is damaged, so `files` does not name all that is affected.
+    /// A catalog is damaged, so `files` does not list all that is affected.
     pub lacks_catalog: bool,
-    /// The command that tells the zone of damaged journals.
+    /// The command that reports damaged journals to the zone.
     pub of_journals: Option<zoneward_model::commands::Command>,
     /// Files with damaged content, each with the numbers of its checkpoints.
     pub files: Vec<DamagedFile>,
@@ -89,26 +86,25 @@ pub struct CheckReport {
     pub unknown: u64,
     /// The targets that list them.
     pub unknown_on: Vec<TargetId>,
-    /// System sectors that newer ones replaced: nothing needs them, and they are not looked at.
+    /// Superseded system sectors: nothing needs them, and they are not checked.
     pub replaced: u64,
-    /// Copies found whole.
+    /// Copies found intact.
     pub whole: Vec<CopyId>,
     /// Copies that their stores have moved to an archive.
     pub archived: Vec<CopyId>,
-    /// Damaged copies that must go on counting for their sectors: together with the other copies, a whole one can be
+    /// Damaged copies that must still count for their sectors: together with the other copies, an intact one can be
     /// rebuilt.
     pub standing: BTreeSet<CopyId>,
-    /// Homes of zones and recovery kits that checkpoints hold, with the numbers of those: whoever reads these has the
-    /// keys.
+    /// State directories and recovery kits found in checkpoints, with the checkpoint numbers: whoever reads these has
+    /// the keys.
     pub secrets: BTreeMap<Vec<u8>, BTreeSet<u64>>,
 }
 
-/// A file that damage reaches.
 #[derive(Clone, Debug)]
 pub struct DamagedFile {
     pub path: Vec<u8>,
     pub checkpoints: Vec<u64>,
-    /// True if other copies still hold it whole.
+    /// True if other copies still hold it intact.
     pub other_copy: bool,
 }
 
@@ -122,13 +118,12 @@ impl CheckReport {
     }
 }
 
-/// Live figures of a check.
 #[derive(Debug, Default)]
 pub struct CheckProgress {
     /// Bytes read, and to be read.
     pub done: AtomicU64,
     pub total: AtomicU64,
-    /// The target and the sector that are looked at, or the source whose catalog is.
+    /// The target and sector being checked, or the source whose catalog is.
     pub current: CurrentPath,
     pub stop: Arc<AtomicBool>,
 }
@@ -144,12 +139,11 @@ struct Checker<'a> {
     lost: BTreeMap<CopyId, LostParts>,
     /// The content that this damage affects, by the number of its sector.
     reach: HashMap<u32, DamageReach>,
-    /// Copies that their targets acknowledged and do not list, or with another length.
+    /// Copies that their targets acknowledged but do not list, or list with the wrong length.
     unlisted: BTreeSet<CopyId>,
     silence: TargetTimeouts,
 }
 
-/// Checks the zone.
 pub fn check(
     zone: &Zone,
     depth: CheckDepth,
@@ -191,7 +185,6 @@ pub fn check(
 }
 
 impl Checker<'_> {
-    /// Adds a finding to the report.
     fn find(
         &mut self,
         target: Option<TargetId>,

@@ -1,8 +1,8 @@
-//! Intact bytes do not prove that the backup of a database server or a machine works. A *drill* does: it starts a
-//! private copy from the backup, tests it, and removes it (decision 0144).
+//! Intact bytes do not prove that the backup of a database server or a machine works. A *drill* does: it starts a test
+//! instance from the backup, tests it, and removes it (decision 0144).
 //!
-//! A backup that fails its drill is a finding. A device that cannot try is an error, and must not be held against the
-//! backup.
+//! A backup that fails its drill is a finding. A node that cannot run the drill is an error, and must not count against
+//! the backup.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -19,15 +19,14 @@ use zoneward_zone::util::log::chain;
 
 pub use zoneward_sources::workload_restore::DrillChooser;
 
-/// The number of tables or disks in the copy, or why the backup is no good.
+/// The number of tables or disks in the instance, or why the backup is bad.
 pub type DrillResult = Result<usize, Text>;
 
-/// The newest checkpoint that holds a source.
 pub fn newest_of<'s>(state: &'s State, source: &Source) -> Option<&'s Checkpoint> {
     state.history().rfind(|c| c.content_of(source.id).is_some())
 }
 
-/// Drills a source. An error says nothing of the backup: this device could not try it. `read` counts the loaded bytes.
+/// Drills a source. An error says nothing about the backup: this node could not run it. `read` counts the loaded bytes.
 pub fn drill(
     zone: &Zone,
     checkpoint: &Checkpoint,
@@ -44,7 +43,6 @@ pub fn drill(
     }
 }
 
-/// The command that records a finding.
 pub fn record(checkpoint: &Checkpoint, source: &Source, finding: &DrillResult) -> Command {
     let failure = finding.clone().err().map(|why| why.shortened(WHY_LEN_MAX - 4));
     Command::Drilled { source: source.id, seq: checkpoint.seq, failure }

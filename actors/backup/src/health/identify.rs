@@ -24,21 +24,19 @@ use super::audit::{judge_failure, spare_if_last};
 use crate::copies::copy_sector::CopyProgress;
 use crate::copies::keyless::keep;
 
-/// Whether a copy awaits its id, and this node can give it one.
 pub(super) fn is_due(zone: &Zone, copy: &BackupCopy) -> bool {
     holds_up_keys(zone.state(), copy) && zone.target(copy.target).is_some()
 }
 
-/// The copies that got no id.
 #[derive(Debug, Default)]
 pub struct Unidentified {
-    /// Targets that could not be read, with the reason. Each is asked once.
+    /// Targets that could not be read, with the reason. Each is tried once.
     pub away: BTreeMap<TargetId, Text>,
     /// Copies that are damaged or gone: their targets, and what is wrong.
     pub bad: Vec<(TargetId, Text)>,
 }
 
-/// Identifies all copies that await their ids. Bad ones are marked, so that they are made anew.
+/// Identifies all copies that await their ids. Bad ones are marked, so that they are rebuilt.
 pub fn identify_all(zone: &mut Zone, progress: &CopyProgress) -> Result<Unidentified, ZoneError> {
     let state = zone.state();
     let all: Vec<BackupCopy> = state.copies.values().filter(|c| holds_up_keys(state, c)).cloned().collect();
@@ -58,7 +56,7 @@ pub fn identify_all(zone: &mut Zone, progress: &CopyProgress) -> Result<Unidenti
     Ok(left)
 }
 
-/// Adds a copy that could not be read to `left`, and tells the zone if it is archived, damaged or gone.
+/// Adds an unreadable copy to `left`, and reports it to the zone if it is archived, damaged or gone.
 fn note_failure(
     zone: &mut Zone,
     copy: &BackupCopy,
@@ -73,7 +71,7 @@ fn note_failure(
     }
     match judge_failure(zone, copy, e) {
         Some(found @ AuditResult::Wrong { .. }) => {
-            // The last copies of a sector may be whole together. Then this one goes on counting.
+            // A sector's last copies may together have all its data. Then this one still counts.
             let verdict = spare_if_last(zone, copy, found, &progress.stop).ok_or(ZoneError::Interrupted)?;
             if matches!(verdict, AuditResult::Wrong { .. }) {
                 unless_overtaken(zone.propose(Command::MarkCopy { copy: copy.id, state: CopyState::Damaged }))?;
@@ -91,7 +89,7 @@ fn note_failure(
     Ok(())
 }
 
-/// Identifies one copy in place of its audit, and answers as that would.
+/// Identifies one copy instead of auditing it, and returns an audit's result.
 pub(super) fn identify(
     zone: &mut Zone,
     opener: &SectorOpener,

@@ -1,8 +1,8 @@
-//! A target's folder repairs bad blocks from parity in each read, so the reader sees no error, and a dying disk would
-//! go unnoticed (decision 0340). This module asks targets which files they have repaired, and has them written anew. It
-//! remembers those files in the state directory, so that the disk is shown as suspect.
+//! A target's folder repairs bad blocks from parity on each read, so the reader sees no error, and a dying disk would
+//! go unnoticed (decision 0340). This module asks targets which files they have repaired, and has them rewritten. It
+//! records those files in the state directory, so that the disk is shown as suspect.
 //!
-//! The zone's state has nothing of this: only the device that has heard of the damage knows it.
+//! None of this is in the zone's state: only the node that learned of the damage knows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -22,11 +22,11 @@ pub const SUSPECT_MS: u64 = 30 * DAY_MS;
 /// Files of one target that are remembered.
 const FILES_MAX: usize = 256;
 
-/// The damage that this device has heard of on one target.
+/// The damage known to this node on one target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetSuspicion {
     pub files: BTreeSet<RepairedFile>,
-    /// When the newest was heard of, by this device's clock.
+    /// When the newest was reported, by this node's clock.
     pub last_ms: u64,
 }
 
@@ -38,13 +38,13 @@ pub fn suspicions(home: &Path) -> BTreeMap<TargetId, TargetSuspicion> {
     file(home).load_if_readable().unwrap_or_default()
 }
 
-/// The folders in which this process has repaired a file that is still to be written. It asks no disk.
+/// The folders in which this process has repaired a file that is still to be written. It does no disk I/O.
 pub fn due(state: &State) -> BTreeSet<TargetId> {
     state.targets.values().filter(|t| has_files_to_rewrite(&t.url, t.alias)).map(|t| t.id).collect()
 }
 
-/// Has the targets that are meant do this parity work. Notes and returns their repaired files. A target that fails, or
-/// is too old to know of parity, has none: its reads say what is wrong with it.
+/// Runs this parity work on the selected targets. Records and returns their repaired files. A target that fails, or is
+/// too old to support parity, has none: its reads report what is wrong with it.
 pub fn tend(
     zone: &Zone,
     work: ParityWork,

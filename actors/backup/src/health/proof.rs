@@ -1,6 +1,6 @@
-//! A person whose backups are on somebody else's target wants to know that they are still there. [`prove`] audits all
-//! copies of one target now, without waiting for their turn or for the budget. [`TargetProof::of`] sums up the audits
-//! that the state has recorded. The worst verdict on any copy is that of the target.
+//! A user whose backups are on somebody else's target wants to know that they are still there. [`prove`] audits all
+//! copies of one target now, ignoring the schedule and the budget. [`TargetProof::of`] sums up the audits that the
+//! state has recorded. The worst verdict on any copy is that of the target.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,11 +35,11 @@ pub enum ProofVerdict {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TargetProof {
     pub verdict: ProofVerdict,
-    /// The copies that were right at their last audit, their bytes, and the oldest of those audits.
+    /// The copies that passed their last audit, their bytes, and the oldest of those audits.
     pub copies: u64,
     pub bytes: u64,
     pub proved_ms: Option<u64>,
-    /// The number of copies that were not, and one reason.
+    /// The number of copies that failed, and one reason.
     pub failed: u64,
     pub why: Option<Text>,
 }
@@ -85,7 +85,7 @@ impl TargetProof {
     }
 }
 
-/// Audits each stored copy of a target, and records the results. It ends early if the target falls silent.
+/// Audits each stored copy of a target, and records the results. It ends early if the target stops responding.
 pub fn prove(
     zone: &mut Zone,
     target: TargetId,
@@ -101,7 +101,7 @@ pub fn prove(
         audit_with_retries(zone, &batch, progress, say)?;
         for (id, audited_before_ms) in some {
             let Some(copy) = zone.state().copies.get(id).filter(|copy| !copy.is_open()) else { continue };
-            // The audit of a disk that went away records nothing.
+            // The audit of a disk that went offline records nothing.
             let has_no_result = copy.trouble.is_none() && copy.audited_ms == *audited_before_ms;
             if has_no_result {
                 proof.verdict = proof.verdict.max(ProofVerdict::Silent);

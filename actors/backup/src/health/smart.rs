@@ -1,7 +1,7 @@
 //! A disk often shows signs of failure before it loses data. This module reads the SMART data of this machine's disks
-//! through `smartctl`, once a day, and names the folders that are on a failing one.
+//! through `smartctl`, once a day, and lists the folders on a failing one.
 //!
-//! A disk that sleeps is not woken. It keeps its last answer, and is asked again after an hour.
+//! A disk in standby is not woken. It keeps its last result, and is queried again after an hour.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -20,11 +20,11 @@ use zoneward_targets::Url;
 use zoneward_zone::locations::{HardwareDisk, disks_with};
 
 const ASK_EVERY: Duration = Duration::from_secs(24 * 3600);
-/// For a disk that slept, or gave no answer.
+/// For a disk that was in standby or did not respond.
 const ASK_AGAIN: Duration = Duration::from_secs(3600);
 const ANSWER_S: u64 = 20;
 const ANSWER_LEN_MAX: u64 = 1 << 20;
-/// Many disks work for years with a few replaced sectors.
+/// Many disks work for years with a few reallocated sectors.
 const REPLACED_MIN: u64 = 50;
 /// The most folders that are named for one disk.
 const HOLDS_MAX: usize = 8;
@@ -39,11 +39,11 @@ pub struct FailingDisk {
     pub why: Text,
     /// The folders of sources, mirrors, targets and the state directory that are on it.
     pub holds: Vec<String>,
-    /// The least size of a disk that replaces it.
+    /// The minimum size of a replacement disk.
     pub least_bytes: u64,
 }
 
-/// The last answer of each disk, and when it is asked next.
+/// The last result of each disk, and when it is queried next.
 #[derive(Debug, Default)]
 pub struct DiskWatch(Mutex<BTreeMap<String, (Instant, Option<FailingDisk>)>>);
 
@@ -52,7 +52,7 @@ impl DiskWatch {
         self.0.lock().values().filter_map(|(_, found)| found.clone()).collect()
     }
 
-    /// Asks the disks whose turn has come, and forgets those that were taken out. Without `smartctl` it does nothing.
+    /// Queries the disks that are due, and forgets those that were removed. Without `smartctl` it does nothing.
     pub fn look(&self, state: &State, me: NodeId, home: Option<&Path>) {
         let Some(program) = which("smartctl") else { return };
         let before = self.0.lock().clone();
@@ -71,7 +71,7 @@ impl DiskWatch {
     }
 }
 
-/// True if the machine has disks of a kind that tells its health, and this process cannot ask them.
+/// True if the machine has disks of a kind that reports its health, and this process cannot query them.
 pub fn is_unwatched() -> bool {
     let may_report = |disk: &HardwareDisk| ["/dev/sd", "/dev/nvme"].iter().any(|kind| disk.path.starts_with(kind));
     let can_ask = which("smartctl").is_some() && rustix::process::geteuid().is_root();
@@ -94,7 +94,7 @@ fn folders(state: &State, me: NodeId, home: Option<&Path>) -> Vec<PathBuf> {
         .collect()
 }
 
-/// `None` if the disk sleeps, or tells nothing of its health.
+/// `None` if the disk is in standby, or reports no health data.
 fn ask(program: &Path, disk: &HardwareDisk) -> Option<Value> {
     let mut command = Command::new(program);
     command.args(["--json", "--nocheck=standby", "--info", "--health", "--attributes", &disk.path]);

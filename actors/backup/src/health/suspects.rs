@@ -1,8 +1,8 @@
-//! A restore or a download that meets a bad copy simply uses another, and the zone would go on counting on the bad one.
-//! So readers note such copies as *suspects*, and this module tells the zone of them (decision 0113).
+//! A restore or a download that finds a bad copy simply uses another, and the zone would keep relying on the bad one.
+//! So readers note such copies as *suspects*, and this module reports them to the zone (decision 0113).
 //!
-//! The failed place is read once more, and judged as an audit judges it. So a network fault marks no copy as damaged,
-//! and neither does a disk that was taken out.
+//! The failed part is read once more, and judged as in an audit. So neither a network fault nor an unplugged disk marks
+//! a copy as damaged.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +29,7 @@ pub fn examine(zone: &mut Zone, suspects: &SuspectCopies, stop: &AtomicBool) -> 
     zone.refresh();
     let mut lacking = BTreeSet::new();
     let mut marked = examine_each(zone, suspects, &mut lacking, stop)?;
-    // Where one sector is gone, all may be. A zone that replaced only this one would look whole.
+    // Where one sector is gone, all may be. A zone that replaced only this one would look intact.
     for &id in &lacking {
         let Some(target) = zone.target(id) else { continue };
         match target.list(zone.keys().alias(id)) {
@@ -66,7 +66,7 @@ fn examine_each(
     lacking: &mut BTreeSet<TargetId>,
     stop: &AtomicBool,
 ) -> Result<u64, ZoneError> {
-    // An owner's key of another time would make a whole copy look wrong.
+    // An owner's key from another time would make an intact copy look damaged.
     let opener = zone.opener_with(None);
     let mut marked = 0;
     let mut silent: BTreeSet<TargetId> = BTreeSet::new();
@@ -86,7 +86,7 @@ fn examine_each(
                 continue;
             }
             if !e.is_damage() {
-                // Each further request to a silent target may cost a timeout.
+                // Each further request to an unresponsive target may cost a timeout.
                 silent.insert(copy.target);
             }
             if let Some(verdict) = judge_failure(zone, &copy, &e) {
@@ -123,7 +123,7 @@ fn read_again(
     Ok(())
 }
 
-/// Tells the zone of a copy that is damaged or gone. True if it was marked.
+/// Reports a damaged or missing copy to the zone. True if it was marked.
 fn mark(zone: &mut Zone, copy: &BackupCopy, found: Option<AuditResult>) -> Result<bool, ZoneError> {
     let state = match found {
         Some(AuditResult::Wrong { .. }) => CopyState::Damaged,

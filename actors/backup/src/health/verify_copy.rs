@@ -2,8 +2,8 @@
 //! which verifies its identity and its tables, and then verifies it in *units* that the caller chooses. With the key a
 //! unit is a segment. Without it, a unit is a piece of the stored bytes, checked by its hash.
 //!
-//! A full read also yields the checksum that a target needs to make missing parity. It is handed over only if every
-//! byte was found right, so that parity never preserves damage.
+//! A full read also yields the checksum that a target needs to create missing parity. It is handed over only if every
+//! byte was verified, so that parity never preserves damage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,25 +27,24 @@ use zoneward_zone::util::log::dropped;
 use crate::copies::keyless::{CopyReadProgress, SealedCopy, keep};
 
 /// An open copy. With a key, its header, certificate chain, key commitment, trailer, seek table, leaf table and index
-/// are right. Without one, its header, chain and length are. Only [`Self::rest`] opens a copy that fails this.
+/// are valid. Without one, its header, chain and length are. Only [`Self::rest`] opens a copy that fails this.
 pub(crate) struct ExaminedCopy<'a> {
     access: Access,
     opener: &'a SectorOpener,
     /// Its target wants the checksum of all bytes, to make their parity.
     lacks_parity: AtomicBool,
-    /// The length and the checksum of each stretch of stored bytes that was found right, by its offset.
+    /// The length and checksum of each verified range of stored bytes, by offset.
     verified: Mutex<BTreeMap<u64, (u64, u32)>>,
 }
 
 enum Access {
     Open(Box<SectorReader>),
-    /// Something beside its segments is wrong.
+    /// A part other than its segments is damaged.
     Torn(SectorRecords),
     /// There is no key, so only the stored bytes can be compared with their hashes.
     Sealed(SealedCopy),
 }
 
-/// Buffers for one segment, encrypted and decrypted.
 pub(crate) struct SegmentBuffers {
     sealed: Vec<u8>,
     plain: Vec<u8>,
@@ -96,11 +95,11 @@ impl<'a> ExaminedCopy<'a> {
     /// Precedes the reading of all units, so that [`Self::protect`] can follow it.
     pub fn begin_full_read(&self, zone: &Zone, copy: &BackupCopy) {
         let Some(target) = zone.target(copy.target) else { return };
-        // If the question fails, the reads or `protect` tell why.
+        // If the query fails, the reads or `protect` report why.
         self.lacks_parity.store(target.upkeep().lacks_parity(copy.alias, copy.id).unwrap_or(true), Ordering::Relaxed);
     }
 
-    /// Has the target make the copy's parity, if that is missing and every byte was found right. A failure harms no
+    /// Has the target create the copy's parity, if that is missing and every byte was verified. A failure harms no
     /// backup.
     pub fn protect(&self, zone: &Zone, copy: &BackupCopy) {
         if !self.lacks_parity.load(Ordering::Relaxed) {
@@ -121,7 +120,7 @@ impl<'a> ExaminedCopy<'a> {
         }
     }
 
-    /// The checksum of the whole copy. `None` unless the verified stretches cover it without a gap.
+    /// The checksum of the whole copy. `None` unless the verified ranges cover it without a gap.
     fn crc_of_all(&self, stored_len: u64) -> Option<u32> {
         let mut end: u64 = 0;
         let mut joined = crc(&[]);
@@ -140,7 +139,7 @@ impl<'a> ExaminedCopy<'a> {
         Ok(Self::new(Access::Torn(opener.records(copy)?), opener))
     }
 
-    /// Whether something beside its segments is wrong.
+    /// Whether a non-segment part is damaged.
     pub fn is_torn(&self) -> bool {
         matches!(self.access, Access::Torn(_))
     }
@@ -164,7 +163,6 @@ impl<'a> ExaminedCopy<'a> {
         }
     }
 
-    /// The bytes of one unit.
     pub fn len(&self, unit: u64) -> u64 {
         match &self.access {
             Access::Open(reader) => reader.layout().segment_len(unit) as u64,
@@ -214,7 +212,7 @@ impl<'a> ExaminedCopy<'a> {
             Access::Sealed(sealed) => {
                 let reading = CopyReadProgress { done: None, stop: Some(stop) };
                 let Some(pieces) = sealed.read_all(&mut buffers.sealed, &reading)? else { return Ok(None) };
-                // From now on parts of it can be judged.
+                // From now on parts of it can be verified.
                 keep(self.opener.home(), &pieces);
             }
         }
@@ -234,8 +232,8 @@ impl<'a> ExaminedCopy<'a> {
     }
 }
 
-/// Whether a sector's copies are whole together: all of it is read, each segment from whichever has it right. `None`:
-/// it was stopped.
+/// Whether a sector's copies together have all its data: each segment is read from whichever has it intact. `None`: it
+/// was stopped.
 pub(crate) fn are_whole_together(zone: &Zone, sector: SectorId, stop: &AtomicBool) -> Option<bool> {
     let opener = zone.opener();
     let Ok(opened) = opener.sector(zone.table().number(sector)) else { return Some(false) };

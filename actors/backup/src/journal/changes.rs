@@ -1,22 +1,19 @@
-//! A moment lists only what changed since the one before. To restore or fold it, a reader needs the lines of all
-//! moments of its run, and their content. This module reads those from folds and journals, and serves the journals'
-//! records to the packer as if they were sectors.
+//! A recovery point lists only what changed since the previous one. To restore or compact it, a reader needs the lines
+//! of all points of its run, and their content. This module reads those from compactions and journals, and serves the
+//! journals' records to the packer as if they were sectors.
 //!
-//! A line in a journal may also name content of the base, at the place that it had when the moment was recorded. A
-//! prune may have moved that since. So such a line must pass [`TimelineSectors::find_in_base`] before its content is
-//! read.
-
-mod parts;
+//! A line in a journal may also refer to content of the base, at its location when the point was recorded. A prune may
+//! have moved that since. So such a line must pass [`TimelineSectors::find_in_base`] before its content is read.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::io::Cursor;
+use std::io::{self, Cursor};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use zoneward_base::message::Text;
 use zoneward_sectors::catalog::{CatalogError, CatalogLine, PartReader, SectorTable};
 use zoneward_sectors::format::sector_reader::{SectorReadError, SectorReader};
-use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::ids::{LayerId, SourceId};
 use zoneward_sectors::journal::{RecordSector, RecoveryPoint};
 use zoneward_sectors::limits::CATALOG_PART_WRITTEN_MAX;
 use zoneward_sectors::pack::ContentMove;
@@ -41,13 +38,13 @@ fn damage(why: Text) -> NoReadableCopy {
     NoReadableCopy { why, damage: true, owner_only: false }
 }
 
-/// A run at one of its moments.
+/// A run at one of its recovery points.
 pub struct ReplayedRun {
     /// `None` if not even the first one can be read.
     pub moment: Option<RecoveryPoint>,
     /// The difference to the base, in path order.
     pub lines: Vec<CatalogLine>,
-    /// Why a later moment that was wanted cannot be read.
+    /// Why a later requested recovery point is unreadable.
     pub failure: Option<NoReadableCopy>,
 }
 
@@ -59,14 +56,14 @@ pub struct TimelineSectors {
     records: HashMap<u32, (usize, usize)>,
     /// The keys of `records`.
     numbers: HashSet<u32>,
-    /// The sectors that were read whole.
+    /// The sectors that were read in full.
     whole: Mutex<HashSet<u32>>,
     /// The records that were opened last, the newest first.
     open: Mutex<VecDeque<(u32, Arc<SectorReader>)>>,
 }
 
 impl TimelineSectors {
-    /// Each record takes a number of the handle's table for good, so a daemon [gives it a new one](Zone::renumber)
+    /// Each record permanently uses a number of the handle's table, so a daemon [gives it a new one](Zone::renumber)
     /// first.
     pub fn new(zone: &Zone, timeline: Timeline) -> Self {
         let table = zone.table().clone();
@@ -86,12 +83,11 @@ impl TimelineSectors {
         Self { timeline, table, records, numbers, whole: Mutex::default(), open: Mutex::default() }
     }
 
-    /// Lets the packer take content out of the records.
     pub fn moving(&self) -> ContentMove<'_> {
         ContentMove { sectors: self, leaves: &self.numbers, overlaps: None, foreign: None }
     }
 
-    /// The lines of a moment in a journal. The records that have only its content are not read.
+    /// The lines of a recovery point in a journal. Records with only its content are not read.
     pub fn listed(
         &self,
         source: SourceId,
@@ -100,7 +96,7 @@ impl TimelineSectors {
         let mut lines = Vec::new();
         for (part, (sector, offset, len)) in (0..).zip(&moment.parts) {
             let number = self.table.number(*sector);
-            // The record must be in the moment's journal, or another device could put one of its own in its place.
+            // The record must be in the recovery point's journal, or another node could substitute its own.
             let is_in_own_journal = self.records.get(&number).is_some_and(|(holder, _)| holder == journal);
             if !is_in_own_journal {
                 return Err(unknown());
@@ -113,7 +109,7 @@ impl TimelineSectors {
         Ok(lines)
     }
 
-    /// Like [`Self::listed`]. Fails unless all records with its content are whole.
+    /// Like [`Self::listed`]. Fails unless all records with its content are intact.
     pub fn lines(
         &self,
         source: SourceId,
@@ -128,7 +124,7 @@ impl TimelineSectors {
         Ok(lines)
     }
 
-    /// Applies a run's moments in order, until one is not `wanted`.
+    /// Applies a run's recovery points in order, while they are `wanted`.
     pub fn replay(
         &self,
         zone: &Zone,
@@ -172,7 +168,7 @@ impl TimelineSectors {
         Ok(ReplayedRun { moment: last, lines, failure })
     }
 
-    /// Calls `each` for every line of a run in order, with the time of its moment. Unfolded lines still need
+    /// Calls `each` for every line of a run in order, with its recovery point's time. Uncompacted lines still need
     /// [`Self::find_in_base`].
     pub fn each_line(
         &self,
@@ -198,8 +194,9 @@ impl TimelineSectors {
         Ok(())
     }
 
-    /// Points the extents that no record holds at their present place in the base. A prune may have moved the content
-    /// since it was recorded. It is found by its fingerprint, or else by its position in the file of the same path.
+    /// Points the extents that no record holds at their current location in the base. A prune may have moved the
+    /// content since it was recorded. It is found by its fingerprint, or else by its position in the file of the same
+    /// path.
     pub fn find_in_base(&self, zone: &Zone, run: &MomentRun, mut entries: Vec<&mut Entry>) -> Result<(), ZoneError> {
         let fingerprint_in_base = |extent: &Extent| match extent {
             Extent::Data { sector, fingerprint, .. } if !self.numbers.contains(sector) => Some(*fingerprint),
@@ -209,14 +206,14 @@ impl TimelineSectors {
         if entries.is_empty() {
             return Ok(());
         }
-        // The place of each wanted fingerprint, once it is found.
+        // The location of each wanted fingerprint, once found.
         let mut places: HashMap<_, Option<Extent>> = HashMap::new();
         for extent in entries.iter().flat_map(|entry| entry.extents.iter()) {
             if let Some(fingerprint) = fingerprint_in_base(&extent.map_err(of_catalog)?) {
                 places.insert(fingerprint, None);
             }
         }
-        let mut parts = parts::BaseExtents::of(run.whole.run, &entries);
+        let mut parts = BaseExtents::of(run.whole.run, &entries);
         let note_places = |places: &mut HashMap<_, _>, entry: &Entry| -> Result<(), ZoneError> {
             for extent in entry.extents.iter() {
                 let extent = extent.map_err(of_catalog)?;
@@ -300,4 +297,63 @@ impl OpenSectors for TimelineSectors {
     ) -> Result<Arc<SectorReader>, NoReadableCopy> {
         Err(damage(chain(why)))
     }
+}
+
+// When a large file changes in place, a recovery point refers only to parts of the base's extents. No extent of the
+// base has the fingerprint of such a part, so this module finds it by its position in the base's file of the same path.
+
+/// The extents that the base has for some files, each with its position.
+struct BaseExtents {
+    /// The run's folder in a compaction.
+    run: String,
+    files: HashMap<Vec<u8>, Vec<(u64, Extent)>>,
+}
+
+impl BaseExtents {
+    /// For the files of these entries, which come from recovery points or their compaction.
+    pub fn of(run: LayerId, entries: &[&mut Entry]) -> Self {
+        let run = run.to_string();
+        let files = entries.iter().map(|entry| (in_source(&run, &entry.path).to_vec(), Vec::new())).collect();
+        Self { run, files }
+    }
+
+    /// The paths of those files in the base, in path order.
+    pub fn paths(&self) -> Vec<Vec<u8>> {
+        let mut paths = Vec::from_iter(self.files.keys().cloned());
+        paths.sort_unstable_by(|a, b| path_cmp(a, b));
+        paths
+    }
+
+    /// Notes the extents of an entry of the base, if it is one of those files.
+    pub fn see(&mut self, entry: &Entry) -> io::Result<()> {
+        let Some(extents) = self.files.get_mut(&entry.path) else { return Ok(()) };
+        let mut at = 0u64;
+        for extent in entry.extents.iter() {
+            let extent = extent?;
+            extents.push((at, extent));
+            at = at.saturating_add(extent.len());
+        }
+        Ok(())
+    }
+
+    /// The location in the base of an extent that begins at `at` in its file, if one extent of the base has all of it.
+    pub fn place(&self, path: &[u8], at: u64, part: Extent) -> Option<Extent> {
+        let extents = self.files.get(in_source(&self.run, path))?;
+        let last_begun = extents.partition_point(|(start, _)| *start <= at).checked_sub(1)?;
+        let (start, whole) = extents.get(last_begun)?;
+        let Extent::Data { sector, offset, .. } = *whole else { return None };
+        let Extent::Data { len, fingerprint, .. } = part else { return None };
+        let inside = at - start;
+        let offset = offset.checked_add(inside)?;
+        if inside.checked_add(len)? > whole.len() {
+            return None;
+        }
+        Some(Extent::Data { sector, offset, len, fingerprint })
+    }
+}
+
+/// A path without its `RUN/NUMBER/files` prefix in a compaction.
+fn in_source<'p>(run: &str, path: &'p [u8]) -> &'p [u8] {
+    let mut pieces = path.splitn(4, |byte| *byte == b'/');
+    if pieces.next() == Some(run.as_bytes()) { pieces.nth(2).unwrap_or_default() } else { path }
 }

@@ -1,15 +1,15 @@
-//! A checkpoint can store only catalogs and sectors, so a fold spells its moments as an ordinary tree of files
-//! (`docs/dev/journal.md`). A moment is the folder `RUN/NUMBER`, with its entries below `files`, and an empty file
+//! A checkpoint can store only catalogs and sectors, so a compaction encodes its recovery points as an ordinary file
+//! tree (`docs/dev/journal.md`). A point is the folder `RUN/NUMBER`, with its entries below `files`, and an empty file
 //! below `gone` for each deleted path. This module converts in both directions.
 //!
-//! The number has ten digits, so path order is the order of the moments. Stored folds rely on this layout.
+//! The number has ten digits, so path order is the order of the points. Stored compactions rely on this layout.
 
 use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::journal::RecoveryPoint;
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Meta, Stamp};
 
-/// The attribute of a moment's folder that holds its JSON.
+/// The folder attribute that holds a recovery point's JSON.
 const ATTRIBUTE: &[u8] = b"user.zoneward.moment";
 
 fn empty(path: Vec<u8>, kind: EntryKind) -> Entry {
@@ -35,7 +35,7 @@ fn renamed(mut entry: Entry, rename: impl Fn(&[u8]) -> Vec<u8>) -> Entry {
     entry
 }
 
-/// The entries that stand for a moment, in path order.
+/// The entries that encode a recovery point, in path order.
 pub(crate) fn entries_of(moment: &RecoveryPoint, lines: Vec<CatalogLine>) -> Result<Vec<Entry>, CatalogError> {
     let top = format!("{}/{:010}", moment.run, moment.number);
     let below = |folder: &str, path: &[u8]| {
@@ -55,9 +55,8 @@ pub(crate) fn entries_of(moment: &RecoveryPoint, lines: Vec<CatalogLine>) -> Res
     Ok(all)
 }
 
-/// The meaning of an entry of a fold.
 pub(super) enum CompactedEntry {
-    /// The lines up to the next moment belong to this one.
+    /// The lines up to the next recovery point belong to this one.
     Moment(RecoveryPoint),
     Line(CatalogLine),
 }

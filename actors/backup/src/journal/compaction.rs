@@ -1,8 +1,8 @@
-//! A journal can be deleted only after a checkpoint has taken over its moments. This module makes that *fold* for one
-//! source: it reads the waiting moments, packs them as one layer (see `folded`), and records the runs that it holds.
+//! A journal can be deleted only after a checkpoint holds its recovery points. This module does that *compaction* for
+//! one source: it reads the pending points, packs them as one layer (see `folded`), and records the runs that it holds.
 //!
-//! A fold takes the moments of a run in order, and stops at the first that cannot be read or does not fit. So it never
-//! has a hole, and the later moments stay in their journals.
+//! A compaction takes the points of a run in order, and stops at the first that is unreadable or does not fit. So it
+//! never has a gap, and the later points stay in their journals.
 
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
@@ -21,19 +21,19 @@ use super::changes::{TimelineSectors, of_catalog};
 use super::compacted::entries_of;
 use super::timeline::{MomentRun, Timeline, described, extend};
 
-/// A backup folds no further moment once it has this many entries in memory. The next one goes on.
+/// A backup stops compacting once it has this many entries in memory. The next one continues.
 pub(crate) const ENTRIES_MAX: usize = 300_000;
 
 pub(crate) struct FoldedTask {
     task: PackTask,
     runs: Vec<FoldedRun>,
     entries: Vec<Entry>,
-    /// Why further moments stay in their journals.
+    /// Why further recovery points stay in their journals.
     pub failure: Option<Text>,
 }
 
 impl FoldedTask {
-    /// Reads the moments that wait, as far as there is `room` for their entries, and opens a layer if there are any.
+    /// Reads the pending recovery points, as far as their entries fit in `room`, and opens a layer if there are any.
     pub fn open(
         zone: &mut Zone,
         checkpoint: CheckpointId,
@@ -72,7 +72,7 @@ impl FoldedTask {
             .map(drop)
     }
 
-    /// Records the fold, once its sectors are sealed. Returns a note if some moments stay behind.
+    /// Records the compaction, once its sectors are sealed. Returns a note if recovery points remain.
     pub fn finish(self, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Option<Text>, ZoneError> {
         if !self.is_empty() {
             let step = ContinuousStep::Folded { layer: self.task.layer, runs: self.runs };
@@ -81,7 +81,7 @@ impl FoldedTask {
         Ok(self.failure.map(|why| t!("some of its earlier recovery points cannot be kept: {why}")))
     }
 
-    /// Adds a run's moments, as far as they can be read and fit.
+    /// Adds a run's recovery points, as far as they are readable and fit.
     fn add(
         &mut self,
         zone: &Zone,
@@ -126,16 +126,17 @@ pub(crate) fn pack_lines<'a, S: SectorSupply>(
 ) -> Result<u64, PackError> {
     let report = packer.run_moving(task, lines.map(Ok), changes.moving(), 0, progress)?;
     match report.unmoved_why {
-        // Each record was read whole just before, so content that cannot be moved is a failure.
+        // Each record was just read in full, so content that cannot be moved is a failure.
         Some(why) => Err(PackError::Provider(why, None)),
         None => Ok(report.new_bytes),
     }
 }
 
-/// The runs with moments to fold, in the order of their folders.
+/// The runs with recovery points to compact, in folder order.
 fn waiting<'t>(zone: &Zone, timeline: &'t Timeline, source: &Source) -> Vec<&'t MomentRun> {
     let newest_log = zone.state().bases(source.id).pop().and_then(|(_, _, newest)| newest.log);
-    // While a database's history goes on, each backup stores its log anyway. The start of a log names its history.
+    // While a database's history continues, each backup stores its log anyway. The start of a log identifies its
+    // history.
     let is_stored_anyway = |run: &MomentRun| match (newest_log, run.base.log) {
         (Some(newest), Some(own)) => source.continuous && newest.from_ms == own.from_ms,
         _ => false,

@@ -1,9 +1,9 @@
-//! A daemon deletes a journal once a backup has taken over its moments, and does not wait for readers. A command that
-//! has loaded the state earlier then finds those moments nowhere, or fails to read a copy that it has just listed
+//! A daemon deletes a journal once a backup holds its recovery points, and does not wait for readers. A command that
+//! loaded the state earlier then finds those points nowhere, or fails to read a copy that it has just listed
 //! (`docs/dev/journal.md`, "Beside a fold").
 //!
-//! This module tells that from a loss, by asking the zone and the target again. A copy that is still listed, or whose
-//! changes the zone still waits for, must stay a failure.
+//! This module distinguishes that from a loss, by querying the zone and the target again. A copy that is still listed,
+//! or whose changes the zone still waits for, must stay a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use zoneward_zone::Zone;
 use super::files::StoredJournal;
 use super::survey::is_needed;
 
-/// The zone's newest state, if it has a fold or a base that `known` lacks. Either lets journals be deleted.
+/// The zone's newest state, if it has a compaction or a base that `known` lacks. Either lets journals be deleted.
 pub(super) fn state_after_compaction(zone: &Zone, known: &State) -> Option<Arc<State>> {
     if !known.has_moments() {
         return None;
@@ -47,12 +47,12 @@ pub(super) fn forget_copies(zone: &Zone, journals: &mut [StoredJournal]) {
     }
 }
 
-/// The places whose copy could not be read, though it may be right.
+/// The locations whose copy could not be read, though it may be intact.
 fn unread_places(journal: &StoredJournal) -> Vec<TargetId> {
     journal.failures.iter().filter(|(_, why)| !why.damage).map(|(place, _)| *place).collect()
 }
 
-/// The lengths of a target's journals. `None` if it does not answer, so the failure of the read stands.
+/// The lengths of a target's journals. `None` if it does not respond, so the read failure stands.
 fn list(zone: &Zone, place: TargetId) -> Option<BTreeMap<CopyId, u64>> {
     let alias = zone.state().targets.get(&place)?.alias;
     let listed = zone.target(place)?.journals().lengths(alias).ok()?;

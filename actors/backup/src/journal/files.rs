@@ -38,7 +38,7 @@ use crate::copies::unwrapped;
 const BLOCK_LEN: u64 = 1 << 20;
 /// The size of the cache of fetched blocks. A full cache is emptied.
 const FETCHED_LEN_MAX: u64 = 1 << 30;
-/// The most journals that are read from one target. Seven devices keep less than 200.
+/// The most journals that are read from one target. Seven nodes keep fewer than 200.
 const JOURNALS_MAX: usize = 1000;
 
 pub(super) fn path_in(home: &Path, id: CopyId) -> PathBuf {
@@ -50,7 +50,7 @@ pub(super) fn ids_in(home: &Path) -> io::Result<Vec<CopyId>> {
     Ok(names.iter().filter_map(|name| name.file_name()?.to_str()?.strip_suffix(".zwj")?.parse().ok()).collect())
 }
 
-/// A temporary file for encrypted bytes: in the state directory, or else where the system keeps such files.
+/// A temporary file for encrypted bytes: in the state directory, or else in the system's temporary directory.
 pub fn temporary(home: &Path) -> io::Result<std::fs::File> {
     let create = |dir: &Path| -> io::Result<std::fs::File> {
         let file = scratch::file(dir)?;
@@ -137,7 +137,7 @@ impl SectorIn for RemoteCopy {
     }
 }
 
-/// A copy whose header is right.
+/// A copy whose header is valid.
 pub(super) struct OpenedJournal {
     pub header: Header,
     /// `None` if the zone has only the key of this copy.
@@ -214,17 +214,17 @@ pub(super) struct JournalCopy {
 /// One journal, as far as its best copy goes.
 pub(crate) struct StoredJournal {
     pub(super) id: CopyId,
-    /// `None` if no copy has a whole header.
+    /// `None` if no copy has an intact header.
     pub(super) opened: Option<OpenedJournal>,
     pub(super) notes: Vec<(RecordPlace, RecordNote)>,
     pub(super) copies: Vec<JournalCopy>,
     /// Why a copy that goes further cannot be read.
     pub(super) doubt: Option<NoReadableCopy>,
-    /// The places whose copy may hide further records, or has failed a [check](Self::check), each with the reason.
+    /// The locations whose copy may hide further records, or has failed a [check](Self::check), each with the reason.
     pub(super) failures: Vec<(TargetId, NoReadableCopy)>,
-    /// The places whose copy was found to be wrong.
+    /// The locations whose copy was found damaged.
     pub(super) damaged: BTreeSet<TargetId>,
-    /// The records from this one on were found wrong in each copy.
+    /// The records from this one on are damaged in every copy.
     broken_from: usize,
     keys: JournalKeys,
 }
@@ -269,7 +269,7 @@ impl StoredJournal {
         Self { id: keys.id, opened: best, notes, copies, doubt, failures, damaged, broken_from: usize::MAX, keys }
     }
 
-    /// Goes on as if this place had not listed the journal.
+    /// Continues as if this location had not listed the journal.
     pub(super) fn forget_copy(&mut self, place: TargetId) {
         self.copies.retain(|copy| copy.place != place);
         self.failures.retain(|(failed, _)| *failed != place);
@@ -278,12 +278,12 @@ impl StoredJournal {
         }
     }
 
-    /// The device that wrote it. `None` if no copy can be opened.
+    /// The node that wrote it. `None` if no copy can be opened.
     pub(super) fn writer(&self) -> Option<NodeId> {
         self.opened.as_ref().map(|opened| opened.device)
     }
 
-    /// Its moments in order, each with its source.
+    /// Its recovery points in order, each with its source.
     pub(super) fn moments(&self) -> impl Iterator<Item = (SourceId, &RecoveryPoint)> {
         self.notes.iter().filter_map(|(_, note)| Some((note.source, note.moment.as_ref()?)))
     }
@@ -297,7 +297,7 @@ impl StoredJournal {
         self.copies.iter().find(|copy| copy.place == place).map(|copy| copy.len)
     }
 
-    /// Whether its first `len` bytes have a moment after this time, by the writer's clock.
+    /// Whether its first `len` bytes have a recovery point after this time, by the writer's clock.
     pub(super) fn has_note_after(&self, at_ms: u64, len: u64) -> bool {
         let within = &self.notes[..self.notes.partition_point(|(place, _)| place.end <= len)];
         let Some(last) = within.iter().rev().find_map(|(_, note)| note.moment.as_ref()) else { return false };
@@ -309,7 +309,7 @@ impl StoredJournal {
         self.keys.deks.iter().map(|(_, sealed)| sealed.clone()).collect()
     }
 
-    /// False if a [check](Self::check) found the moment, or a record before it, wrong in each copy.
+    /// False if a [check](Self::check) found the recovery point, or an earlier record, damaged in every copy.
     pub(super) fn is_readable(&self, moment: &RecoveryPoint) -> bool {
         let mut broken = self.notes.iter().skip(self.broken_from).filter_map(|(_, note)| note.moment.as_ref());
         !broken.any(|other| other.id == moment.id)
@@ -333,7 +333,7 @@ impl StoredJournal {
         self.keys.open(&*copy.input).map(|opened| opened.key).map_err(|e| copy.unopened(self.id, &e))
     }
 
-    /// The body of a record, from the first copy that has it right.
+    /// The body of a record, from the first copy that has it intact.
     pub(super) fn body(&self, record: &(RecordPlace, RecordNote)) -> Result<Vec<u8>, NoReadableCopy> {
         let mut failures = Vec::new();
         for copy in self.copies.iter().filter(|copy| copy.place == HOME || copy.len >= record.0.end) {
@@ -355,7 +355,7 @@ impl StoredJournal {
             most_whole = most_whole.max(whole);
             if let Some(why) = failure {
                 if !why.damage {
-                    // The rest of this copy may be right.
+                    // The rest of this copy may be intact.
                     most_whole = usize::MAX;
                 }
                 failures.push((copy.place, why));
@@ -366,7 +366,7 @@ impl StoredJournal {
         self.failures.extend(failures);
     }
 
-    /// Reads the records of one copy up to its first failure. Returns how many were right, and that failure.
+    /// Reads the records of one copy up to its first failure. Returns how many were intact, and that failure.
     fn check_copy(&self, copy: &JournalCopy) -> (usize, Option<NoReadableCopy>) {
         let key = match self.key_of(copy) {
             Ok(key) => key,
@@ -383,12 +383,12 @@ impl StoredJournal {
     }
 }
 
-/// A failure that may pass goes before damage.
+/// A possibly transient failure outranks damage.
 fn doubt_of(failures: &[(TargetId, NoReadableCopy)]) -> Option<NoReadableCopy> {
     failures.iter().map(|(_, why)| why).min_by_key(|why| why.damage).cloned()
 }
 
-/// The part of a copy that counts. Whatever a device wrote after it had left the zone is cut off.
+/// The part of a copy that counts. Whatever a node wrote after it left the zone is ignored.
 struct CountedPrefix<'a> {
     input: &'a dyn SectorIn,
     len: u64,
@@ -430,7 +430,6 @@ fn in_home(home: &Path) -> io::Result<Vec<(CopyId, JournalCopy)>> {
     Ok(all)
 }
 
-/// Which journals are read, and with whose keys.
 #[derive(Default)]
 pub(super) struct JournalSearch<'a> {
     /// These are left out.
@@ -438,7 +437,7 @@ pub(super) struct JournalSearch<'a> {
     pub owner: Option<&'a OwnerKeys>,
 }
 
-/// All journals within reach, why some places could not be listed, and the targets that were.
+/// All reachable journals, why some locations could not be listed, and the targets that were.
 pub(super) fn gather(
     zone: &Zone,
     search: &JournalSearch<'_>,
@@ -494,7 +493,7 @@ pub(super) fn list_copies(
         if found.len() > JOURNALS_MAX {
             let why = t!("{name} has {} journals, and only {JOURNALS_MAX} are read", found.len());
             doubts.push(NoReadableCopy { why, damage: false, owner_only: false });
-            // Those that another place has too are surely the zone's, so they come first.
+            // Those that another location has too are surely the zone's, so they come first.
             found.sort_by_key(|(id, _)| !copies.contains_key(id));
             found.truncate(JOURNALS_MAX);
         } else if place != HOME {

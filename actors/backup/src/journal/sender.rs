@@ -1,7 +1,7 @@
-//! A moment is safe from the loss of its device only once a target has it. This module appends the new records of the
-//! state directory's journals to their copies on one target, encrypted anew under the keys of that target.
+//! A recovery point survives the loss of its node only once a target has it. This module appends the new records of the
+//! state directory's journals to their copies on one target, re-encrypted under that target's keys.
 //!
-//! A copy must stay a prefix of the state directory's journal. So after a restart or a failure, the sender asks for the
+//! A copy must stay a prefix of the state directory's journal. So after a restart or a failure, the sender queries the
 //! copy's length and compares its last record. A copy that differs is never continued: the sources begin new runs in a
 //! new journal.
 
@@ -78,8 +78,7 @@ impl JournalSender {
         Ok(())
     }
 
-    /// The copy differs from the state directory's: this machine was put back in time, or one of the two files is
-    /// damaged.
+    /// The copy differs from the state directory's: this machine was rolled back, or one of the two files is damaged.
     fn give_up_copy(&self, journal: &SpooledJournal) {
         tracing::warn!(target = %self.target, journal = %journal.id, "a journal cannot be continued on a target");
         journal.sent.lock().insert(self.target, 0);

@@ -1,10 +1,10 @@
-//! A journal can fill a target, and its fold needs that space once more. Then no backup can be stored, and forgetting
-//! old ones does not help: the waiting moments build on the newest. This module is the way out (decision 0316).
+//! A journal can fill a target, and its compaction needs that space again. Then no backup can be stored, and forgetting
+//! old ones does not help: the pending recovery points build on the newest. This module resolves that (decision 0316).
 //!
-//! A prune with the owner's consent also allows giving up those moments, for one credited day and until the source is
-//! read again. The backup then comes first: senders leave the freed space to it, and it deletes its device's journals
-//! if they still do not fit. Nothing is abandoned while a part of a source cannot be read, because the journal may be
-//! its only copy.
+//! A prune with the owner's consent also allows abandoning those points, for one day of trusted time and until the
+//! source is read again. The backup then comes first: senders leave the freed space to it, and it deletes its node's
+//! journals if they still do not fit. Nothing is abandoned while part of a source is unreadable, because the journal
+//! may be its only copy.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ const CONSENT_MS: u64 = 24 * 3_600_000;
 /// With less space no backup fits anyway, so nothing is abandoned. Bytes.
 const SPACE_MIN: u64 = 1 << 20;
 /// While a backup is awaited, journals are sent only to a target with this many times their bytes free: for them, their
-/// fold and the backup.
+/// compaction and the backup.
 const SPACE_FACTOR: u64 = 3;
 
 pub(crate) const GIVEN_UP: &str = "no target had space for them even after the owner's prune, so they were discarded";
@@ -63,13 +63,13 @@ pub(crate) fn awaits_backup(state: &State, source: SourceId) -> bool {
     pruned_ms(state, base.id).is_some()
 }
 
-/// Whether a journal's writer may be giving it up, and with it all that follow.
+/// Whether a journal's writer may be abandoning it, and all that follow.
 pub(super) fn may_go(state: &State, journal: &StoredJournal) -> bool {
     let sources: BTreeSet<SourceId> = journal.notes.iter().map(|(_, note)| note.source).collect();
     sources.into_iter().any(|source| awaits_backup(state, source))
 }
 
-/// Whether a journal has a moment that was waiting when the owner pruned.
+/// Whether a journal has a recovery point that was pending when the owner pruned.
 fn predates_prune(state: &State, journal: &StoredJournal) -> bool {
     let mut first_of_each_run: Vec<&RecoveryPoint> = journal.moments().map(|(_, moment)| moment).collect();
     first_of_each_run.dedup_by_key(|moment| moment.run);
@@ -83,15 +83,15 @@ fn predates_prune(state: &State, journal: &StoredJournal) -> bool {
     false
 }
 
-/// Whether a moment builds on a backup that is deleted. Its base may also be unknown because the zone has not heard of
-/// it yet. But then no known base was read after the run began, which the run's rank tells.
+/// Whether a recovery point builds on a deleted backup. Its base may also be unknown because it has not reached the
+/// zone yet. But then no known base was read after the run began, as the run's rank shows.
 pub(super) fn has_lost_base(bases: &[MomentBase], moment: &RecoveryPoint) -> bool {
     let is_known = bases.iter().any(|base| base.id == moment.base);
     let has_later_base = bases.iter().any(|base| base.read_ms > moment.rank);
     !is_known && has_later_base
 }
 
-/// Refuses to send journals into the space that the owner has made for a backup.
+/// Refuses to send journals into the space that the owner has freed for a backup.
 pub(super) fn leave_to_backup(zone: &Zone, spool: &JournalSpool, target: &dyn Target) -> Result<(), TargetError> {
     let state = zone.state();
     if !has_owners_prune(state) {
@@ -115,15 +115,15 @@ fn space_on(state: &State, id: TargetId, target: &dyn Target) -> u64 {
     free.saturating_add(unneeded.map(|copy| copy.stored_len).sum())
 }
 
-/// The journals in which moments of these sources wait.
+/// The journals with pending recovery points of these sources.
 fn waiting<'t>(timeline: &'t Timeline, sources: &BTreeSet<SourceId>) -> Vec<&'t StoredJournal> {
     let runs = timeline.runs.iter().filter(|run| sources.contains(&run.source));
     let places: BTreeSet<usize> = runs.flat_map(|run| &run.unfolded).map(|(at, _)| *at).collect();
     places.into_iter().filter_map(|at| timeline.journals.get(at)).collect()
 }
 
-/// True if no chosen target at hand can fold these journals and keep a quarter of its space, and one has space without
-/// them.
+/// True if no available chosen target can compact these journals and keep a quarter of its space, and one has space
+/// without them.
 fn are_in_the_way(zone: &Zone, journals: &[&StoredJournal], choice: &TargetChoice) -> bool {
     let len: u64 = journals.iter().filter_map(|journal| journal.copies.iter().map(|copy| copy.len).max()).sum();
     let mut would_help = false;
@@ -143,15 +143,15 @@ fn are_in_the_way(zone: &Zone, journals: &[&StoredJournal], choice: &TargetChoic
     would_help
 }
 
-/// Whether the waiting moments of some source fit on none of its targets, as far as this device sees them.
+/// Whether some source's pending recovery points fit on none of its targets, as far as this node knows.
 pub fn is_short(zone: &Zone) -> bool {
     let timeline = Timeline::read(zone);
     let mut sources = zone.state().sources.values();
     sources.any(|source| are_in_the_way(zone, &waiting(&timeline, &[source.id].into()), &source.targets))
 }
 
-/// Deletes this device's journals of the sources that a backup has `read`, if the owner's prune has left no space for
-/// their moments. Each source comes with whether all of it was seen. True if they are gone.
+/// Deletes this node's journals of the sources that a backup has `read`, if the owner's prune left no space for their
+/// recovery points. Each source comes with whether all of it was seen. True if they are gone.
 pub(crate) fn give_up(zone: &Zone, checkpoint: CheckpointId, read: &[(SourceId, bool)]) -> Result<bool, ZoneError> {
     let state = zone.state();
     let mut awaited = read.iter().filter(|(source, _)| awaits_backup(state, *source));
@@ -166,7 +166,7 @@ pub(crate) fn give_up(zone: &Zone, checkpoint: CheckpointId, read: &[(SourceId, 
     }
     let has_source = |journal: &&StoredJournal| journal.notes.iter().any(|(_, note)| sources.contains(&note.source));
     let going: Vec<&StoredJournal> = timeline.journals.iter().filter(is_own).filter(has_source).collect();
-    // Other sources may share these journals, and lose their moments too.
+    // Other sources may share these journals, and lose their recovery points too.
     let affected: BTreeSet<SourceId> = going.iter().flat_map(|j| &j.notes).map(|(_, note)| note.source).collect();
     for source in affected {
         if !is_stored_again(zone, checkpoint, read, source) {
@@ -183,7 +183,7 @@ pub(crate) fn give_up(zone: &Zone, checkpoint: CheckpointId, read: &[(SourceId, 
     }
     for (id, target) in zone.targets().iter().filter(|(_, target)| target.journals().support() != JournalSupport::None)
     {
-        // A target that fails must not hold up the backup. The next try finds its copies again.
+        // A failing target must not block the backup. The next try finds its copies again.
         dropped("remove a journal", remove_from(&**target, zone.keys().alias(*id), &ids));
     }
     tracing::warn!(journals = ids.len(), "moments are given up, because no target has room for them");
@@ -210,6 +210,6 @@ fn is_stored_again(zone: &Zone, checkpoint: CheckpointId, read: &[(SourceId, boo
     if is_removed || has_own_task {
         return true;
     }
-    // A follower without trouble records them again in a new run.
+    // A healthy follower records them again in a new run.
     zone.following().iter().any(|following| following.source == source && following.trouble.is_none())
 }

@@ -35,11 +35,11 @@ use super::files::{JournalKeys, ids_in, path_in};
 use super::{HOME, dek_of, is_compacted, is_in_stored_log};
 use crate::copies::new_copy::mint_header;
 
-/// With this many bytes of journals, a fold is due at once.
+/// With this many bytes of journals, a compaction is due at once.
 pub const COMPACT_LEN: u64 = 1 << 30;
-/// Bytes of journals in a state directory. Beyond that, nothing is recorded until a fold has made space.
+/// Bytes of journals in a state directory. Beyond that, nothing is recorded until a compaction frees space.
 const SPOOL_LEN_MAX: u64 = 4 << 30;
-/// At most this many journals wait for the copies of their folds.
+/// At most this many journals wait for the copies of their compactions.
 const CROWDED: usize = 24;
 /// Journals leave this many bytes of the state directory's disk free, for the zone's state.
 const FREE_MIN: u64 = 128 << 20;
@@ -52,12 +52,12 @@ pub(super) const LAG_MS: u64 = 120_000;
 struct RunPart {
     source: SourceId,
     base: CheckpointId,
-    /// The number and the time of its last moment with changes.
+    /// The number and time of its last recovery point with changes.
     changed: Option<(u32, u64)>,
 }
 
 impl RunPart {
-    /// Whether it has changes that neither a fold nor a database's stored log holds.
+    /// Whether it has changes that neither a compaction nor a database's stored log holds.
     fn waits(&self, run: LayerId, state: &State, folded: &BTreeMap<LayerId, u32>) -> bool {
         let Some((number, at_ms)) = self.changed else { return false };
         if is_compacted(folded, run, number) {
@@ -84,7 +84,6 @@ pub(super) struct WrittenRecord {
     pub at_ms: u64,
 }
 
-/// A journal in the state directory.
 pub(super) struct SpooledJournal {
     pub id: CopyId,
     pub root: Secret32,
@@ -140,13 +139,12 @@ impl SpooledJournal {
         record
     }
 
-    /// Whether it can still grow.
     pub fn is_open(&self) -> bool {
         self.writer.strong_count() > 0
     }
 }
 
-/// The right to append to a journal. A moment holds it until its last record, so no moment is in two journals.
+/// The right to append to a journal. A recovery point holds it until its last record, so none spans two journals.
 pub struct JournalWriter {
     journal: Arc<SpooledJournal>,
     pub header: Header,
@@ -161,8 +159,8 @@ impl JournalWriter {
         self.journal.id
     }
 
-    /// Whether a further moment may begin here: the zone still has these `keys`, no write has failed, and at least half
-    /// of the journal's records are free.
+    /// Whether another recovery point may begin here: the zone still has these `keys`, no write has failed, and at
+    /// least half of the journal's records are free.
     fn takes_more(&self, keys: (u32, Digest)) -> bool {
         self.keys == keys && self.after.lock().is_some() && self.journal.records.lock().len() < RECORDS_MAX / 2
     }
@@ -221,7 +219,6 @@ impl SentLengths {
     }
 }
 
-/// All journals in the state directory.
 pub struct JournalSpool {
     home: PathBuf,
     /// Held while [`SentLengths`] is written.
@@ -248,7 +245,7 @@ impl JournalSpool {
         for id in ids_in(home).map_err(io_at("read", &files::JOURNAL.path(home)))? {
             let path = path_in(home, id);
             let file = StagedFile(fsx::open_read(&path).map_err(io_at("read", &path))?);
-            // Readers and `check` name a damaged one.
+            // Readers and `check` report a damaged one.
             let Ok(opened) = JournalKeys::of(zone, id).open(&file) else { continue };
             let Some(root) = opened.root else { continue };
             let written = |(place, note): (RecordPlace, RecordNote)| {
@@ -286,7 +283,7 @@ impl JournalSpool {
         })
     }
 
-    /// The journal that takes the moments of a source.
+    /// The journal for a source's recovery points.
     pub fn writer(&self, zone: &Zone, source: SourceId) -> Result<Arc<JournalWriter>, ZoneError> {
         let choice = &zone.state().source_ever(source).map(|source| source.targets.clone()).unwrap_or_default();
         let mut writers = self.writers.lock();
@@ -329,18 +326,18 @@ impl JournalSpool {
         Ok(writer)
     }
 
-    /// Later moments go into new journals.
+    /// Later recovery points go into new journals.
     pub fn close(&self) {
         self.writers.lock().clear();
     }
 
-    /// Whether a moment is still being written into a closed journal.
+    /// Whether a recovery point is still being written to a closed journal.
     pub fn is_closing(&self) -> bool {
         let writers = self.writers.lock();
         self.journals().iter().filter(|journal| journal.is_open()).count() > writers.len()
     }
 
-    /// Like [`Self::close`], and the later moments need none of the earlier ones.
+    /// Like [`Self::close`], and later recovery points need none of the earlier ones.
     pub fn begin_again(&self) {
         self.close();
         self.era.fetch_add(1, Ordering::SeqCst);
@@ -357,7 +354,7 @@ impl JournalSpool {
     }
 
     /// The rank of a new run. It is at least the time, so it also exceeds runs that only targets have because the state
-    /// directory was put back.
+    /// directory was rolled back.
     pub fn next_rank(&self) -> u64 {
         let mut rank = self.rank.lock();
         *rank = rank.saturating_add(1).max(now_ms());
@@ -400,12 +397,11 @@ impl JournalSpool {
         journals.extract_if(.., |journal| !journal.sources().is_disjoint(sources)).map(|journal| journal.id).collect()
     }
 
-    /// The bytes of all journals.
     pub fn bytes(&self) -> u64 {
         self.journals().iter().map(|journal| journal.len()).sum()
     }
 
-    /// Whether spent journals must go, although some target has not taken their fold. It may be full for good.
+    /// Whether obsolete journals must go, although some target lacks their compaction. It may be permanently full.
     pub fn is_crowded(&self) -> bool {
         self.bytes() >= SPOOL_LEN_MAX / 2 || self.journals().len() >= CROWDED
     }
@@ -424,7 +420,7 @@ impl JournalSpool {
         SPOOL_LEN_MAX.saturating_sub(self.bytes()).min(free.saturating_sub(FREE_MIN))
     }
 
-    /// The time of a source's oldest record that no target has. A copy that was found damaged or cut has none.
+    /// The time of a source's oldest record that no target has. A damaged or truncated copy has none.
     pub fn unsent_since_ms(&self, state: &State, source: SourceId) -> Option<u64> {
         for journal in self.journals() {
             let mut sent = journal.sent.lock().clone();

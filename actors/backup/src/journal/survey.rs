@@ -1,10 +1,10 @@
-//! Journals are written without the zone's log, so the state does not know by itself which targets hold changes that no
-//! backup has yet. This module reads the journals on the targets, compares them with the zone's records of them
+//! Journals bypass the zone's log, so the state does not know which targets hold changes that no backup has yet. This
+//! module reads the journals on the targets, compares them with the zone's records of them
 //! (`zoneward_consensus::journals`), and proposes the new records.
 //!
-//! A journal's file does not show that a target has cut whole records off its end. That is found by comparing its
-//! length with what the target had confirmed. A copy that only lags, or whose moments a fold has taken meanwhile, must
-//! not count as damaged.
+//! A journal's file does not show that a target has truncated it at a record boundary. That is found by comparing its
+//! length with what the target had confirmed. A copy that only lags, or whose recovery points were compacted meanwhile,
+//! must not count as damaged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,12 +24,12 @@ use super::spool::LAG_MS;
 use super::timeline::{MomentRun, Timeline};
 use super::{HOME, is_compacted};
 
-/// Records how far all journals go on the targets at hand. Returns the other targets.
+/// Records how far all journals go on the available targets. Returns the other targets.
 pub fn record_all(zone: &mut Zone) -> Result<BTreeSet<TargetId>, ZoneError> {
     record(zone, JournalSearch::default(), false)
 }
 
-/// Like [`record_all`], for the journals of these devices and those that have no record. It reads all their copies.
+/// Like [`record_all`], for the journals of these nodes and those that have no record. It reads all their copies.
 pub fn audit(zone: &mut Zone, writers: &BTreeSet<NodeId>) -> Result<(), ZoneError> {
     let others = zone.state().journals().filter(|(_, journal)| !writers.contains(&journal.node)).map(|(id, _)| id);
     record(zone, JournalSearch { passed: others.collect(), owner: None }, true).map(drop)
@@ -80,10 +80,10 @@ fn record(zone: &mut Zone, search: JournalSearch<'_>, reads_all: bool) -> Result
 }
 
 impl Timeline {
-    /// Finds the copies with waiting changes that their targets have lost or truncated, and marks them as damaged. The
+    /// Finds the copies with pending changes that their targets have lost or truncated, and marks them as damaged. The
     /// journals in `passed` were not looked for.
     pub fn find_missing(&mut self, zone: &Zone, passed: &BTreeSet<CopyId>) -> Vec<NoReadableCopy> {
-        // A record outlives the fold that lets its journal be deleted, and that fold may have come a moment ago.
+        // A record outlives the compaction that lets its journal be deleted, and that may have just happened.
         let now = zone.others_state().unwrap_or_else(|| self.state.clone());
         let mut lacking: BTreeSet<(CopyId, TargetId)> = self.cut_copies(&now).into_iter().collect();
         for (id, known) in self.state.journals().filter(|(id, _)| !passed.contains(id)) {
@@ -110,8 +110,8 @@ impl Timeline {
         missing
     }
 
-    /// The listed targets that lack a waiting change which they had taken. The state directory's note tells that at
-    /// once. For another device's journal, the zone's record and a longer copy do.
+    /// The listed targets that lack a pending change which they had accepted. The state directory's note shows that at
+    /// once. For another node's journal, the zone's record and a longer copy do.
     fn cut_copies(&self, now: &State) -> Vec<(CopyId, TargetId)> {
         let folded = now.folded();
         let waiting = self.waiting_moments();
@@ -126,7 +126,8 @@ impl Timeline {
         cut
     }
 
-    /// Whether a target's copy ends before a `waiting` moment that it must have had, and that is not `folded` by now.
+    /// Whether a target's copy ends before a `waiting` recovery point that it must have had, and that is not `folded`
+    /// by now.
     fn has_lost_a_change(
         &self,
         target: TargetId,
@@ -146,7 +147,8 @@ impl Timeline {
                 continue;
             }
             let was_confirmed = place.end <= confirmed_len;
-            // The zone's record also names a target that lags a little. So it only proves moments older than that lag.
+            // The zone's record also lists a target that lags a little. So it only proves recovery points older than
+            // that lag.
             let was_due =
                 place.end <= recorded_len && journal.has_note_after(moment.at_ms.saturating_add(LAG_MS), recorded_len);
             if was_confirmed || was_due {
@@ -171,7 +173,7 @@ impl Timeline {
         short
     }
 
-    /// The command that tells the zone of damaged copies, if any were found or are `missing`.
+    /// The command that reports damaged copies to the zone, if any were found or are `missing`.
     pub fn damage_report(&self, missing: &[NoReadableCopy]) -> Option<Command> {
         let is_damaged = !missing.is_empty() || self.journals.iter().any(|journal| !journal.damaged.is_empty());
         if is_damaged { findings(&self.state, self.records(), &self.listed) } else { None }
@@ -182,7 +184,7 @@ impl Timeline {
         self.journals.iter().filter_map(|journal| Some((journal.id, record_of(journal, &waiting)?))).collect()
     }
 
-    /// The moments with changes that no backup holds, as far as they can be read.
+    /// The readable recovery points with changes that no backup holds.
     fn waiting_moments(&self) -> BTreeSet<LayerId> {
         self.runs.iter().flat_map(|run| self.waiting_in(run)).collect()
     }
@@ -199,7 +201,7 @@ impl Timeline {
                 break;
             }
             let has_changes = !moment.parts.is_empty();
-            // Such a moment looks unfolded because its fold has expired, while its journal is still there.
+            // Such a point looks uncompacted because its compaction has expired, while its journal still exists.
             let has_expired = moment.at_ms <= backed_up_ms && now_ms().saturating_sub(moment.at_ms) > stay_ms;
             if has_changes && !has_expired {
                 waiting.push(moment.id);
@@ -215,8 +217,8 @@ pub fn has_lost_changes(state: &State, source: SourceId) -> bool {
     lost.flat_map(|(_, journal)| &journal.runs).any(|run| run.source == source && is_needed(state, run))
 }
 
-/// Whether a recorded run has changes that no fold has taken since. One on an older base counts while its device has
-/// not read the source again.
+/// Whether a recorded run has changes that were not compacted since. One on an older base counts until its node reads
+/// the source again.
 pub(super) fn is_needed(now: &State, run: &RunRecord) -> bool {
     if !run.waits || !now.sources.contains_key(&run.source) {
         return false;
@@ -237,7 +239,8 @@ fn record_of(journal: &StoredJournal, waiting: &BTreeSet<LayerId>) -> Option<Jou
     let copies = || journal.copies.iter().filter(|copy| copy.place != HOME);
     let longest = copies().map(|copy| copy.len).max().unwrap_or(0);
     let len = journal.notes.iter().map(|(place, _)| place.end).rfind(|end| *end <= longest).unwrap_or(0);
-    // A copy is whole if it reaches the last waiting change. Later moments only say that nothing has changed.
+    // A copy is complete if it reaches the last pending change. Later recovery points only confirm that nothing
+    // changed.
     let has_changes = |moment: &RecoveryPoint| waiting.contains(&moment.id);
     let changes = journal.notes.iter().filter(|(_, note)| note.moment.as_ref().is_some_and(has_changes));
     let needed_len = changes.map(|(place, _)| place.end).rfind(|end| *end <= len).unwrap_or(len);

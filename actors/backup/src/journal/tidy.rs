@@ -1,10 +1,10 @@
-//! Journals grow for as long as their sources change, so they must be deleted once they are of no more use. This module
-//! judges each moment in a journal, deletes the journals that have only *spent* ones, and names the sources whose
-//! moments still wait for a fold.
+//! Journals grow as long as their sources change, so they must be deleted once they are obsolete. This module
+//! classifies each recovery point in a journal, deletes the journals that have only obsolete (*spent*) ones, and
+//! returns the sources that still need a compaction.
 //!
-//! A journal may be the only copy of its changes. So one that can still grow stays, and so does one that could not be
-//! read to its end for now. A target keeps its copy until it shows the newest head and has the folds, because a
-//! recovery from that target alone would need the journal.
+//! A journal may be the only copy of its changes. So one that can still grow stays, and so does one that cannot be read
+//! to its end for now. A target keeps its copy until it has the newest head and the compactions, because a recovery
+//! from that target alone would need the journal.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -25,10 +25,10 @@ use super::timeline::Timeline;
 use super::{HOME, is_compacted, is_in_stored_log, space};
 use crate::heads::freshness::shows_recorded_head;
 
-/// This many closed journals are worth a fold, even if they only say that nothing has changed.
+/// This many closed journals are worth compacting, even if they record no changes.
 const QUIET_MAX: usize = 4;
 
-/// Whether the last checkpoints of continuous sources are published, with all copies that these targets can take.
+/// Whether the last checkpoints of continuous sources are published, with all copies that these targets can accept.
 pub fn is_settled(state: &State, available: &BTreeSet<TargetId>) -> bool {
     let Some(newest) = state.newest() else { return true };
     if newest.state != CheckpointState::Published {
@@ -40,7 +40,7 @@ pub fn is_settled(state: &State, available: &BTreeSet<TargetId>) -> bool {
     data_sectors.all(|sector| has_all_possible_copies(state, sector, available))
 }
 
-/// Whether a sector has a copy, and as many as it wants or as the targets at hand can take.
+/// Whether a sector has a copy, and as many as it requires or the available targets can accept.
 fn has_all_possible_copies(state: &State, sector: &RawSector, available: &BTreeSet<TargetId>) -> bool {
     let targets = state.usable_of(&sector.targets).filter(|target| available.contains(&target.id));
     // Each failure domain takes one copy. A target without a domain is one of its own.
@@ -50,28 +50,28 @@ fn has_all_possible_copies(state: &State, sector: &RawSector, available: &BTreeS
     stored > 0 && stored >= possible
 }
 
-/// The use that a moment in a journal still has.
+/// What a recovery point in a journal still needs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Need {
     /// None: a backup holds it, it has expired, or nothing can restore it any more.
     Spent,
-    /// The next fold can take it.
+    /// The next compaction can take it.
     Fold,
-    /// It cannot be folded now, but may become readable.
+    /// It cannot be compacted now, but may become readable.
     Wait,
 }
 
-/// The facts by which moments are judged.
+/// The facts for classifying recovery points.
 #[derive(Default)]
 struct Needs {
     /// The first number of each run that no backup holds.
     folded: BTreeMap<LayerId, u32>,
-    /// The unfolded moments that join a run of a present source.
+    /// The uncompacted recovery points that join a run of an existing source.
     foldable: HashSet<LayerId>,
     /// The bases of each present source, oldest first.
     bases: BTreeMap<SourceId, Vec<MomentBase>>,
     has_owners_prune: bool,
-    /// How long moments are kept.
+    /// How long recovery points are kept.
     stay_ms: u64,
 }
 
@@ -103,21 +103,21 @@ impl Needs {
         let bases = self.bases.get(&source).map(Vec::as_slice).unwrap_or_default();
         let had_expired_at = |ms: u64| ms.saturating_sub(moment.at_ms) > self.stay_ms;
         if self.foldable.contains(&moment.id) {
-            // Age alone is not enough: the moment may be the source's newest state. It is spent only if it had expired
-            // before the newest backup read the source.
+            // Age alone is not enough: the recovery point may be the source's newest state. It is obsolete only if it
+            // expired before the newest backup read the source.
             let Some(newest) = bases.last() else { return Need::Fold };
             return if had_expired_at(now_ms) && had_expired_at(newest.read_ms) { Need::Spent } else { Need::Fold };
         }
         if self.has_owners_prune && space::has_lost_base(bases, moment) {
             return Need::Spent;
         }
-        // It joins no run, but it may follow records on a target that is away.
+        // It joins no run, but it may follow records on an offline target.
         let is_stored = bases.iter().any(|base| is_in_stored_log(base, moment.at_ms));
         if had_expired_at(now_ms) || is_stored { Need::Spent } else { Need::Wait }
     }
 }
 
-/// Whether a journal's copy on a target is of no more use. A lender asks this before it deletes one for another device.
+/// Whether a journal's copy on a target is obsolete. A lender checks this before it deletes one for another node.
 pub fn is_spent(zone: &Zone, id: CopyId, target: TargetId) -> bool {
     let timeline = Timeline::with_marks(zone, &[]);
     let needs = Needs::new(zone.state(), &timeline);
@@ -133,17 +133,17 @@ pub fn is_spent(zone: &Zone, id: CopyId, target: TargetId) -> bool {
     journal.moments().all(|(source, moment)| needs.of(source, moment, now_ms()) == Need::Spent)
 }
 
-/// The journals that a tidying has left.
+/// The journals that remain after a cleanup.
 #[derive(Debug, Default)]
 pub struct JournalsLeft {
-    /// The sources that are worth a fold because of closed ones.
+    /// The sources worth compacting because of closed ones.
     pub sources: BTreeSet<SourceId>,
     pub journals: BTreeSet<CopyId>,
 }
 
-/// Deletes the spent journals of this device's `spool`, those of devices that have left the zone, and the damaged
-/// copies of any. The state must be [settled](is_settled). One with damage in each copy goes only `after_backup`, so
-/// that a restore after a disaster still names it.
+/// Deletes the obsolete journals of this node's `spool`, those of nodes that have left the zone, and the damaged copies
+/// of any. The state must be [settled](is_settled). One with damage in every copy goes only `after_backup`, so that a
+/// restore after a disaster still reports it.
 pub fn tidy(zone: &Zone, spool: Option<&JournalSpool>, after_backup: bool) -> JournalsLeft {
     // A journal may be opened while the timeline is read, so this is asked before and after.
     let may_grow = || spool.map(JournalSpool::may_grow).unwrap_or_default();
@@ -154,7 +154,7 @@ pub fn tidy(zone: &Zone, spool: Option<&JournalSpool>, after_backup: bool) -> Jo
     let needs = Needs::new(state, &timeline);
     let mut staying = open.clone();
     let mut closed_count = 0;
-    // The sources with moments to fold, each with whether any of those has changes.
+    // The sources with recovery points to compact, each with whether any has changes.
     let mut waiting: BTreeMap<SourceId, bool> = BTreeMap::new();
     let mut first_failure: Result<(), ZoneError> = Ok(());
     for journal in timeline.journals.iter().filter(|journal| !open.contains(&journal.id)) {
@@ -196,24 +196,24 @@ pub fn tidy(zone: &Zone, spool: Option<&JournalSpool>, after_backup: bool) -> Jo
             }
         }
     }
-    // The next fold tries again.
+    // The next compaction retries.
     zoneward_zone::util::log::dropped("remove a journal", first_failure);
     waiting.retain(|_, has_changes| *has_changes || closed_count >= QUIET_MAX);
     JournalsLeft { sources: waiting.into_keys().collect(), journals: staying }
 }
 
 /// Whether deleting a journal is the job of its writer, and not of this caller. A caller without the spool also leaves
-/// this device's own journals alone.
+/// this node's own journals alone.
 fn is_left_to_its_writer(zone: &Zone, journal: &StoredJournal, has_spool: bool) -> bool {
     let Some(writer) = journal.writer() else {
-        // A short header may be on its way. If a damaged one has a writer, that sends the journal again.
+        // A short header may still be in transit. If a damaged one has a writer, that resends the journal.
         return journal.doubt.is_none();
     };
     let is_own = writer == zone.node() && has_spool;
     !is_own && zone.state().nodes.contains_key(&writer)
 }
 
-/// Deletes the copy of a spent journal in one place, unless that is a target which is away or still needs it.
+/// Deletes the copy of an obsolete journal in one location, unless that is a target which is offline or still needs it.
 fn remove_copy(
     zone: &Zone,
     spool: Option<&JournalSpool>,

@@ -1,10 +1,9 @@
-//! The moments of a source are scattered: older ones are in folds, newer ones in journals, and a running daemon knows
-//! how long the last one has stayed current. This module joins them into runs, and so tells which times can be restored
-//! (`docs/dev/journal.md`, "Reading a time").
+//! A source's recovery points are scattered: older ones are in compactions, newer ones in journals, and a running
+//! daemon knows how long the last one has stayed current. This module joins them into runs, and so determines which
+//! times can be restored (`docs/dev/journal.md`, "Reading a time").
 //!
-//! A run has no hole: it begins with number 0, and a moment joins only if it follows the last one. A moment in a
-//! journal counts only if the device that read its base wrote it. Whatever could not be read is named in
-//! [`Timeline::doubts`].
+//! A run has no gap: it begins with number 0, and a point joins only if it follows the last one. A point in a journal
+//! counts only if the node that read its base wrote it. Whatever was unreadable is listed in [`Timeline::doubts`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -23,17 +22,17 @@ use super::deleted;
 use super::files::{JournalSearch, StoredJournal, gather};
 use super::spool::SentLengths;
 
-/// Moments without a hole, from the first one on a base.
+/// Consecutive recovery points, from the first on a base.
 pub struct MomentRun {
     pub source: SourceId,
     pub base: MomentBase,
     /// The base's catalog.
     pub layers: Vec<LayerId>,
-    /// The description of all its moments.
+    /// The description of all its recovery points.
     pub whole: FoldedRun,
-    /// The catalogs that hold its first moments.
+    /// The catalogs with its first recovery points.
     pub folds: Vec<Vec<LayerId>>,
-    /// The further moments, each with the index of its journal.
+    /// The further recovery points, each with its journal's index.
     pub unfolded: Vec<(usize, RecoveryPoint)>,
 }
 
@@ -46,7 +45,6 @@ impl MomentRun {
     }
 }
 
-/// The description of one moment.
 pub(crate) fn described(m: &RecoveryPoint) -> FoldedRun {
     FoldedRun {
         run: m.run,
@@ -60,7 +58,7 @@ pub(crate) fn described(m: &RecoveryPoint) -> FoldedRun {
     }
 }
 
-/// Adds the description of the moments that follow.
+/// Adds the description of the following recovery points.
 pub(crate) fn extend(run: &mut FoldedRun, more: &FoldedRun) {
     run.next = more.next;
     run.last = more.last;
@@ -87,25 +85,25 @@ pub fn joined(mut all: Vec<TimeSpan>) -> Vec<TimeSpan> {
     all
 }
 
-/// All moments that can be read from here.
+/// All recovery points readable from here.
 #[derive(Default)]
 pub struct Timeline {
     pub(super) state: Arc<State>,
     pub(super) journals: Vec<StoredJournal>,
     /// For each source by base, then by rank.
     pub(super) runs: Vec<MomentRun>,
-    /// Why further moments may exist that cannot be read.
+    /// Why further, unreadable recovery points may exist.
     pub doubts: Vec<NoReadableCopy>,
-    /// Those of the doubts that say that moments are missing before a journal. They depend on the state.
+    /// The doubts about recovery points missing before a journal. They depend on the state.
     holes: Vec<NoReadableCopy>,
-    /// How long the daemon knew the last moments to have stayed current, by their ids.
+    /// How long the daemon knew the last recovery points to be current, by id.
     marks: Vec<(LayerId, TimeSpan)>,
-    /// For a reader: the targets that it can read. A journal then stands in for a fold that they lack. A writer must
-    /// not do that, or it would fold those moments twice.
+    /// For a reader: the targets that it can read. A journal then stands in for a compaction that they lack. A writer
+    /// must not do that, or it would compact those points twice.
     available: Option<BTreeSet<TargetId>>,
     /// The targets of which all journals were seen.
     pub(super) listed: BTreeSet<TargetId>,
-    /// The lengths that the targets had confirmed to this device before they were listed.
+    /// The lengths that the targets had confirmed to this node before they were listed.
     pub(super) sent: SentLengths,
 }
 
@@ -116,10 +114,10 @@ impl std::fmt::Debug for Timeline {
 }
 
 impl Timeline {
-    /// Lists the journals of all targets at hand, and reads those that the state directory lacks. A zone without
-    /// moments asks nobody.
+    /// Lists the journals of all available targets, and reads those that the state directory lacks. A zone without
+    /// recovery points queries nothing.
     pub fn read(zone: &Zone) -> Self {
-        // The marks come first, so that their moments are in the journals.
+        // The marks come first, so that their recovery points are in the journals.
         if zone.state().has_moments() {
             let available = zone.targets().keys().copied().collect();
             Self::gathered(zone, &zone.following(), &JournalSearch::default(), Some(available))
@@ -163,7 +161,7 @@ impl Timeline {
         timeline
     }
 
-    /// Joins the journals that were read to the folds and bases of this state.
+    /// Joins the journals that were read to this state's compactions and bases.
     fn join_to(&mut self, state: Arc<State>) {
         self.doubts.retain(|doubt| !self.holes.contains(doubt));
         let mut holes = Vec::new();
@@ -177,16 +175,16 @@ impl Timeline {
         self.apply_marks();
     }
 
-    /// Moves on to the zone's newest state, if a backup has taken over moments meanwhile. Their journals may have been
-    /// deleted before they were listed. A state that is asked for after the listing has their folds, so nothing is read
-    /// again. Returns whether it has moved: from then on, only a handle on [`Self::state`] can read its runs.
+    /// Advances to the zone's newest state, if a backup has compacted recovery points meanwhile. Their journals may
+    /// have been deleted before they were listed. A state fetched after the listing has their compactions, so nothing
+    /// is reread. Returns whether it has advanced: from then on, only a handle on [`Self::state`] can read its runs.
     pub fn catch_up(&mut self, zone: &Zone) -> bool {
         let Some(newer) = deleted::state_after_compaction(zone, &self.state) else { return false };
         self.join_to(newer);
         true
     }
 
-    /// The state that has the bases and folds of its runs.
+    /// The state with its runs' bases and compactions.
     pub fn state(&self) -> &Arc<State> {
         &self.state
     }
@@ -196,8 +194,8 @@ impl Timeline {
         self.runs.iter().filter(move |run| run.source == source)
     }
 
-    /// The run with a source's newest state, if its `newest` base lacks that. A run on an older base goes on while a
-    /// backup is made, or while its device is away.
+    /// The run with a source's newest state, if its `newest` base lacks that. A run on an older base continues during a
+    /// backup, or while its node is offline.
     pub fn newest_run(&self, source: SourceId, newest: &MomentBase) -> Option<&MomentRun> {
         let last = self.runs(source).next_back()?;
         if last.base.id == newest.id {
@@ -207,7 +205,7 @@ impl Timeline {
         if has_gone_beyond && !last.is_dated_ahead_of(newest) { Some(last) } else { None }
     }
 
-    /// Whether a run has this time only because its device had not heard that the source had moved to another one.
+    /// Whether a run covers this time only because its node had not learned that the source had moved to another.
     pub fn is_stray(&self, run: &MomentRun, at_ms: u64) -> bool {
         let has_one_device = self.state.source_ever(run.source).is_some_and(|source| source.nodes.len() == 1);
         has_one_device && self.bases_from(run).iter().any(|base| base.node != run.base.node && base.read_ms <= at_ms)
@@ -219,7 +217,7 @@ impl Timeline {
         all.skip_while(|base| base.id != run.base.id).collect()
     }
 
-    /// The times that later runs of other devices cover. Such a time restores those, and never this run.
+    /// The times that later runs of other nodes cover. Such a time restores those, and never this run.
     pub fn taken_from(&self, run: &MomentRun) -> Vec<TimeSpan> {
         let later = self.runs(run.source).skip_while(|other| other.whole.run != run.whole.run);
         let of_others = later.filter(|other| other.base.node != run.base.node);
@@ -231,7 +229,7 @@ impl Timeline {
         covered_by(&self.state, source, self.runs(source))
     }
 
-    /// Whether a later base of a database has all of a run's log, alone or with its own moments.
+    /// Whether a later base of a database has all of a run's log, alone or with its own recovery points.
     pub(crate) fn is_superseded(&self, run: &MomentRun) -> bool {
         let is_database = run.base.log.is_some();
         if !is_database {
@@ -280,7 +278,7 @@ fn covered_by<'r>(state: &State, source: SourceId, runs: impl Iterator<Item = &'
     joined(runs.flat_map(|run| run.whole.spans.clone()).chain(bases.filter_map(|(_, _, base)| base.log)).collect())
 }
 
-/// The runs of one source, while their moments are gathered.
+/// One source's runs, while their recovery points are gathered.
 struct RunJoiner<'s> {
     source: SourceId,
     /// Oldest first.
@@ -297,15 +295,15 @@ impl<'s> RunJoiner<'s> {
         Self { source, bases, base_positions, runs: BTreeMap::new() }
     }
 
-    /// Whether a moment builds on a known base that this device has read.
+    /// Whether a recovery point builds on a known base that this node has read.
     fn is_on_base_of(&self, moment: &RecoveryPoint, device: NodeId) -> bool {
         let Some(at) = self.base_positions.get(&moment.base) else { return false };
         let (_, _, base) = &self.bases[*at];
         base.node == device
     }
 
-    /// Adds moments if they begin or continue a run, and returns that run. `after` is the moment that they claim to
-    /// follow, if they name one.
+    /// Adds recovery points if they begin or continue a run, and returns that run. `after` is the point that they claim
+    /// to follow, if any.
     fn join(&mut self, more: &FoldedRun, after: Option<LayerId>) -> Option<&mut MomentRun> {
         let base_at = *self.base_positions.get(&more.base)?;
         match self.runs.entry((base_at, more.rank, more.run)) {
@@ -335,8 +333,8 @@ impl<'s> RunJoiner<'s> {
         }
     }
 
-    /// Whether moments are missing before this one. Only the newest base counts: the first moments on an older one may
-    /// have been forgotten, or be in a later base.
+    /// Whether recovery points are missing before this one. Only the newest base counts: the first points on an older
+    /// one may have been forgotten, or be in a later base.
     fn follows_a_hole(&self, moment: &RecoveryPoint) -> bool {
         let Some((_, _, newest)) = self.bases.last() else { return false };
         if newest.id != moment.base {
@@ -348,7 +346,8 @@ impl<'s> RunJoiner<'s> {
     }
 }
 
-/// Joins the folded moments of a source, and then those in journals. A hole before the latter is added to `doubts`.
+/// Joins a source's compacted recovery points, and then those in journals. A gap before the latter is added to
+/// `doubts`.
 fn runs_of(
     state: &State,
     journals: &[StoredJournal],
@@ -357,7 +356,7 @@ fn runs_of(
     doubts: &mut Vec<NoReadableCopy>,
 ) -> Vec<MomentRun> {
     let mut joiner = RunJoiner::new(state, source);
-    // A target that never got a fold has kept the journal.
+    // A target that never got a compaction has kept the journal.
     let is_in_journal = |folded: &FoldedRun| {
         let mut moments = journals.iter().flat_map(StoredJournal::moments);
         moments.any(|(_, moment)| moment.run == folded.run && moment.number == folded.first)

@@ -1,9 +1,9 @@
 //! The packer finds duplicate chunks by a local index. That index is only a cache: it lacks the chunks that a prune, a
-//! full backup or another device has placed, and after a recovery all. This file fills it from catalogs.
+//! full backup or another node has stored, and after a recovery all. This module fills it from catalogs.
 //!
-//! A device learns only its own sources: the catalogs of another one may take gigabytes. Of those it reads only the
-//! layers that name a sector which the index does not cover (decision 0412). A missing chunk only costs space. A chunk
-//! in a sector without a copy would cost data, so the index is opened without those.
+//! A node indexes only its own sources: another node's catalogs may take gigabytes. Of those it reads only the layers
+//! that name a sector which the index does not cover (decision 0412). A missing chunk only costs space. A chunk in a
+//! sector without a copy would cost data, so the index is opened without those.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use zoneward_zone::home::io_at;
 
 use super::plan_source::PlannedSource;
 
-/// The index for packing these sources. The `far` sectors lie only on targets that are away.
+/// The index for packing these sources. The `far` sectors are stored only on offline targets.
 pub(super) fn open(
     zone: &Zone,
     kind: CheckpointKind,
@@ -44,7 +44,7 @@ pub(super) fn open(
     }
     for planned in group {
         if planned.reach.moves {
-            // The index has the newest place of each chunk, which may be on a disk that is away.
+            // The index has each chunk's newest location, which may be on an offline disk.
             learn(zone, &index, &planned.base, &is_near)?;
         } else {
             catch_up(zone, &index, planned.source.id, &planned.base, &is_near)?;

@@ -1,9 +1,9 @@
 //! Each backup adds a layer to a source's catalog, and a reader holds one part of every layer in memory. So the chain
-//! must stay short, but sending the whole list of files again is costly (decision 0412).
+//! must stay short, but resending the whole file list is costly (decision 0412).
 //!
-//! A backup that finds a long chain also writes its last layers as one, by size-tiered compaction. That layer must say
-//! exactly what those said. The backup's own changes stay a layer of their own, behind the merged one. A whole catalog
-//! is written only where it pays.
+//! A backup that finds a long chain also writes its last layers as one, by size-tiered compaction. That layer must be
+//! exactly equivalent to them. The backup's own changes stay a separate layer, after the merged one. A full catalog is
+//! written only where it pays.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::LazyLock;
@@ -28,17 +28,16 @@ const CHAIN_MAX_IN_PRUNE: usize = 30;
 const LATER_LEN_MIN: u64 = 1 << 20;
 /// A shorter first layer, of about a thousand files, is cheap to write again.
 const FIRST_LEN_MIN: u64 = if cfg!(test) { 4 << 10 } else { 256 << 10 };
-/// A whole catalog pays if it lets go of sectors with this many times its bytes.
+/// A full catalog pays if it releases sectors with this many times its bytes.
 const RELEASE_RATIO: u64 = 10;
 
-/// A new layer that says the same as the last layers of a base.
+/// A new layer equivalent to the last layers of a base.
 #[derive(Debug)]
 pub(super) struct LayerMerge {
     layer: LayerId,
     replaces: Vec<LayerId>,
 }
 
-/// The bytes of each layer of a chain.
 fn lengths(state: &State, chain: &[LayerId]) -> Vec<u64> {
     let length = |id: &LayerId| -> u64 {
         let Some(layer) = state.layers.get(id) else { return 0 };
@@ -66,12 +65,12 @@ fn layers_to_keep(lengths: &[u64]) -> usize {
 }
 
 impl LayerMerge {
-    /// The merge for a chain that is due, or `None` if a whole catalog is better. `in_use` has the numbers of the
+    /// The merge for a chain that is due, or `None` if a full catalog is better. `in_use` has the numbers of the
     /// sectors with the content of its entries.
     pub fn plan(zone: &Zone, chain: &[LayerId], in_use: &BTreeSet<u32>) -> Option<Self> {
         let state = zone.state();
         let lengths = lengths(state, chain);
-        // A backup that is cut again and again adds layers, and never finishes a merge.
+        // A repeatedly interrupted backup adds layers, and never finishes a merge.
         let has_usual_length = (CHAIN_MAX..2 * CHAIN_MAX).contains(&chain.len());
         if !has_usual_length {
             return None;
@@ -102,7 +101,6 @@ impl LayerMerge {
     }
 }
 
-/// The merged layers that one packer writes.
 #[derive(Default)]
 pub(super) struct MergeQueue(Vec<(PackTask, MergedLines)>);
 

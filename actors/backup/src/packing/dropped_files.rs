@@ -13,12 +13,11 @@ use zoneward_sources::kinds::remote::{CUT, HIDES};
 /// Bytes of a path in a warning, so that several fit.
 const SHOWN_LEN_MAX: usize = 150;
 
-/// How the warning begins that names what is left out now.
+/// The prefix of the warning that lists what is now excluded.
 const NO_LONGER: &str = "stored files that are no longer backed up: ";
 
 const MAYBE_OLDER: &str = r"it may be an older copy: ";
 
-/// Whether a warning of a checkpoint is one of these.
 pub fn is_note(warning: &str) -> bool {
     [NO_LONGER, MOST_GONE, MOST_CHANGED, MAYBE_OLDER, CUT, HIDES].iter().any(|start| warning.starts_with(start))
 }
@@ -28,7 +27,7 @@ pub(super) fn most_changed(percent: u64) -> Text {
     t!("most stored data has changed or gone: {percent} percent. Earlier backups hold it")
 }
 
-/// The warning for a source that has come to this device in another way than by a restore.
+/// The warning for a source that came to this node other than by a restore.
 pub(super) fn maybe_older(seq: u64) -> Text {
     t!("it may be an outdated copy: there is no record that it was restored on its new node. Checkpoint {seq} has \
          its previous state")

@@ -1,9 +1,9 @@
-//! The moments of a continuous source lie in journals, which must not pile up. So each backup of that source also
-//! stores the moments that only journals hold. That is *folding*; [`crate::journal`] does the work, and this file fits
-//! it into the packing.
+//! The recovery points of a continuous source are in journals, which must not pile up. So each backup of that source
+//! also stores the points that only journals hold. That is *compaction*; [`crate::journal`] does the work, and this
+//! file fits it into the packing.
 //!
-//! If the backup cannot look at a place, such as a disk that has died, it takes that place's last changes from the
-//! moments. A fold is recorded only after its sectors are sealed.
+//! If the backup cannot read a location, such as a failed disk, it takes that location's last changes from the recovery
+//! points. A compaction is recorded only after its sectors are sealed.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ use crate::journal::changes::TimelineSectors;
 use crate::journal::compaction::{ENTRIES_MAX, FoldedTask, pack_lines};
 use crate::journal::timeline::Timeline;
 
-/// The folds of some sources. An unreadable journal never fails their backup.
+/// The compactions of some sources. An unreadable journal never fails their backup.
 #[derive(Default)]
 pub(super) struct PendingCompactions {
     changes: Option<TimelineSectors>,
@@ -36,18 +36,19 @@ pub(super) struct PendingCompactions {
 }
 
 impl PendingCompactions {
-    /// Reads the moments that wait, and opens a layer for each source that has any.
+    /// Reads the pending recovery points, and opens a layer for each source that has any.
     pub fn open(
         zone: &mut Zone,
         checkpoint: CheckpointId,
         kind: CheckpointKind,
         mut sources: Vec<&PlannedSource>,
     ) -> Result<Self, ZoneError> {
-        // Moments are recorded while no target is at hand, also by a state directory that has not made these layers.
+        // Recovery points are recorded while no target is available, also by a state directory that did not make these
+        // layers.
         for planned in sources.iter().filter(|p| p.source.continuous && !p.base.is_empty()) {
             dropped("save the catalog of a base backup", zone.catalogs(&zone.opener()).keep(&planned.base));
         }
-        // A full backup relies on no other, and the record of an offline backup has no place for moments.
+        // A full backup relies on no other, and an offline backup's record cannot hold recovery points.
         let may_compact = kind != CheckpointKind::Full && !zone.is_offline() && zone.state().has_moments();
         if !may_compact {
             return Ok(Self::default());
@@ -85,7 +86,7 @@ impl PendingCompactions {
         Ok(Self { changes: Some(changes), of, unseen })
     }
 
-    /// Runs after the sources themselves, so that their last versions are whole members of the tar.
+    /// Runs after the sources themselves, so that their last versions are complete tar members.
     pub fn pack<'a, S: SectorSupply>(
         &'a self,
         packer: &mut Packer<'a, S>,
@@ -101,7 +102,7 @@ impl PendingCompactions {
         Ok(())
     }
 
-    /// Records the folds, once their sectors are sealed.
+    /// Records the compactions, once their sectors are sealed.
     pub fn finish(
         mut self,
         zone: &mut Zone,
@@ -117,7 +118,8 @@ impl PendingCompactions {
     }
 }
 
-/// The changes that moments hold in places which the backup cannot look at, such as a disk that has died since.
+/// The changes that recovery points hold in locations which the backup cannot read, such as a disk that has failed
+/// since.
 fn last_seen(
     zone: &Zone,
     changes: &TimelineSectors,
@@ -144,7 +146,7 @@ fn last_seen(
     Ok(Vec::new())
 }
 
-/// Whether a path is in one of the places that the scan could not look at.
+/// Whether a path is in a location that the scan could not read.
 fn is_unseen(unseen: &[UnseenPath], path: &[u8]) -> bool {
     unseen.iter().any(|place| if place.path == path { !place.only_below } else { is_below(path, &place.path) })
 }

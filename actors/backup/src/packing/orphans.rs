@@ -1,8 +1,8 @@
-//! A device that is silent or gone may have left journals with changes that no backup holds. It cannot fold them
-//! itself, so another device makes a backup of them, without reading the source.
+//! A node that is offline or gone may have left journals with changes that no backup holds. It cannot compact them
+//! itself, so another node makes a backup of them, without reading the source.
 //!
-//! The moments are stored as in any fold, and the last one that can be read becomes the source's content. A moment that
-//! has emptied the source does not: a backup would refuse that folder too.
+//! The recovery points are stored as in any compaction, and the last readable one becomes the source's content. One
+//! that has emptied the source does not: a backup would refuse that folder too.
 
 use std::sync::Arc;
 
@@ -30,12 +30,12 @@ use crate::journal::changes::{TimelineSectors, of_catalog};
 use crate::journal::compaction::{ENTRIES_MAX, FoldedTask, pack_lines};
 use crate::journal::timeline::Timeline;
 
-/// The newest moment of a source, where its last backup lacks it.
+/// A source's newest recovery point, if its last backup lacks it.
 struct LastMoment {
     task: PackTask,
     lines: Vec<CatalogLine>,
     moment: RecoveryPoint,
-    /// The time up to which it is known to be true.
+    /// The time up to which it is known to be current.
     until_ms: u64,
     log: Option<TimeSpan>,
 }
@@ -71,7 +71,7 @@ pub(crate) fn fold(
         finished.push(Command::FinishTask { checkpoint, source: *id, stats, warnings, ground: None, entries });
     }
     if !has_news {
-        // The writer came back and folded them, or their target went away.
+        // The writer returned and compacted them, or their target went offline.
         return zone.propose(Command::AbandonCheckpoint { checkpoint });
     }
     for command in finished {
@@ -97,11 +97,12 @@ fn last_moment(zone: &Zone, changes: &TimelineSectors, source: &Source) -> Resul
     let readable = FoldedRun { next: moment.number.saturating_add(1), changed_ms: until_ms, ..run.whole.clone() };
     let is_on_older_base = newest_base.id != run.base.id;
     if is_on_older_base && !newest_base.is_behind(&readable) {
-        // An earlier fold has all of it that can be read.
+        // An earlier compaction has all that is readable.
         return Ok(None);
     }
     if is_emptied(zone, &run.layers, &replayed.lines)? {
-        // A backup would refuse such a folder until a person confirms it. The fold still keeps the moments.
+        // A backup would refuse such a folder until the user confirms it. The compaction still keeps the recovery
+        // points.
         return Ok(None);
     }
     let accounts = accounts_of(zone.state(), &zone.opener(), &run.layers).map_err(of_catalog)?;
@@ -129,7 +130,7 @@ fn is_emptied(zone: &Zone, base: &[LayerId], lines: &[CatalogLine]) -> Result<bo
     Ok(had_files)
 }
 
-/// Returns the new bytes of the last moment. It comes first, so that its files are whole members of the tar.
+/// Returns the new bytes of the last recovery point. It comes first, so that its files are complete tar members.
 fn pack(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -166,7 +167,7 @@ fn pack(
     written.map_err(|e| if matches!(e, PackError::Interrupted) { ZoneError::Interrupted } else { e.into() })
 }
 
-/// Makes the moment the task's content, and counts it as a scan would.
+/// Makes the recovery point the task's content, and counts it as a scan would.
 fn take(
     zone: &mut Zone,
     checkpoint: CheckpointId,

@@ -1,8 +1,8 @@
 //! The first backup of a large folder may take weeks, and nothing of it can be restored until it ends. So it is ended
-//! early, as a [part](zoneward_model::sources::partial_backups), and the next backup goes on with the rest.
+//! early, as a [part](zoneward_model::sources::partial_backups), and the next backup continues with the rest.
 //!
-//! A filter stands between the scan and the packer. Once the part is long or old enough, it holds back new files. All
-//! other changes must pass, so that a part is never worse than the backup before it.
+//! A filter sits between the scan and the packer. Once the part is large or old enough, it defers new files. All other
+//! changes must pass, so that a part is never worse than the backup before it.
 
 use std::collections::HashSet;
 use std::iter::Peekable;
@@ -34,7 +34,7 @@ const SCANS: u64 = 4;
 const FIRST_LEN: u64 = 8 << 30;
 /// Replaces [`FIRST_LEN`] in tests, for any target.
 const TEST_LEN: &str = "ZONEWARD_TEST_PART_BYTES";
-/// Shorter files, such as letters, get a further quarter of a part, so that they do not wait behind films.
+/// Smaller files, such as documents, get a further quarter of a part, so that they do not wait behind videos.
 const SHORT_LEN: u64 = 1 << 20;
 
 /// Decides which new files still belong to a part.
@@ -96,7 +96,7 @@ fn is_allowed(zone: &Zone, kind: CheckpointKind, planned: &PlannedSource) -> boo
         return false;
     }
     let Some(last) = state.newest().and_then(|c| c.content_of(planned.source.id)) else { return true };
-    // Moments need a whole base, and a repair must not leave lost files out.
+    // Recovery points need a complete base, and a repair must not omit lost files.
     let is_base_of_moments = last.base.is_some();
     let stores_files_again = planned.compare == CompareMode::All || !planned.gone.is_empty();
     if kind != CheckpointKind::Incremental || stores_files_again || is_base_of_moments {
@@ -118,13 +118,13 @@ fn is_allowed(zone: &Zone, kind: CheckpointKind, planned: &PlannedSource) -> boo
     last.stats.is_part() || planned.base.starts_with(&last.layers)
 }
 
-/// Holds back the new files that do not fit into the part.
+/// Defers the new files that do not fit into the part.
 struct Filter {
     budget: Budget,
     gone: GoneFiles,
-    /// The last part, if the scan is compared with another catalog, as after a cut in the writing of a whole one.
+    /// The last part, if the scan is compared with another catalog, as after an interrupted write of a full one.
     stored: Option<Peekable<MergedEntries>>,
-    /// Files with several names that were deferred.
+    /// Deferred files with several hard links.
     holders: HashSet<Vec<u8>>,
     rest: Arc<Mutex<RemainingFiles>>,
 }

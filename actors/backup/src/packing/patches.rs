@@ -30,7 +30,7 @@ pub fn tracked(home: &StateDir) -> BTreeSet<SourceId> {
         .collect()
 }
 
-/// The marks of a source's large files in the last whole backups of absent disks. After a swap, a backup builds on
+/// The marks of a source's large files in the last complete backups on offline disks. After a swap, a backup builds on
 /// those.
 fn marks_for_absent(zone: &Zone, source: SourceId) -> Vec<u64> {
     let state = zone.state();
@@ -48,8 +48,8 @@ fn marks_for_absent(zone: &Zone, source: SourceId) -> Vec<u64> {
     marks
 }
 
-/// Deletes the hashes of these sources but those with the given marks and those that absent disks need. Also deletes
-/// all hashes of sources that were removed.
+/// Deletes the hashes of these sources, except those with the given marks and those that offline disks need. Also
+/// deletes all hashes of removed sources.
 pub(super) fn keep_only(zone: &Zone, mut marks: BTreeMap<SourceId, Vec<u64>>) -> io::Result<()> {
     let all = files::BLOCKS.path(zone.home.dir());
     let tracked = tracked(&zone.home);

@@ -1,9 +1,9 @@
 //! A backup stores only the differences from an earlier one, its *base*. This file chooses the base of one source,
-//! makes the source ready, and has its kind compare the two.
+//! prepares the source, and has its kind compare the two.
 //!
-//! The usual base may be unfit: its sectors are lost, out of reach or on other targets, or its catalog cannot be read.
-//! A new backup must not inherit that. It then gets a whole catalog and reads the affected files again, or stores
-//! everything anew. Nothing in the zone's state changes here.
+//! The usual base may be unusable: its sectors are lost, unreachable or on other targets, or its catalog is unreadable.
+//! A new backup must not inherit that. It then gets a full catalog and rereads the affected files, or stores everything
+//! again. Nothing in the zone's state changes here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ use crate::ransomware;
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str = "all its data was stored again: only the owner can read its last checkpoint, and this node has no list of the \
      files in it";
-/// The note for a source on a new device whose newest catalog is lost or out of reach.
+/// The note for a source on a new node whose newest catalog is lost or unreachable.
 const NOT_COMPARED: &str =
     "its last checkpoint cannot be read at present, and may contain newer files than its new node has";
 /// The note for a source whose last catalog no release reads.
@@ -48,7 +48,6 @@ const READ_AGAIN: &str =
 /// The note for a source that has left the targets of other sources.
 const OWN_SECTORS: &str = "data that shared sectors with sources that use other targets is stored again";
 
-/// How sources are surveyed and packed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PackOptions {
     pub kind: CheckpointKind,
@@ -60,7 +59,6 @@ pub(crate) struct PackOptions {
 /// Sources that were surveyed before their work was claimed.
 pub type SurveyedSources = BTreeMap<SourceId, Result<PlannedSource, ZoneError>>;
 
-/// A source that is ready to be packed.
 pub struct PlannedSource {
     /// When its survey began.
     pub(super) begun_ms: u64,
@@ -68,7 +66,7 @@ pub struct PlannedSource {
     pub(super) ready: ReadySource,
     pub(super) survey: Survey,
     pub(super) base: Vec<LayerId>,
-    /// Numbers of the sectors whose content is read again: they have no copy left, or none within reach.
+    /// Numbers of the sectors whose content is read again: they have no copy left, or none reachable.
     pub(super) gone: Arc<BTreeSet<u32>>,
     pub(super) reach: BaseReach,
     pub(super) compare: CompareMode,
@@ -100,18 +98,17 @@ fn base_of(zone: &Zone, source: SourceId, request: &PackOptions, resumed: Option
     zone.state().base_chain(source, request.kind)
 }
 
-/// The base of a source, and how the source is compared with it.
 struct ChosenBase {
     base: Vec<LayerId>,
     compare: CompareMode,
     /// Numbers of the sectors whose content is read again.
     gone: Arc<BTreeSet<u32>>,
     reach: BaseReach,
-    /// Tell the person why more is stored than usual.
+    /// Explain to the user why more is stored than usual.
     notes: Vec<&'static str>,
 }
 
-/// Begins with the usual base, and gives up as much of it as is unfit.
+/// Begins with the usual base, and drops as much of it as is unusable.
 fn choose_base(
     zone: &Zone,
     opener: &SectorOpener,
@@ -126,7 +123,7 @@ fn choose_base(
     let mut compare = if is_full && resumed.is_none() { CompareMode::All } else { CompareMode::Changes };
     let is_dumped = source.is_dumped() && !source.continuous;
     if source.is_database() && source.continuous {
-        // A log goes on from the last finished backup, not from an older or an interrupted one.
+        // A log continues from the last finished backup, not from an older or interrupted one.
         let kind = if is_full { CheckpointKind::Full } else { CheckpointKind::Incremental };
         let last = state.base_chain(source.id, kind);
         if last != base {
@@ -139,7 +136,7 @@ fn choose_base(
         if let Some(older) = reach.older.take() {
             base = older;
         }
-        // The checkpoint's chain is the usual one until a whole catalog replaces it.
+        // The checkpoint's chain is the usual one until a full catalog replaces it.
         compare = CompareMode::WholeCatalog;
     }
     // A write-only backup is no base without a local catalog, so this one starts from nothing.
@@ -184,7 +181,7 @@ fn choose_base(
         }
     }
     if is_dumped {
-        // A dump is written anew each time. A base within reach stays, so that the chunk index learns its chunks.
+        // A dump is rewritten each time. A reachable base stays, so that the chunk index learns its chunks.
         if !reach.moves {
             base = Vec::new();
         }
@@ -201,8 +198,8 @@ fn choose_base(
     ChosenBase { base, compare, gone, reach, notes }
 }
 
-/// Shows a source its newest backup, if the base lacks that. A full backup must go on though its catalog cannot be
-/// read.
+/// Gives a source its newest backup, if the base lacks that. A full backup must continue even if that catalog is
+/// unreadable.
 fn recall_newest(zone: &Zone, source: SourceId, base: &[LayerId], ready: &mut ReadySource) {
     let newest = zone.state().base_chain(source, CheckpointKind::Incremental);
     let opener = zone.opener();
@@ -304,7 +301,7 @@ pub(crate) fn plan_source(
     })
 }
 
-/// A full or differential backup is not compared with the newest one. On a new device, a further scan does that.
+/// A full or differential backup is not compared with the newest one. On a new node, a further scan does that.
 fn check_arrival(
     pass: Pass<'_>,
     source: &Source,

@@ -21,7 +21,8 @@ use crate::journal::changes::{TimelineSectors, of_catalog};
 use crate::journal::timeline::Timeline;
 use crate::ransomware::{self, HistoryPoint, RansomwareDamage};
 
-/// Ruin adds up over this time. The usual grace period is as long, so the backup before it can still be taken back.
+/// Ransomware damage adds up over this time. The usual grace period is as long, so the backup before it can still be
+/// undeleted.
 const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 /// So many changes are compared in memory.
 const CHANGES_MAX: u64 = 20_000;
@@ -30,7 +31,6 @@ pub(super) fn suspect(cause: AlarmCause, files: u64, of: u64) -> AlarmFinding {
     AlarmFinding::Suspect { evidence: AlarmEvidence { cause, files, of }, good: None, good_moment_ms: None }
 }
 
-/// The note for a comparison that failed. The backup itself is good.
 pub(super) fn not_judged(e: &ZoneError) -> Text {
     t!("could not check it for encrypted or damaged files: {}", chain(e))
 }
@@ -105,7 +105,7 @@ pub(super) fn judge(
     Ok(())
 }
 
-/// Whether a catalog is neither closed to this device nor lost. Each of those has a warning of its own.
+/// Whether a catalog is neither closed to this node nor lost. Each of those has its own warning.
 pub(super) fn is_readable(zone: &Zone, layers: &[LayerId]) -> bool {
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);
@@ -136,7 +136,7 @@ pub(super) fn of_corruption(
     let threshold = ransomware::alarm_threshold(stored_files);
     let hint = if files > 0 { Some(AlarmFinding::Hint { files }) } else { None };
     let undone = just_undone(state, source);
-    // Files that came after the last backup have their good versions only in moments.
+    // Files created after the last backup have good versions only in recovery points.
     let may_be_in_moments =
         source.continuous && (fresh.left_alone().count() + fresh.unrelated.len()) as u64 >= threshold;
     let adds_up = files > 0 && files + hints_of_a_week(state, source) >= threshold;
@@ -151,7 +151,7 @@ pub(super) fn of_corruption(
     first_seq = first_seq.max(claimed_seq(state, source));
     match search(zone, source, layers, stored_files, first_seq) {
         Ok(Some(finding)) => Ok(Some(finding)),
-        // An older catalog may be out of reach. The files since the last backup are enough for an alarm.
+        // An older catalog may be unreachable. The files since the last backup are enough for an alarm.
         other if files >= threshold => {
             dropped("compare two catalogs", other);
             Ok(Some(suspect(AlarmCause::Ruined, files, stored_files)))
@@ -170,7 +170,7 @@ fn just_undone(state: &State, source: &Source) -> Option<LastGood> {
     if answer.verdict == AlarmVerdict::Undone && newest.seq <= answer.until_seq { alarm.good } else { None }
 }
 
-/// The last backup of whose corruption somebody has said "that was me".
+/// The last backup whose corruption a user has confirmed as intentional.
 fn claimed_seq(state: &State, source: &Source) -> u64 {
     let alarms = state.alarm_records().filter(|alarm| alarm.source == source.id && alarm.is_of_corruption());
     let claims = alarms.filter_map(|alarm| alarm.answer).filter(|answer| answer.verdict != AlarmVerdict::Undone);
@@ -207,7 +207,7 @@ fn since_last_backup(
     ransomware::in_history(zone, &[last], None, &mut catalogs.entries(layers)?)
 }
 
-/// Judges a new catalog by all backups and moments from `first_seq` on.
+/// Judges a new catalog by all backups and recovery points from `first_seq` on.
 fn search(
     zone: &Zone,
     source: &Source,

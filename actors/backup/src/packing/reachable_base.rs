@@ -1,8 +1,8 @@
-//! An incremental backup builds on earlier sectors. If only an absent target has those, such as a disk that is used in
-//! turns with another one, the targets at hand could not restore the new backup.
+//! An incremental backup builds on earlier sectors. If only an offline target has those, such as a disk in rotation,
+//! the available targets could not restore the new backup.
 //!
-//! Such a source is compared with its last backup that is within reach instead, and gets a whole catalog. So each disk
-//! stores each change once. If there is no space for that, the usual base stays, and the backup gets a warning.
+//! Such a source is compared with its last reachable backup instead, and gets a full catalog. So each disk stores each
+//! change once. If there is no space for that, the usual base stays, and the backup gets a warning.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,28 +16,27 @@ use zoneward_zone::util::paths::typed;
 
 use crate::copies::first_target::first_target;
 
-/// The sectors that are out of reach, and the space for storing their content again.
+/// The unreachable sectors, and the space for storing their content again.
 #[derive(Debug, Default)]
 pub(crate) struct ReachableBase {
     far: Arc<BTreeSet<SectorId>>,
-    /// `None` if the target does not tell.
+    /// `None` if the target does not report it.
     room: Option<u64>,
 }
 
-/// The decision for one source.
 #[derive(Debug, Default)]
 pub(super) struct BaseReach {
     /// The sectors whose content is stored again.
     pub far: Arc<BTreeSet<SectorId>>,
     /// True if the usual base needs some of them.
     pub moves: bool,
-    /// The base to take instead, if the source has one within reach.
+    /// The base to use instead, if the source has a reachable one.
     pub older: Option<Vec<LayerId>>,
     pub note: Option<Text>,
 }
 
 impl ReachableBase {
-    /// `answers` tells whether one of some other devices answers. A target that such a device reads is not absent.
+    /// `answers` tells whether one of some other nodes responds. A target that such a node reads is not offline.
     pub fn of(zone: &Zone, answers: &dyn Fn(&[NodeId]) -> bool) -> Self {
         let state = zone.state();
         let mut absent = zone.absent();
@@ -82,7 +81,7 @@ impl ReachableBase {
             }
             *room -= bytes_again;
         }
-        // A disk that is used in turns is expected to be away.
+        // A disk in rotation is expected to be offline.
         let note = absent.iter().find(|t| !t.is_swapped()).map(|t| stored_again(t));
         BaseReach { moves: true, older, note, ..stays }
     }

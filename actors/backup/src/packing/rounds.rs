@@ -1,7 +1,7 @@
-//! A computer that may fall asleep must give its documents before its films, but a layer is in path order
-//! (decision 0450).
+//! A computer that may go to sleep must send its documents before its videos, but a layer is in path order (decision
+//! 0450).
 //!
-//! So a source may split its changes into rounds. Each round has a layer of its own, and no path is in two of them.
+//! So a source may split its changes into rounds. Each round has its own layer, and no path is in two of them.
 
 use zoneward_model::commands::Command;
 use zoneward_sectors::ids::{CheckpointId, LayerId};
@@ -14,7 +14,6 @@ use zoneward_zone::storage::copy_reader::SectorOpener;
 use super::estimate;
 use super::plan_source::PlannedSource;
 
-/// The rounds of a source after its first.
 pub(super) struct LaterRounds(Vec<(LayerId, SourceChanges)>);
 
 impl LaterRounds {

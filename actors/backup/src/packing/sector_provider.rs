@@ -34,7 +34,7 @@ use crate::copies::hashing;
 use crate::copies::new_copy::{TargetOut, mint_copy, record_stripes};
 use crate::packing::sector_time::SectorTime;
 
-/// After an interruption, sectors are so many classes smaller. Otherwise a device that never stays on for a whole large
+/// After an interruption, sectors are this many classes smaller. Otherwise a node that never stays on for a whole large
 /// sector would never seal one.
 const SMALLER_CLASSES: u8 = 3;
 /// They stay large enough for any piece that the packer places at once.
@@ -50,7 +50,7 @@ pub struct SectorGroup {
 
 impl SectorGroup {
     /// The sectors that this group must not deduplicate against: those with fewer copies, other targets or other
-    /// readers, and those that the zone may delete before it hears of an offline backup.
+    /// readers, and those that the zone may delete before it learns of an offline backup.
     pub fn apart(&self, zone: &Zone) -> HashSet<u32> {
         let unheld = zoneward_model::planning::offline_backup::unheld(zone.state());
         let other = zone.state().sectors_placed(|it| {
@@ -69,7 +69,7 @@ pub struct SectorProvider<'a> {
     group: SectorGroup,
     min_priority: i32,
     target: TargetId,
-    /// Targets that are not chosen, or did not take a sector.
+    /// Targets that are not chosen, or refused a sector.
     refused: BTreeSet<TargetId>,
     open: HashMap<SectorId, (CopyId, Arc<TargetOut>)>,
     /// Cached catalog parts whose sector is not sealed yet.
@@ -78,13 +78,12 @@ pub struct SectorProvider<'a> {
     has_evicted: bool,
     /// The largest class after an interruption.
     small_class: Option<u8>,
-    /// Written to disk after each sector, so that a file that was interrupted goes on from its last sealed chunk.
+    /// Written to disk after each sector, so that an interrupted file resumes from its last sealed chunk.
     pub index: Option<&'a ChunkIndex>,
-    /// Set for work that goes on from its last sealed sector.
+    /// Set for work that resumes from its last sealed sector.
     pub time: Option<SectorTime>,
     /// Called before each sector is opened. It may wait, or end the packing.
     pub before_sector: Option<Hook<'a>>,
-    /// When the last sector was opened.
     opened: Instant,
     pub sectors: u64,
     pub stored_bytes: u64,
@@ -98,8 +97,8 @@ fn is_full(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The largest class of each target whose file system limits the length of files. A target that is away
-/// counts as last seen, because it gets its copies later.
+/// The largest class of each target whose file system limits file size. An offline target counts as last seen, because
+/// it gets its copies later.
 fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
     let file = HomeFile::of(&files::SHORT_TARGETS, zone.home.dir());
     let known: BTreeMap<TargetId, u8> = file.load_if_readable().unwrap_or_default();
@@ -108,7 +107,7 @@ fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
     let classes = zone.targets().iter().map(|(id, t)| (*id, t.capabilities().max_class_log2));
     all.extend(classes.filter(|(_, class_log2)| *class_log2 < CLASS_LOG2_MAX));
     if all != known {
-        // Where it cannot be noted, such a target is named when it lacks copies.
+        // If that cannot be recorded, such a target is reported when it lacks copies.
         zoneward_zone::util::log::dropped("record which targets reject large sectors", file.store(&all));
     }
     all
@@ -163,7 +162,7 @@ impl<'a> SectorProvider<'a> {
             None => (31, 36),
         };
         let max = self.largest_class().min(zone_max);
-        // A disk may take less than the zone's smallest.
+        // A disk's limit may be below the zone's smallest.
         let min = zone_min.min(max);
         let mut class = plan_sectors(estimate.max(at_least), min, max).first().copied().unwrap_or(min);
         let was_interrupted = self.zone.state().checkpoints.get(&self.checkpoint).is_some_and(|c| c.interrupted);
@@ -174,19 +173,18 @@ impl<'a> SectorProvider<'a> {
         class.max(at_least.next_power_of_two().trailing_zeros() as u8)
     }
 
-    /// Throws away what is not sealed.
     pub fn abandon(&mut self) {
         for path in self.unsealed_parts.drain() {
             zoneward_zone::util::log::dropped("remove a cached catalog", fsx::remove_file(&path));
         }
         for (sector, (_, out)) in self.open.drain() {
             out.abandon();
-            // If even this cannot be recorded, the next run finds the open sector and gives it up.
+            // If even this cannot be recorded, the next run finds the open sector and abandons it.
             zoneward_zone::util::log::dropped("abandon a sector", self.zone.propose(Command::AbandonSector { sector }));
         }
     }
 
-    /// Opens a sector where its first copy goes. A target that cannot begin one gives way to the next.
+    /// Opens a sector on the target for its first copy. If a target cannot open one, the next is tried.
     fn open_sector(&mut self, class_log2: u8) -> Result<OpenedSector, ZoneError> {
         loop {
             let sector = SectorId::random();
@@ -194,7 +192,7 @@ impl<'a> SectorProvider<'a> {
                 Err(e @ ZoneError::Target(_)) => {
                     self.zone.propose(Command::AbandonSector { sector })?;
                     self.refused.insert(self.target);
-                    // The first reason tells most.
+                    // The first reason is the most useful.
                     self.target = first_target_but(self.zone, &self.refused, class_log2).map_err(|_| e)?;
                 }
                 done => return done,

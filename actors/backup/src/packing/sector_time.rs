@@ -31,7 +31,7 @@ pub struct SectorTime {
     pace: u64,
 }
 
-/// Whether first copies go to a folder of this device, at full speed.
+/// Whether first copies go to a folder on this node, at full speed.
 fn writes_to_disk(zone: &Zone, choice: &TargetChoice) -> bool {
     let Ok(first) = first_target_of(zone, choice) else { return false };
     let Some(known) = zone.state().targets.get(&first) else { return false };

@@ -1,4 +1,4 @@
-//! The result of one source in a backup: the figures and warnings that a person sees, and that the zone keeps.
+//! The result of one source in a backup: the figures and warnings that the user sees, and that the zone keeps.
 //!
 //! The scan, the packer and the source's kind each contribute. Alarms are raised from these figures, so they must count
 //! only files that the checkpoint really holds. The warnings go into the replicated state, so their number and length
@@ -45,7 +45,6 @@ pub(crate) fn torn_path(warning: &str) -> Option<&str> {
     }
 }
 
-/// The result of one source.
 #[derive(Debug)]
 pub struct SourceReport {
     pub source: SourceId,
@@ -67,7 +66,7 @@ pub struct SourceReport {
     pub notes: Vec<Text>,
     /// The number of notes that report a failure.
     pub hooks_failed: u64,
-    /// Its computer stopped answering.
+    /// Its computer stopped responding.
     pub(super) is_cut: bool,
     /// Set if this is a part of a long backup. `counts` include the rest.
     pub rest: Option<RemainingFiles>,
@@ -80,7 +79,7 @@ pub struct SourceReport {
     pub(super) has_base: bool,
     /// Why the packed files do not count.
     pub(super) refusal: Option<ZoneError>,
-    /// Set if moments can build on this reading.
+    /// Set if recovery points can build on this read.
     pub(super) read: Option<ContinuousStep>,
     pub(super) round: Option<WatchRound>,
     pub(super) merge: Option<LayerMerge>,
@@ -103,7 +102,6 @@ impl SourceReport {
         scope
     }
 
-    /// Its figures, as the zone keeps them.
     pub fn stats(&self) -> TaskStats {
         stats_of(self)
     }
@@ -163,14 +161,14 @@ pub(super) fn report_of(mut planned: PlannedSource, packed: PackReport, has_fail
         facts: planned.ready.facts(),
         has_base,
         refusal,
-        // The files that wait raise no event, so the next part must scan.
+        // Deferred files raise no event, so the next part must scan.
         round: if is_part { None } else { planned.round },
         merge: planned.merge,
     }
 }
 
-/// Compares a packed source with the checkpoint's base. A resumed scan takes what was stored before the cut for
-/// unchanged, and would hide a mass change.
+/// Compares a packed source with the checkpoint's base. A resumed scan treats what was stored before the interruption
+/// as unchanged, and would hide a mass change.
 pub(super) fn recount(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Result<CatalogDifference, ZoneError> {
     let (then, now) = base_and_result(zone, checkpoint, source)?;
     Ok(CatalogDifference::between(then, now).map_err(CatalogsError::from)?)

@@ -34,10 +34,9 @@ use crate::packing::sector_provider::{SectorGroup, SectorProvider};
 const NO_LIST: &str = "the last version of the unreadable files may be missing: this node cannot read the file list \
      of the previous checkpoint";
 
-/// Paths of a source that could not be read.
 #[derive(Debug, Default)]
 pub(crate) struct UnreadPaths {
-    /// Places that the scan could not look at. All below them is unread. The flag is set if the path itself is too.
+    /// Locations that the scan could not read. All below them is unread. The flag is set if the path itself is too.
     unseen: HashMap<Vec<u8>, bool>,
     /// Files that the scan saw and the packer could not read, with their bytes if the checkpoint lacks them.
     failed: HashMap<Vec<u8>, Option<u64>>,
@@ -69,8 +68,8 @@ impl UnreadPaths {
     }
 }
 
-/// Removes the stored versions from the changes of an import. So each file that fails is named as lacking, also in a
-/// whole catalog.
+/// Removes the stored versions from an import's changes. So each file that fails is reported as missing, also in a full
+/// catalog.
 pub(super) fn without_fallbacks(changes: SourceChanges) -> SourceChanges {
     Box::new(changes.map(|mut change| {
         if let Ok(EntryChange::Put(seen) | EntryChange::Link { seen, .. }) = &mut change {
@@ -80,7 +79,6 @@ pub(super) fn without_fallbacks(changes: SourceChanges) -> SourceChanges {
     }))
 }
 
-/// A source that was packed, with what it lacks.
 pub(crate) struct LackingSource<'a> {
     source: SourceId,
     unread: UnreadPaths,
@@ -94,15 +92,14 @@ impl<'a> LackingSource<'a> {
     }
 }
 
-/// The layers that count for one source.
 struct Chains {
     /// The layers of the newest checkpoint.
     newest: Vec<LayerId>,
-    /// The layers that this backup builds on; none if its catalog is whole.
+    /// The layers that this backup builds on; none if it has a full catalog.
     base: Vec<LayerId>,
     /// The layers that this backup has stored so far.
     own: Vec<LayerId>,
-    /// The last version is in the chain already. Only names of files that are no longer what they were may be missing.
+    /// The last version is in the chain already. Only hard links to changed or deleted files may be missing.
     holds_last: bool,
 }
 
@@ -164,7 +161,7 @@ impl<'a> Lines<'a> {
         Ok(Self { newest, base, own, names_only, holders, first: HashMap::new() })
     }
 
-    /// This backup's entry for a path. An earlier run may have read it, and a whole catalog repeats the entries of its
+    /// This backup's entry for a path. An earlier run may have read it, and a full catalog repeats the entries of its
     /// base.
     fn stored(&mut self, path: &[u8]) -> Option<&Entry> {
         let is_before = |entry: &Result<Entry, CatalogError>| match entry {
@@ -220,7 +217,7 @@ impl<'a> Lines<'a> {
             let is_lost_name = self.is_lost_name(&last);
             let is_wanted = match self.stored(&last.path) {
                 None => is_lost_name || !names_only,
-                // A whole catalog may have repeated the link, which points to nothing or to other content now.
+                // A full catalog may have repeated the link, which points to nothing or to other content now.
                 Some(now) => is_lost_name && now.meta.kind == EntryKind::HardLink && now.link == last.link,
             };
             if is_wanted {
@@ -238,7 +235,6 @@ impl Iterator for Lines<'_> {
     }
 }
 
-/// The entries to keep for one source.
 struct KeptLayer {
     layer: LayerId,
     chains: Chains,
@@ -330,7 +326,7 @@ fn is_same_content(a: &Entry, b: &Entry) -> bool {
     a.meta.kind == b.meta.kind && a.link == b.link && a.extents.has_content_of(&b.extents)
 }
 
-/// A file without an inode is read by the next backup. So that one finishes a full backup which a sleep has cut.
+/// A file without an inode is read by the next backup. So that one finishes a full backup interrupted by sleep.
 fn to_be_read_again(mut line: CatalogLine) -> CatalogLine {
     if let CatalogLine::Entry(entry) = &mut line
         && entry.meta.kind == EntryKind::File

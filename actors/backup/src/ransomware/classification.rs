@@ -1,11 +1,10 @@
-//! Tells corrupted files from a person's own work, by the lines of catalogs alone.
+//! Distinguishes corrupted files from a user's own work, by catalog lines alone.
 //!
 //! A file that looks random proves nothing, because many always do. It is corrupted only in [comparison](compare) with
-//! the file whose place it has taken: under the same name, under a new extension, or in the same folder with about the
-//! same size. So an inquiry collects the *candidates* of the present, replays the history of their folders, and pairs
-//! them.
+//! the file that it replaced: under the same name, under a new extension, or in the same folder with about the same
+//! size. So an inquiry collects the current *candidates*, replays the history of their folders, and pairs them.
 //!
-//! An undo replaces the files that are found here. In doubt, a file is only named, and left alone.
+//! An undo replaces the files that are found here. In doubt, a file is only reported, and left alone.
 
 mod pairing;
 
@@ -21,20 +20,20 @@ use zoneward_sectors::ransomware::content_profile::{ContentKind, has_known_endin
 use zoneward_sectors::ransomware::detection::{FileVersion, Verdict, compare};
 use zoneward_sectors::tree::entry::{Entry, EntryKind, path_cmp};
 
-/// Fewer corrupted files raise no alarm. A person empties or encrypts so few by hand.
+/// Fewer corrupted files raise no alarm. A user may empty or encrypt that few manually.
 pub const FILES_MIN: u64 = 5;
 /// The candidates that are held in memory, with their earlier versions: about 200 MB.
 const CANDIDATES_MAX: usize = 200_000;
-/// New files that look sound are candidates too, because they may have had earlier versions. Few have, so so many of
-/// them take the memory of one other.
+/// New files that look intact are candidates too, because they may have had earlier versions. Few have, so this many
+/// take the memory of one other.
 const NEW_PER_CANDIDATE: usize = 5;
 
-/// A place in a source's history.
+/// A point in a source's history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HistoryPoint {
     /// The position of a backup among those that are searched.
     pub backup: usize,
-    /// Set for a moment after that backup.
+    /// Set for a recovery point after that backup.
     pub moment_ms: Option<u64>,
 }
 
@@ -59,7 +58,7 @@ pub struct CorruptedFile {
     /// Its newest good version, under its old name.
     pub good: Entry,
     pub good_at: HistoryPoint,
-    /// The path of what is left of it. `None` if that is deleted, or cannot be told from the remains of another file.
+    /// The path of its leftovers. `None` if they are deleted, or indistinguishable from another file's.
     pub remains: Option<Vec<u8>>,
     pub corrupted_at: HistoryPoint,
     pub harm: FileHarm,
@@ -82,11 +81,11 @@ pub struct RansomwareDamage {
     pub folders: HashMap<Vec<u8>, Entry>,
     /// There were too many candidates, and only the first ones are judged.
     pub is_cut: bool,
-    /// Why some backups or moments could not be searched.
+    /// Why some backups or recovery points could not be searched.
     pub doubts: Vec<Text>,
     /// The sorted hashes of all present paths.
     present: Vec<u64>,
-    /// The hashed sizes and times of sound files under new paths.
+    /// The hashed sizes and times of intact files under new paths.
     moved: HashSet<u64>,
 }
 
@@ -95,7 +94,7 @@ impl RansomwareDamage {
         self.files.iter().filter(|file| file.is_evidence)
     }
 
-    /// Whether an earlier file is gone, has not only moved, and is one that a person could miss.
+    /// Whether an earlier file is gone, has not just moved, and is one that a user could miss.
     pub fn misses(&self, entry: &Entry) -> bool {
         self.is_gone(entry) && !self.moved.contains(&hash((entry.meta.size, entry.meta.mtime)))
     }
@@ -105,7 +104,7 @@ impl RansomwareDamage {
         meta.kind == EntryKind::File && !entry.looks_odd() && !self.is_present(path) && could_be_missed(path)
     }
 
-    /// The files that an undo names, and leaves alone.
+    /// The files that an undo reports, but leaves alone.
     pub fn left_alone(&self) -> impl Iterator<Item = &Vec<u8>> {
         self.unjudged.iter().chain(&self.without_backup)
     }
@@ -134,7 +133,7 @@ fn is_scratch(path: &[u8]) -> bool {
     folder.split(|b| *b == b'/').any(is_cache) || (is_working_file && !has_known_ending(name))
 }
 
-/// Whether a person could miss a file of this name. One of a known type counts even in a cache.
+/// Whether a user could miss a file of this name. One of a known type counts even in a cache.
 fn could_be_missed(path: &[u8]) -> bool {
     has_known_ending(path) || !is_scratch(path)
 }
@@ -192,10 +191,10 @@ pub(super) struct RansomwareInquiry {
     weight: usize,
     /// The folders of the candidates, and those above them.
     folders: HashSet<Vec<u8>>,
-    /// Further names of candidates.
+    /// Hard links to candidates.
     links: Vec<Entry>,
     earlier: BTreeMap<Vec<u8>, Earlier>,
-    /// The last version of each file that is gone, in any folder, by the hash of its last name.
+    /// The last version of each file that is gone, in any folder, by the hash of its file name.
     missing: HashMap<u64, FileVersion>,
 }
 
@@ -304,7 +303,7 @@ impl RansomwareInquiry {
             // A file that changed while it was read may be half encrypted.
             let is_doubtful =
                 entry.unsteady || (entry.looks_odd() && (verdict != Verdict::Ordinary || version.size == 0));
-            // The same version comes again with its complete form, which replaces the guess by its name.
+            // The same version recurs with its complete profile, which replaces the guess from its name.
             let is_same_version = version.is_same_as(&earlier.version);
             if !is_same_version && (verdict == Verdict::Damaged || (is_doubtful && !earlier.entry.looks_odd())) {
                 earlier.ended.get_or_insert(at);
@@ -329,7 +328,7 @@ impl RansomwareInquiry {
         self.earlier.insert(earlier.entry.path.clone(), earlier);
     }
 
-    /// The lines at this point were a whole catalog, so all other paths are gone.
+    /// The lines at this point were a full catalog, so all other paths are gone.
     pub fn end_whole_catalog(&mut self, at: HistoryPoint) {
         for earlier in self.earlier.values_mut().filter(|earlier| earlier.last_seen != at) {
             earlier.ended.get_or_insert(at);

@@ -1,5 +1,5 @@
 //! A prune ends only when each target that has a chain also has its replacement ([`redundancy`]). So it should not
-//! begin with chains whose targets cannot take new sectors now. This module chooses those, and ends a prune that a
+//! begin with chains whose targets cannot accept new sectors now. This module chooses those, and ends a prune that a
 //! target refuses.
 
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ pub(super) struct UnavailableTargets {
 }
 
 impl UnavailableTargets {
-    /// Those that are away, paused or still catching up, and those whose failure domain gets its copy elsewhere.
+    /// Those that are offline, paused or still catching up, and those whose failure domain gets its copy elsewhere.
     pub fn of(zone: &Zone) -> Self {
         let state = zone.state();
         let mut out = Self::default();
@@ -52,7 +52,7 @@ impl UnavailableTargets {
         self.all.contains(&target)
     }
 
-    /// The same, for a prune that waits for the rotating disks which are away as planned.
+    /// The same, for a prune that waits for the rotating disks which are offline as planned.
     pub fn awaiting_rotation(&self, state: &State) -> Self {
         let is_expected = |id: &TargetId| state.targets.get(id).is_some_and(|it| state.is_expected_back(it, now_ms()));
         Self { all: self.all.clone(), awaited: self.all.iter().copied().filter(is_expected).collect() }
@@ -65,7 +65,7 @@ impl UnavailableTargets {
             |target: &&TargetRecord| !target.leaving && is_chosen(target.id) && !self.contains(target.id);
         let available = Vec::from_iter(state.targets.values().filter(is_available));
         let mut blocking = &required.targets & &self.all;
-        // A disk that comes back gets the new sectors from a target that is always there.
+        // A returning disk gets the new sectors from a target that is always online.
         if available.iter().any(|target| !target.is_swapped() && required.targets.contains(&target.id)) {
             blocking = &blocking - &self.awaited;
         }
@@ -76,7 +76,7 @@ impl UnavailableTargets {
     }
 }
 
-/// Gives the running prune up if a target has no space for a copy that it waits for. Nothing is freed before it ends.
+/// Abandons the running prune if a target has no space for a copy that it waits for. Nothing is freed before it ends.
 pub(crate) fn give_up_if_refused(zone: &mut Zone, sector: SectorId, target: TargetId, error: &ZoneError) {
     let is_refused = matches!(target_error(error), Some(TargetError::Full { .. } | TargetError::FilesEnd { .. }));
     if is_refused
@@ -87,7 +87,6 @@ pub(crate) fn give_up_if_refused(zone: &mut Zone, sector: SectorId, target: Targ
     }
 }
 
-/// Says for which targets the running prune waits. `None` if it waits for none.
 pub fn waiting_message(state: &State) -> Option<Text> {
     let names = state.target_names(&redundancy::awaited_targets(state)).join(", ");
     if names.is_empty() {
@@ -96,7 +95,7 @@ pub fn waiting_message(state: &State) -> Option<Text> {
     Some(t!("the prune is waiting until target {names} has the repacked data. The old data is kept until then"))
 }
 
-/// True if the running prune waits only for rotating disks that are away as planned. That is no failure.
+/// True if the running prune waits only for rotating disks that are offline as planned. That is no failure.
 pub fn waits_as_planned(state: &State) -> bool {
     let awaited = redundancy::awaited_targets(state);
     let mut targets = awaited.iter().filter_map(|id| state.targets.get(id));

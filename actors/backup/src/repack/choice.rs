@@ -133,7 +133,7 @@ fn live_bytes(
     live
 }
 
-/// The bytes of the sectors that stay for each absent device.
+/// The bytes of the sectors that stay for each offline node.
 fn held_bytes(view: &RepackView) -> BTreeMap<NodeId, u64> {
     let mut by_device = BTreeMap::new();
     for (device, _) in &view.held {
@@ -145,7 +145,6 @@ fn held_bytes(view: &RepackView) -> BTreeMap<NodeId, u64> {
     by_device
 }
 
-/// The result of reading the kept catalogs.
 struct Measured<'a> {
     view: &'a RepackView,
     /// The runs that this node may rewrite.
@@ -218,7 +217,7 @@ impl Measured<'_> {
                 let headers = self.listed.get(&sector.id).map_or(0, |listed| listed.headers);
                 *usage = SectorUsage::of(sector, self.live_bytes_of(sector.id).saturating_sub(parts_len + headers));
             }
-            // A sector that nothing names any more goes by itself.
+            // A sector that nothing refers to is deleted anyway.
             after.retain(|usage| usage.dead < usage.bytes);
             let more = deadest(&mut after, &outlook.leave, billed, max_waste);
             if more.is_empty() {
@@ -288,7 +287,7 @@ fn long_catalogs(state: &State, runs: &[&LayerRun], leave: &BTreeSet<SectorId>) 
     all
 }
 
-/// The tar bytes of catalog parts in each sector that are written anew if `leave` is emptied.
+/// The tar bytes of catalog parts in each sector that are rewritten if `leave` is emptied.
 fn replaced_parts(state: &State, runs: &[&LayerRun], leave: &BTreeSet<SectorId>) -> BTreeMap<SectorId, u64> {
     let rewritten = runs.iter().filter(|run| needs_any(state, &run.layers, leave));
     let layers: BTreeSet<&LayerId> = rewritten.flat_map(|run| &run.layers).collect();

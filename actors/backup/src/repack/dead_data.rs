@@ -1,8 +1,8 @@
-//! The state does not tell how much stored data is dead, but the zone must know when a prune is worth its work. This
-//! module measures that, and decides whether the zone prunes by itself or asks a person.
+//! The state does not show how much stored data is dead, but the zone must know when a prune is worthwhile. This module
+//! measures that, and decides whether the zone prunes automatically or asks the user.
 //!
-//! Measuring reads all catalogs. So the result is cached, and renewed only after checkpoints have left, a prune was
-//! made or small sectors have piled up. A measurement from before the last prune frees nothing any more.
+//! Measuring reads all catalogs. So the result is cached, and renewed only after checkpoints were removed, a prune ran
+//! or small sectors have piled up. A measurement from before the last prune frees nothing any more.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ pub struct DeadData {
     /// The value of [`leavers`] then.
     leavers: (u64, u64),
     bytes: u64,
-    /// Bytes of sectors that leave with the next checkpoint.
+    /// Bytes of sectors that are freed with the next checkpoint.
     unneeded: u64,
     /// Bytes that only a prune frees, and how many of them it frees without the owner.
     mixed: u64,
@@ -47,12 +47,10 @@ pub struct DeadData {
     pub blocked_by: Option<TargetId>,
 }
 
-/// True if freeing so many of all bytes is worth a prune.
 pub(super) fn is_worth(freed: u64, bytes: u64) -> bool {
     freed >= (bytes / WORTH_PART).max(WORTH_LEN_MIN)
 }
 
-/// A prune that is worth its work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DuePrune {
     /// It frees about `freed` of `bytes`.
@@ -95,7 +93,7 @@ pub fn is_stale(state: &State, last: Option<DeadData>, now_ms: u64) -> bool {
     if is_outdated && (has_aged || is_quick(state)) && has_leftovers(state) {
         return true;
     }
-    // Sectors that had to stay, as for an absent target, may be free by now.
+    // Sectors that had to stay, as for an offline target, may be free by now.
     let may_miss_small_sectors = last.emptied.is_none() || has_aged;
     may_miss_small_sectors && small::have_piled_up(state, now_ms)
 }
@@ -138,7 +136,6 @@ impl DeadData {
         Ok(Some(new))
     }
 
-    /// Whether a prune was completed after this measurement.
     fn is_pruned(&self, state: &State) -> bool {
         state.checkpoints.values().any(|c| c.is_prune() && c.is_complete() && c.seq > self.seq)
     }
@@ -158,14 +155,14 @@ impl DeadData {
         })
     }
 
-    /// True if a prune is worth its work though it may free nothing.
+    /// True if a prune is worthwhile though it may free nothing.
     fn calls_for_merge(&self, state: &State) -> bool {
         let Some(emptied) = self.emptied else { return false };
         emptied >= small::COUNT_MIN / 2 && small::have_piled_up(state, self.at_ms)
     }
 
-    /// True if the zone should prune by itself. It tries once after each backup: that bounds the retries, and how much
-    /// goes without the owner.
+    /// True if the zone should prune automatically. It tries once after each backup: that bounds the retries, and how
+    /// much is dropped without the owner.
     pub fn calls_for_prune(&self, state: &State) -> bool {
         let Some(newest) = state.checkpoints.values().max_by_key(|c| c.seq) else { return false };
         if newest.is_prune() || state.in_maintenance().next().is_some() {
@@ -175,7 +172,7 @@ impl DeadData {
         frees_enough || self.calls_for_merge(state)
     }
 
-    /// The prune that is due, if a person has to see to it.
+    /// The prune that is due, if the user has to start it.
     pub fn left_to_a_person(&self, state: &State) -> Option<DuePrune> {
         let due = self.due(state)?;
         if state.rewriting().is_some() {
@@ -184,7 +181,7 @@ impl DeadData {
         let zone_can_do_it = state.policy.auto_prune && due.works_alone;
         let zone_falls_behind = match state.checkpoints.values().filter(|c| c.is_prune()).max_by_key(|c| c.seq) {
             Some(last_prune) => last_prune.state == CheckpointState::Abandoned,
-            // Much is dead and no prune was made of late, as when backups fill the whole window.
+            // Much is dead and no prune ran recently, as when backups fill the whole window.
             None => due.is_much,
         };
         if zone_can_do_it && !zone_falls_behind { None } else { Some(due) }

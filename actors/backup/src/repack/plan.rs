@@ -1,9 +1,9 @@
 //! A prune can take days, so it must survive a restart. Its sealed sectors and catalog parts are in the zone's state.
 //! The rest is in the state directory: which sectors it empties, which layer replaces which run, and where moved
-//! content lies.
+//! content is.
 //!
-//! These files are a cache. Without them, as on another device, a prune plans anew and writes its catalogs again. It
-//! then finds moved content in the catalogs that were sealed before.
+//! These files are a cache. Without them, as on another node, a prune replans and rewrites its catalogs. It then finds
+//! moved content in the catalogs that were sealed before.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,13 +25,13 @@ use crate::packing::chunk_index;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PrunePlan {
     pub checkpoint: CheckpointId,
-    /// The sectors to empty.
     pub leave: BTreeSet<SectorId>,
     /// The targets lacked the space to empty further sectors.
     pub is_part: bool,
-    /// The backups to rewrite. One that is forgotten meanwhile stays in here, or the runs would change and begin anew.
+    /// The backups to rewrite. One that is forgotten meanwhile stays in here, or the runs would change and restart.
     pub backups: BTreeSet<CheckpointId>,
-    /// The devices that were absent at first. One that leaves later knows of the prune, and builds on no old chain.
+    /// The nodes that were offline at first. One that goes offline later knows of the prune, and builds on no old
+    /// chain.
     pub absent: BTreeSet<NodeId>,
     /// The targets that were unavailable at first. The prune waits at its end for one that leaves later.
     #[serde(default)]
@@ -73,7 +73,6 @@ impl PrunePlan {
     }
 }
 
-/// Deletes the state directory's files of a prune.
 pub(crate) fn discard(home: &StateDir) {
     match std::fs::remove_dir_all(files::PRUNE.path(home.dir())) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -85,7 +84,7 @@ pub(super) fn sealed(state: &State, checkpoint: CheckpointId) -> impl Iterator<I
     state.sectors.of(checkpoint).filter(|s| s.is_sealed())
 }
 
-/// The running prune, if it has sealed a sector. Giving it up would lose work.
+/// The running prune, if it has sealed a sector. Abandoning it would lose work.
 pub fn unfinished(state: &State) -> Option<&Checkpoint> {
     state.pruning().filter(|c| sealed(state, c.id).next().is_some())
 }

@@ -49,7 +49,7 @@ impl PriorityFlag {
     }
 }
 
-/// Waits for the backups that this device is packing now. Later ones are not waited for, so the prune makes progress.
+/// Waits for the backups that this node is packing now. Later ones are not waited for, so the prune makes progress.
 pub(super) fn await_packer(zone: &mut Zone, stop: &AtomicBool) -> Result<(), PackError> {
     let me = zone.node();
     let is_packed_here =

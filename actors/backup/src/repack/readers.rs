@@ -1,5 +1,5 @@
 //! A restore or a drill reads by the state that it began with, so it may need a sector that has been freed since. While
-//! such a command runs on any device, the zone begins no prune by itself, and deletes no file that a prune or `forget`
+//! such a command runs on any node, the zone begins no automatic prune, and deletes no file that a prune or `forget`
 //! has freed (decision 0315).
 //!
 //! Each such command holds a shared file lock on the state directory's folder of catalogs. The lock ends with its

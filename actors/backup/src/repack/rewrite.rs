@@ -1,11 +1,11 @@
-//! Does the work of a prune, or of a synthetic backup: it writes catalogs anew from stored data, without reading a
-//! source. A prune rewrites each run of layers that needs a sector to be emptied, and moves that content to new
-//! sectors. A synthetic backup only merges the layers of the newest backup. All chains change at once, when the
-//! checkpoint of this work is stored, after its copies are made. So work that is interrupted has changed no backup.
+//! Does the work of a prune, or of a synthetic backup: it rewrites catalogs from stored data, without reading a source.
+//! A prune rewrites each run of layers that needs a sector to be emptied, and moves that content to new sectors. A
+//! synthetic backup only merges the layers of the newest backup. All chains change at once, when the checkpoint of this
+//! work is stored, after its copies are made. So interrupted work has changed no backup.
 //!
 //! An interrupted prune continues each layer after its last sealed line (decision 0416). Backups run meanwhile, and may
-//! name content that it counted as dead. So it rewrites their layers too. Safety does not rest on that: the state frees
-//! only sectors that no layer names.
+//! refer to content that it counted as dead. So it rewrites their layers too. Safety does not depend on that: the state
+//! frees only sectors that no layer names.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -48,12 +48,10 @@ const AWAITS: &str = "the prune is waiting, for up to a day, for a node or targe
 /// Chains in one command.
 const CHAINS_EACH: usize = 256;
 
-/// The result of rewriting.
 #[derive(Debug, Default)]
 pub struct RewriteReport {
     pub sectors: u64,
     pub stored_bytes: u64,
-    /// Layers that were written.
     pub layers: u64,
     /// Content that could not be moved, and why.
     pub unmoved_bytes: u64,
@@ -62,7 +60,7 @@ pub struct RewriteReport {
     pub is_part: bool,
 }
 
-/// Does the work of a synthetic checkpoint, and gives it up if that fails for good.
+/// Does the work of a synthetic checkpoint, and abandons it on a permanent failure.
 pub(crate) fn or_give_up(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -79,14 +77,14 @@ pub(crate) fn or_give_up(
     done.map_err(|e| after_failure(zone, checkpoint, e))
 }
 
-/// Gives the checkpoint up, unless it can go on later. Returns the failure.
+/// Abandons the checkpoint, unless it can resume later. Returns the failure.
 pub(crate) fn after_failure(zone: &mut Zone, checkpoint: CheckpointId, e: ZoneError) -> ZoneError {
     let e = match e {
         ZoneError::Pack(PackError::Interrupted) => ZoneError::Interrupted,
         e => e,
     };
     if matches!(e, ZoneError::Interrupted | ZoneError::Command(_)) {
-        // Another node goes on, or this one when there is a majority again.
+        // Another node continues, or this one once there is a quorum again.
         return e;
     }
     let is_permanent = e.is_damage() || matches!(target_error(&e), Some(TargetError::Full { .. }));
@@ -102,7 +100,7 @@ fn has_sealed_lately(state: &State, prune: CheckpointId) -> bool {
     state.pruning().is_some() && plan::sealed(state, prune).any(|s| now_ms().abs_diff(s.created_ms) < TIMEOUT_MS)
 }
 
-/// The runs of these sources that this device may rewrite now, by their position.
+/// The runs of these sources that this node may rewrite now, by their position.
 fn free_runs<'r>(view: &RepackView, runs: &'r LayerRuns, sources: &[SourceId]) -> BTreeMap<usize, &'r LayerRun> {
     let closed = view.closed(runs);
     let (mut fixed_layers, _) = view.layers_fixed_for_targets(runs, &view.unavailable);
@@ -116,8 +114,8 @@ fn free_runs<'r>(view: &RepackView, runs: &'r LayerRuns, sources: &[SourceId]) -
     runs.runs.iter().enumerate().filter(|(_, run)| is_free(run)).collect()
 }
 
-/// True if a new plan would throw sealed layers away, as when the device that has pruned its own sources is restarting.
-/// Only the old plan knows the run of each layer, so layers and runs are counted.
+/// True if a new plan would discard sealed layers, as when the node that has pruned its own sources is restarting. Only
+/// the old plan knows the run of each layer, so layers and runs are counted.
 fn would_drop_layers(view: &RepackView, prune: CheckpointId, sources: &[SourceId]) -> bool {
     let runs = LayerRuns::of(staying(&view.state));
     let free = free_runs(view, &runs, sources);
@@ -136,7 +134,7 @@ fn would_drop_layers(view: &RepackView, prune: CheckpointId, sources: &[SourceId
     false
 }
 
-/// Opens each sector that the checkpoint has sealed and may need: an interrupted prune may have rested for weeks.
+/// Opens each sector that the checkpoint has sealed and may need: an interrupted prune may have been idle for weeks.
 pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
     let opener = zone.opener();
     let (needed, _) = zone.state().needed_by(zone.state().layers.of(checkpoint).map(|layer| &layer.id));
@@ -151,7 +149,6 @@ pub(crate) fn demand_sectors(zone: &Zone, checkpoint: CheckpointId) -> Result<()
     Ok(())
 }
 
-/// One run to be written, and as which layer.
 struct Todo {
     run: LayerRun,
     layer: LayerId,
@@ -165,7 +162,7 @@ struct Rewriter<'a> {
     sources: &'a [SourceId],
     threads: usize,
     progress: &'a PackProgress,
-    /// The new places of content.
+    /// The new locations of content.
     moved: ChunkIndex,
     /// `None` until a resumed prune has read the catalogs.
     overlaps: Option<Overlaps>,

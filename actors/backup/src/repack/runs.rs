@@ -1,8 +1,8 @@
-//! A catalog is a chain of layers, each with the changes of one backup. After backups are forgotten, nobody needs the
-//! states between some layers, and a prune can merge those layers into one. This module finds them.
+//! A catalog is a chain of layers, each with the changes of one backup. After backups are forgotten, the states between
+//! some layers are not needed, and a prune can merge those layers into one. This module finds them.
 //!
-//! The chains of one source form a tree of layers. A *run* is a stretch of that tree which ends where a kept checkpoint
-//! ends, or where chains fork. No run may reach across such a point, or a kept checkpoint would lose its state.
+//! The chains of one source form a tree of layers. A *run* is a path in that tree which ends where a kept checkpoint
+//! ends, or where chains fork. No run may cross such a point, or a kept checkpoint would lose its state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -26,7 +26,6 @@ impl LayerRun {
     }
 }
 
-/// All runs of some chains, and each chain as a path of them.
 #[derive(Debug, Default)]
 pub(super) struct LayerRuns {
     pub runs: Vec<LayerRun>,
@@ -77,7 +76,6 @@ fn tree_of(chains: &BTreeSet<Vec<LayerId>>) -> (Vec<LayerNode>, Vec<usize>) {
 }
 
 impl LayerRuns {
-    /// The runs of the checkpoints that are kept.
     pub fn of<'a>(checkpoints: impl Iterator<Item = &'a Checkpoint>) -> Self {
         let mut chains: BTreeMap<SourceId, BTreeSet<Vec<LayerId>>> = BTreeMap::new();
         for (source, chain) in checkpoints.flat_map(Checkpoint::chains) {

@@ -1,10 +1,10 @@
-//! A rule such as "keep the last 10" keeps a short history if many backups come at once, and anybody at a device can
-//! make them. This module detects such a flood, so that the owner is told in time to undelete the old backups (decision
+//! A rule such as "keep the last 10" keeps a short history if many backups come at once, and anybody on a node can make
+//! them. This module detects such a flood, so that the owner is alerted in time to undelete the old backups (decision
 //! 0392).
 //!
-//! It changes nothing: the rules still do what they say. Forgotten backups stay in the state for their grace period, so
-//! the rules can be applied as of an earlier day, and the days that keep a backup can be compared. Both sides use
-//! today's rules, so neither new rules nor a `forget` look like a flood.
+//! It changes nothing: the retention policy still applies. Forgotten backups stay in the state for their grace period,
+//! so the policy can be applied as of an earlier day, and the days that keep a backup can be compared. Both sides use
+//! today's policy, so neither a new policy nor a `forget` looks like a flood.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use super::{HOUR_MS, REPAIR, judge_series};
 const DAYS_BACK: u64 = 7;
 /// Backups this far apart count as different days. Nightly ones are not exactly 24 hours apart.
 const APART_MS: u64 = 20 * HOUR_MS;
-/// A flood costs at least this many days. One backup by hand already costs one.
+/// A flood costs at least this many days. One manual backup already costs one.
 const LOST_DAYS_MIN: usize = 2;
 /// The most backups that one undelete command names. Once they are back, the next ones follow.
 const NUMBERS_MAX: usize = 100;
@@ -105,7 +105,7 @@ fn is_loss(days_before: usize, days_left: usize) -> bool {
     is_halved && days_before >= days_left + LOST_DAYS_MIN
 }
 
-/// The backups of a series that any of these rules keep, oldest first.
+/// The backups of a series that any of these policies keep, oldest first.
 fn kept<'a>(series: &[&'a Checkpoint], all_rules: &[RetentionPolicy]) -> Vec<&'a Checkpoint> {
     let newest_first = Vec::from_iter(series.iter().copied().enumerate().rev());
     let mut positions = BTreeSet::new();

@@ -29,7 +29,7 @@ pub(super) fn last_intact(all: &[&Checkpoint], is_kept: impl Fn(usize) -> bool) 
     let mut needed = BTreeSet::new();
     for (at, checkpoint) in all.iter().enumerate() {
         for task in &checkpoint.tasks {
-            // The figures of a fold do not tell which of its files are torn.
+            // A compaction's figures do not show which of its files are torn.
             if let Some(search) = searches.get_mut(&task.source)
                 && !search.pending.is_empty()
                 && !checkpoint.tags.contains(FOLD)

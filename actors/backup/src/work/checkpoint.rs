@@ -35,7 +35,6 @@ use crate::packing::{PackEvent, PackOutcome, SourceReport};
 use crate::repack::plan::unfinished;
 use crate::retention;
 
-/// The sources and options of a backup.
 #[derive(Clone, Debug)]
 pub struct BackupRequest {
     /// The sources, which the zone knows already.
@@ -43,12 +42,11 @@ pub struct BackupRequest {
     pub kind: CheckpointKind,
     pub dry_run: bool,
     pub allow_empty: bool,
-    /// This state directory is the right one, though a target shows that the zone went on without it.
+    /// This state directory is the right one, though a target shows that the zone continued without it.
     pub allow_older_home: bool,
     pub threads: usize,
 }
 
-/// The result of a backup.
 #[derive(Debug, Default)]
 pub struct BackupReport {
     /// `None` for a dry run.
@@ -63,7 +61,6 @@ pub struct BackupReport {
     pub sectors: u64,
     pub stored_bytes: u64,
     pub settled: SettleReport,
-    /// The result of applying the zone's retention policy.
     pub retention: retention::AppliedRetention,
 }
 
@@ -127,7 +124,7 @@ pub fn backup(
 }
 
 /// The sources of an interrupted part of a long backup, if the request has them and more. That part is finished first,
-/// because a backup of other sources would give it up.
+/// because a backup of other sources would abandon it.
 fn cut_part(zone: &Zone, request: &BackupRequest) -> Option<Vec<SourceId>> {
     if request.dry_run || request.kind != CheckpointKind::Incremental || zone.is_offline() {
         return None;
@@ -144,7 +141,6 @@ fn cut_part(zone: &Zone, request: &BackupRequest) -> Option<Vec<SourceId>> {
     None
 }
 
-/// Makes one checkpoint.
 fn backup_once(
     zone: &mut Zone,
     request: &BackupRequest,
@@ -160,7 +156,7 @@ fn backup_once(
         Some(leftovers)
     };
     let (heads, leftovers) = parallel::both(|| TargetHeads::read(zone), list_leftovers);
-    // An offline backup writes no head, and the zone may well have gone on.
+    // An offline backup writes no head, and the zone may well have advanced.
     if !zone.is_offline() {
         heads.refuse_older_home(zone, request.allow_older_home)?;
     }
@@ -264,7 +260,7 @@ fn survey_all(
         return Err(e);
     }
     // A resumed checkpoint has a task for each of them already, which the packing step must close. A new one gets a
-    // task for each that was stored before, so that its refusal is recorded and `status` tells of it.
+    // task for each that was stored before, so that its refusal is recorded and `status` reports it.
     let was_stored = |id: &SourceId| !dry_run && zone.state().layers.values().any(|layer| layer.source == *id);
     for (id, e) in refused.extract_if(.., |(id, _)| resumed.is_some() || was_stored(id)) {
         surveyed.insert(id, Err(e));
@@ -272,7 +268,7 @@ fn survey_all(
     Ok((surveyed, refused.into_iter().map(|(_, e)| e).collect()))
 }
 
-/// Resumes an interrupted checkpoint that matches the request. Any other one in the way of this device is abandoned.
+/// Resumes an interrupted checkpoint that matches the request. Any other one that blocks this node is abandoned.
 fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
     defer_others(zone)?;
     if let Some(command) = zone.state().separation() {
@@ -299,7 +295,7 @@ fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<Checkpoi
     Ok(found)
 }
 
-/// An unfinished prune is in nobody's way. A minor backup is not in the way of other, important sources.
+/// An unfinished prune blocks nothing. A minor backup does not block other, important sources.
 fn can_run_beside(state: &State, interrupted: &Checkpoint, request: &BackupRequest) -> bool {
     if let Some(prune) = unfinished(state)
         && prune.id == interrupted.id
@@ -320,7 +316,7 @@ fn is_same_backup(interrupted: &Checkpoint, request: &BackupRequest) -> bool {
     interrupted.kind == request.kind && interrupted.rewrite.is_none() && read == requested
 }
 
-/// Other devices read their part of an interrupted checkpoint when daemons run again.
+/// Other nodes read their part of an interrupted checkpoint when daemons run again.
 fn defer_others(zone: &mut Zone) -> Result<(), ZoneError> {
     let state = zone.state();
     let me = zone.node();

@@ -29,7 +29,7 @@ pub(super) struct CopyYield {
 }
 
 impl CopyYield {
-    /// Runs a step, unless it must give way. `None`: the work is left undone.
+    /// Runs a step, unless it must yield. `None`: the work is left undone.
     pub fn run<T>(
         &mut self,
         zone: &mut Zone,
@@ -53,7 +53,7 @@ impl CopyYield {
             return Ok(None);
         }
         let target = work.target().and_then(|id| zone.target(id).cloned());
-        // The step gets a stop flag of its own, so that giving way does not look like a person's stop.
+        // The step gets its own stop flag, so that yielding does not look like a user's stop.
         let own = &Arc::new(PackProgress { copies: progress.copies.clone(), ..PackProgress::default() });
         let (end, ended) = mpsc::sync_channel::<()>(0);
         let done = std::thread::scope(|scope| {
@@ -79,7 +79,7 @@ impl CopyYield {
     }
 }
 
-/// Whether this work is a copy that gives way. A prune has its own rules for that.
+/// Whether this work is a copy that yields. A prune has its own rules for that.
 fn is_long_copy(state: &State, work: &Work) -> bool {
     let Work::Copy { sector, .. } = work else { return false };
     let Some(len) = content_len(state, work) else { return false };

@@ -37,7 +37,6 @@ use crate::packing::PackEvent;
 use crate::packing::plan_source::SurveyedSources;
 use crate::repack::prune_yield::PriorityFlag;
 
-/// The work that was done, and the work that failed.
 #[derive(Debug, Default)]
 pub struct SettleReport {
     pub copies_made: u64,
@@ -69,7 +68,7 @@ pub(super) fn run(
     run_within(zone, work, &TargetCapacities::default(), surveyed, threads, pack, tell)
 }
 
-/// Like [`run`], where some targets do not take everything.
+/// Like [`run`], where some targets do not accept everything.
 fn run_within(
     zone: &mut Zone,
     work: &[Work],
@@ -98,12 +97,12 @@ fn run_within(
         let incarnation = node.incarnation;
         return under_lease(zone, incarnation, work, |zone, _| run_one(zone, work, cx));
     }
-    // The zone grants no lease to a node that drains, nor for so many sources at once. A typed command is done all the
-    // same: the state directory's lock keeps others out.
+    // The zone grants no lease to a draining node, nor for so many sources at once. A manual command runs anyway: the
+    // state directory's lock keeps others out.
     run_one(zone, work, cx).map(Some)
 }
 
-/// Reports the time that passed, unless a daemon does: no moment may count twice.
+/// Reports the time that passed, unless a daemon does: no time may count twice.
 pub fn advance_trusted_time(zone: &mut Zone) -> Result<(), ZoneError> {
     if zone.has_workers() {
         return Ok(());
@@ -113,7 +112,7 @@ pub fn advance_trusted_time(zone: &mut Zone) -> Result<(), ZoneError> {
     zone.chore(|authority| trusted_time::report(authority, &home, node))
 }
 
-/// Replaces a stale secret in a zone of one node. Several nodes need their daemons to hand it round.
+/// Replaces a stale secret in a single-node zone. Several nodes need their daemons to distribute it.
 pub(super) fn renew_secret(zone: &mut Zone) -> Result<(), ZoneError> {
     if zone.state().nodes.len() > 1 {
         return Ok(());
@@ -159,7 +158,7 @@ pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<PackProgress>) -> 
 }
 
 /// Whether a zone without a daemon has settings to save. A recovered one waits for its first backup: the recovery may
-/// be a rehearsal, and a head would shut the living zone out.
+/// be a rehearsal, and a head would lock out the live zone.
 pub fn has_settings_to_save(zone: &Zone) -> Result<bool, ZoneError> {
     if zone.state().nodes.len() > 1 || system::is_taken_over(zone.state()) {
         return Ok(false);
@@ -168,12 +167,13 @@ pub fn has_settings_to_save(zone: &Zone) -> Result<bool, ZoneError> {
     Ok(settings::unsaved(zone).is_some())
 }
 
-/// Writes system data with the settings, and shows it on the targets that have all other data. Nothing else is copied.
+/// Writes system data with the settings, and publishes it on the targets that have all other data. Nothing else is
+/// copied.
 pub fn save_settings(zone: &mut Zone) -> Result<(), ZoneError> {
     if !has_settings_to_save(zone)? {
         return Ok(());
     }
-    // The next daemon goes on with an interrupted copy of data.
+    // The next daemon resumes an interrupted copy of data.
     give_up_cut_work(zone, |sector| sector.system)?;
     settings::save(zone)?;
     let newest = zone.state().newest_systems();
@@ -223,7 +223,7 @@ pub(super) fn settle_with(
     Ok(settled)
 }
 
-/// Names the unreachable targets for which work is planned. A disk that is used in turns is expected to be away.
+/// Reports the unreachable targets for which work is planned. A disk in rotation is expected to be offline.
 fn name_unreachable(zone: &Zone, takes: &TargetCapacities, settled: &mut SettleReport) {
     for away in zone.unreachable() {
         let is_swapped = zone.state().targets.get(&away.target).is_some_and(|known| known.is_swapped());
@@ -250,7 +250,7 @@ fn is_deferred(zone: &Zone, work: &Work) -> bool {
     PriorityFlag::BackupWaits.is_set(zone.home.dir())
 }
 
-/// Extends the locks in buckets, and brings back hidden files. It comes last, so that it sees this run's deletions.
+/// Extends the locks in buckets, and undeletes hidden files. It comes last, so that it sees this run's deletions.
 fn extend_locks(zone: &Zone, settled: &mut SettleReport) {
     for (id, target) in zone.targets() {
         let name = name(zone, *id);
@@ -273,7 +273,7 @@ pub fn lost_sectors(state: &State) -> Vec<Text> {
     without_a_copy(state).into_iter().map(text).collect()
 }
 
-/// The warnings about absent targets without which the sources that these checkpoints read cannot be restored.
+/// The warnings about offline targets that are needed to restore the sources which these checkpoints read.
 pub fn needed_targets(state: &State, checkpoints: &[CheckpointId], absent: &BTreeSet<TargetId>) -> Vec<Text> {
     let tasks = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| &c.tasks);
     let needed = state.needed_by(tasks.filter(|t| t.state == TaskState::Done).flat_map(|t| &t.layers)).0;
@@ -281,7 +281,7 @@ pub fn needed_targets(state: &State, checkpoints: &[CheckpointId], absent: &BTre
     state.targets_with(&(&needed & &state.only_among(absent))).iter().map(|t| text(&t.name)).collect()
 }
 
-/// Sectors that the newest checkpoint builds on and of which no copy is whole, as far as is known.
+/// Sectors that the newest checkpoint builds on and of which no copy is intact, as far as is known.
 fn without_a_copy(state: &State) -> BTreeSet<SectorId> {
     state.gone_under(state.newest().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers))
 }

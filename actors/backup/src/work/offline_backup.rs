@@ -1,4 +1,4 @@
-//! A device that cannot reach its zone makes an *offline backup*: [a backup like any other](super::checkpoint::backup),
+//! A node that cannot reach its zone makes an *offline backup*: [a backup like any other](super::checkpoint::backup),
 //! but on a [private state](zoneward_zone::Zone::aside). It writes no system data and no head.
 //!
 //! So it ends with a [record](crate::heads::offline_record) on each target, by which the zone or a recovery finds it
@@ -15,12 +15,12 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::heads;
 
-/// The sources that an offline backup of this device may read.
+/// The sources that an offline backup of this node may read.
 pub fn own_sources(zone: &Zone) -> Vec<SourceId> {
     zone.state().sources.values().filter(|s| s.is_only_on(zone.node())).map(|s| s.id).collect()
 }
 
-/// Writes a record of each finished backup to every target at hand. Returns the names of the targets that took one.
+/// Writes a record of each finished backup to every available target. Returns the names of those that accepted one.
 pub fn write_records(zone: &mut Zone) -> Result<BTreeSet<String>, ZoneError> {
     let state = zone.shared_state();
     let mut names = BTreeSet::new();
@@ -48,7 +48,7 @@ pub fn write_records(zone: &mut Zone) -> Result<BTreeSet<String>, ZoneError> {
     Ok(names)
 }
 
-/// The part of a private state for which this device plans copies: the sectors of its offline backups.
+/// The part of a private state for which this node plans copies: the sectors of its offline backups.
 pub(super) fn own_part(state: &State) -> State {
     let own: BTreeSet<_> = state.offline_backups().iter().map(|c| c.id).collect();
     let mut part = state.clone();

@@ -30,19 +30,18 @@ use crate::repack::plan::unfinished;
 use crate::repack::prune_yield::PriorityFlag;
 use crate::repack::rewrite::{self, RewriteReport};
 
-/// The result of a synthetic checkpoint.
 #[derive(Debug)]
 pub struct SyntheticReport {
     pub checkpoint: CheckpointId,
     pub seq: u64,
-    /// The prune stays open until a target that is not at hand has its sectors.
+    /// The prune stays open until an unavailable target has its sectors.
     pub is_waiting: bool,
     pub rewritten: RewriteReport,
     pub settled: SettleReport,
 }
 
-/// Makes a synthetic checkpoint. A checkpoint that was interrupted is abandoned for it. `None`: a prune has given way
-/// to a backup, and can be resumed.
+/// Makes a synthetic checkpoint. An interrupted checkpoint is abandoned for it. `None`: a prune has yielded to a
+/// backup, and can be resumed.
 pub fn synthesize(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -88,11 +87,11 @@ fn finish_synthetic(
     let done = match foreground::run(zone, &work, SurveyedSources::new(), threads, progress, &mut |_| {}) {
         Ok(done) => done,
         Err(e) if unfinished(zone.state()).is_none() => {
-            // If even this cannot be recorded, the next run gives the checkpoint up.
+            // If even this cannot be recorded, the next run abandons the checkpoint.
             dropped("abandon a backup", give_up_cut(zone));
             return Err(e);
         }
-        // Nobody stopped it, so it has given way to a backup.
+        // Nobody stopped it, so it has yielded to a backup.
         Err(ZoneError::Interrupted) if !progress.stop.load(Ordering::Relaxed) => return Ok(None),
         Err(e) => return Err(e),
     };
@@ -129,7 +128,7 @@ fn finish_synthetic(
 const NOT_COPIED: &str = "the repacked data was discarded, because it could not be copied to every target that needs \
      it. All checkpoints are unchanged";
 
-/// Makes the copies that a synthetic checkpoint waits for, on the targets at hand, until a backup wants the state
+/// Makes the copies that a synthetic checkpoint waits for, on the available targets, until a backup wants the state
 /// directory.
 fn make_awaited_copies(
     zone: &mut Zone,
@@ -170,7 +169,7 @@ fn make_awaited_copies(
     Ok(report)
 }
 
-/// Gives up a checkpoint, unless that is done already, and deletes its files.
+/// Abandons a checkpoint, unless that is done already, and deletes its files.
 fn give_up(zone: &mut Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
     if zone.state().checkpoints.get(&checkpoint).is_some_and(Checkpoint::is_running) {
         zone.propose(Command::AbandonCheckpoint { checkpoint })?;

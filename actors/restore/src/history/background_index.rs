@@ -25,8 +25,8 @@ const LEFT_MAX: u64 = if cfg!(test) { 4 << 10 } else { 16 << 20 };
 const ENTRY_LEN: u64 = 800;
 const FEW_ENTRIES: u64 = 5;
 
-/// Whether the local copy of an old catalog part may go. It must be mostly extents, which its index leaves out. It must
-/// have two stored copies, one on a disk of this device: beside a single one, the local copy is the only spare.
+/// Whether the local copy of an old catalog part may be deleted. It must be mostly extents, which its index omits. It
+/// must have two stored copies, one on a disk of this node: with only one, the local copy is the only spare.
 fn is_replaceable(length: u64, entries: u64, stored_copies: usize, is_on_local_target: bool) -> bool {
     let is_mostly_extents = length / ENTRY_LEN > entries + FEW_ENTRIES;
     is_mostly_extents && is_on_local_target && stored_copies >= 2

@@ -1,7 +1,7 @@
 //! Streams the content of stored files in order, for readers such as downloads that need no restored folder.
 //!
-//! Small files share segments, so a queue of files is read as one stream and cut at the files' ends. An unreadable file
-//! must not affect the next one: the stream is then started anew.
+//! Small files share segments, so a queue of files is read as one stream and split at the files' ends. An unreadable
+//! file must not affect the next one: the stream is then restarted.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

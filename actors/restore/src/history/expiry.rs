@@ -1,8 +1,8 @@
-//! Tells people how long a checkpoint, and so a version of a file, will stay (decision 0121).
+//! Computes how long a checkpoint, and so a version of a file, will be kept (decision 0121).
 //!
-//! The retention rules only say what is kept today. This file turns each of their reasons into the earliest date at
-//! which it can end. That date is a promise: no checkpoint may go before it, however often backups are made. Nothing is
-//! deleted here.
+//! The retention policy only says what is kept today. This file turns each of its reasons into the earliest date at
+//! which it can end. That date is a promise: no checkpoint may be deleted before it, however often backups are made.
+//! Nothing is deleted here.
 
 use std::collections::HashMap;
 
@@ -14,14 +14,14 @@ use zoneward_model::retention::retention_policy::{PINNED_MS, RetentionPolicy};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::util::clock::now_ms;
 
-/// The shortest first. All of them suppose that the rules stay, and that nobody forgets a checkpoint by hand.
+/// Shortest first. All assume that the policy is unchanged, and that nobody forgets a checkpoint manually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Expiry {
     /// It is forgotten, and may be deleted from this time on.
     Forgotten(u64),
-    /// The rules may forget it as soon as there are newer backups.
+    /// The policy may forget it as soon as there are newer backups.
     UntilReplaced,
-    /// The rules do not delete it before this time, however often backups are made.
+    /// The policy does not delete it before this time, however often backups are made.
     AtLeast(u64),
     /// It is the newest.
     WhileNewest,
@@ -47,10 +47,9 @@ impl Expiry {
     }
 }
 
-/// The time for which each checkpoint is kept.
 pub(super) struct RetentionOutlook {
     grace_ms: u64,
-    /// Empty in a zone without rules.
+    /// Empty without a retention policy.
     judged: HashMap<CheckpointId, Expiry>,
 }
 

@@ -1,7 +1,7 @@
-//! Merges the versions of a path in backups and in moments into one list, its *life*.
+//! Merges the versions of a path in backups and in recovery points into one history.
 //!
-//! A file that is saved all day has thousands of versions in moments, which would push those of the backups out of
-//! sight. So only the newest saves have a step each. Older ones between the same two versions of the backups share a
+//! A file that is saved all day has thousands of versions in recovery points, which would crowd out those of the
+//! backups. So only the newest saves have a step each. Older ones between the same two versions of the backups share a
 //! step. Saves are grouped as they are read, so memory must not grow with their number.
 
 use std::collections::{HashMap, VecDeque};
@@ -14,17 +14,17 @@ use super::saves::{NameFilter, SavedChange};
 use super::versions::is_same;
 use super::{CheckpointRef, History, HistoryItem, PathVersion, PathVersions};
 
-/// The newest saves that a person is shown one by one.
+/// The newest saves that are shown one by one.
 const SINGLES: usize = 10;
 
-/// A place in the history: a backup's number, and the time of a moment that builds on it, or 0.
+/// A position in the history: a backup's number, and the time of a recovery point on it, or 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HistoryPosition {
     pub seq: u64,
     pub at_ms: u64,
 }
 
-/// The part of a life that is wanted.
+/// The requested part of a file's history.
 #[derive(Clone, Copy, Debug)]
 pub struct FileHistoryDetail {
     /// Only the steps before this. Of those, only saves right before it are single.
@@ -48,7 +48,7 @@ impl Default for FileHistoryDetail {
     }
 }
 
-/// A version in a moment, or a deletion.
+/// A version in a recovery point, or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedVersion {
     pub save: SavedChange,
@@ -73,7 +73,6 @@ pub enum FileHistoryStep {
 }
 
 impl FileHistoryStep {
-    /// Where it begins.
     pub fn since(&self) -> HistoryPosition {
         match self {
             Self::Stored(version) => HistoryPosition { seq: version.first.seq, at_ms: 0 },
@@ -92,7 +91,7 @@ pub struct FileHistory {
     pub closed: Vec<CheckpointRef>,
 }
 
-/// Builds a life from saves that come in order.
+/// Builds a file's history from ordered saves.
 struct Grouping {
     stored: PathVersions,
     detail: FileHistoryDetail,
@@ -213,7 +212,7 @@ impl Grouping {
 }
 
 impl History {
-    /// The life of each of these names, from its [`Self::versions`] and one pass over the moments. Failures of that
+    /// The history of each name, from its [`Self::versions`] and one pass over the recovery points. Failures of that
     /// pass become [`Self::doubts`].
     pub fn lives(
         &self,
@@ -233,12 +232,10 @@ impl History {
         Ok(all.into_iter().map(Grouping::finish).collect())
     }
 
-    /// Like [`Self::lives`], for one name.
     pub fn life(&self, name: &[u8], stored: PathVersions, detail: FileHistoryDetail) -> Result<FileHistory, ZoneError> {
         Ok(self.lives(&[name.to_vec()], vec![stored], detail)?.pop().unwrap_or_default())
     }
 
-    /// The number of versions of each name.
     pub fn counts(&self, names: &[Vec<u8>]) -> Result<Vec<usize>, ZoneError> {
         if self.moments.is_none() {
             return Ok(self.pasts(names, 0)?.iter().map(|past| past.versions).collect());

@@ -23,14 +23,14 @@ pub struct FolderPage {
     pub ways: Vec<Vec<u8>>,
     /// The name after which the next page begins, if there is one.
     pub next: Option<Vec<u8>>,
-    /// Entries of earlier checkpoints and moments only. [`History::folder`] has none.
+    /// Entries of earlier checkpoints and recovery points only. [`History::folder`] has none.
     pub gone: Vec<LastSighting>,
 }
 
 /// A folder's name, and the name after which a page of it begins.
 type PageStart<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The entry of a folder that leads to a source below it. A name with a label or a scheme lies directly in `/`.
+/// The entry of a folder that leads to a source below it. A name with a label or a scheme is directly in `/`.
 fn way(folder: &[u8], source: &[u8]) -> Option<Vec<u8>> {
     if source == folder || !is_within(source, folder) {
         return None;
@@ -65,7 +65,7 @@ impl History {
         Ok(Some(self.page(checkpoint, name, 1, names)?.0))
     }
 
-    /// Like [`Self::folder`], with the entries that only earlier checkpoints hold, or the history's moments.
+    /// Like [`Self::folder`], with the entries that only earlier checkpoints or the history's recovery points hold.
     pub fn folder_ever(
         &self,
         checkpoint: CheckpointId,
@@ -75,7 +75,7 @@ impl History {
     ) -> Result<FolderPage, ZoneError> {
         let past = self.back_from(checkpoint);
         let held = |at: &CheckpointRef| self.surviving(at.checkpoint);
-        // Each entry that ever was has a line in some layer.
+        // Each entry that ever existed has a line in some layer.
         let mut seen = HashSet::new();
         let layers = past.iter().flat_map(held).flat_map(|source| {
             let new: Vec<_> = source.layers.iter().copied().filter(|layer| seen.insert(*layer)).collect();

@@ -20,7 +20,6 @@ use crate::tree::below;
 use crate::tree::dates::is_undated;
 use crate::{HeldSource, held_by};
 
-/// The state of a name in one checkpoint.
 #[derive(Clone, PartialEq)]
 pub(super) enum NameVerdict {
     /// Its entry. `None`: the checkpoint lacks the name.

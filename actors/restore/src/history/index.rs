@@ -22,9 +22,9 @@ use zoneward_sectors::catalog::{CatalogError, CatalogLine};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 use zoneward_sectors::tree::entry::{Entry, EntryKind, Extent, Meta, Stamp, path_cmp};
 
-/// Lines in a block. Unit tests take few, so that small trees have many borders.
+/// Lines in a block. Unit tests use few, so that small trees have many boundaries.
 const ROWS: usize = if cfg!(test) { 3 } else { 256 };
-/// Rows between two places of an unpacked block at which reading can begin.
+/// Rows between two restart points of an unpacked block.
 const STEP: usize = if cfg!(test) { 2 } else { 16 };
 /// Part of the checksum. A new layout gets a new text, and old files are then made again.
 const LAYOUT: &[u8] = b"zoneward history 1";
@@ -217,7 +217,6 @@ impl IndexBlock {
         Some(Self { rows, starts })
     }
 
-    /// The memory that it takes, roughly.
     pub fn weight(&self) -> usize {
         self.rows.len() + self.starts.iter().map(|start| size_of_val(start) + start.1.path.len()).sum::<usize>()
     }

@@ -1,5 +1,5 @@
-//! One lost catalog must not make the whole history unreadable. So a question about all backups skips such a backup,
-//! and remembers its number: the caller can then warn that the answer may lack versions.
+//! One lost catalog must not make the whole history unreadable. So a query over all backups skips such a backup, and
+//! remembers its number: the caller can then warn that the answer may lack versions.
 
 use zoneward_base::message::Text;
 use zoneward_sectors::ids::CheckpointId;

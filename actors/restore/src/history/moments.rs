@@ -1,9 +1,9 @@
-//! Adds the moments of continuous folders to the history, so that people find versions which no backup saw (decision
-//! 0305).
+//! Adds the recovery points of continuous folders to the history, so that users find versions which no backup saw
+//! (decision 0305).
 //!
-//! Older moments are in folds. A fold is a catalog, so it is read through an index like a backup. Newer ones are in
-//! journals, of which only the catalog lines are read. An unreadable fold or record must not hide the other files: it
-//! becomes a *doubt*, which is shown with the answer.
+//! Older points are in compactions. A compaction is a catalog, so it is read through an index like a backup. Newer ones
+//! are in journals, of which only the catalog lines are read. An unreadable compaction or record must not hide the
+//! other files: it becomes a *doubt*, which is shown with the answer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(super) type Positions<'a> = &'a dyn Fn(&[u8]) -> Vec<usize>;
 
 pub(super) struct HistoryMoments {
     pub changes: TimelineSectors,
-    /// The folders whose moments count.
+    /// The folders whose recovery points count.
     pub sources: Vec<SourceId>,
     /// For each base of a source: the first checkpoint that holds it, and the number of the last.
     pub bases: HashMap<(SourceId, CheckpointId), (CheckpointRef, u64)>,
@@ -53,7 +53,7 @@ impl HistoryMoments {
     }
 }
 
-/// The folders that may have moments, in and around a name as device `me` shows it.
+/// The folders that may have recovery points, in and around a name as node `me` shows it.
 pub fn followed<'s>(state: &'s State, me: NodeId, name: &[u8]) -> Vec<&'s Source> {
     if !state.has_moments() {
         return Vec::new();
@@ -80,9 +80,9 @@ fn caught_up(zone: &Zone, timeline: &Timeline) -> Result<Option<Zone>, ZoneError
 }
 
 impl History {
-    /// Adds the moments of these sources, as far as the zone's targets and its state directory have them. Without a
-    /// source, nobody is asked. If a backup has taken over moments meanwhile, the history goes on to the state that has
-    /// it.
+    /// Adds the recovery points of these sources, as far as the zone's targets and its state directory have them.
+    /// Without a source, nothing is queried. If a backup has compacted points meanwhile, the history advances to the
+    /// state that has it.
     pub fn with_moments(mut self, zone: &Zone, sources: &[SourceId]) -> Result<Self, ZoneError> {
         if sources.is_empty() {
             return Ok(self);
@@ -112,7 +112,7 @@ impl History {
         self.moments.as_ref().map(|moments| &moments.changes.timeline)
     }
 
-    /// The folders whose newest moments have ruin that no backup has judged yet.
+    /// The folders whose newest recovery points have ransomware damage that no backup has checked yet.
     pub fn corrupted_moments(&self, zone: &Zone) -> Result<Vec<CorruptedMoments>, ZoneError> {
         let mut all = Vec::new();
         let Some(moments) = &self.moments else { return Ok(all) };
@@ -133,7 +133,7 @@ impl History {
         self.loss().map(|loss| loss.why).into_iter().chain(of_moments).collect()
     }
 
-    /// Makes a failure a doubt: a fold that cannot be read must not hide all other files.
+    /// Turns a failure into a doubt: an unreadable compaction must not hide all other files.
     pub fn tolerate(&self, read: Result<(), ZoneError>) -> Result<(), ZoneError> {
         match (read, &self.moments) {
             (Err(e), Some(moments)) if !self.is_stopped() => moments.doubt(chain(&e)),
@@ -146,8 +146,8 @@ impl History {
         self.parts.watch.stop.load(Ordering::Relaxed)
     }
 
-    /// A history with one more checkpoint, in which each folder is at its newest moment. That one has only names: its
-    /// content comes from [`crate::moment::newest`]. `None` without moments.
+    /// A history with one more checkpoint, in which each folder is at its newest recovery point. That one has only
+    /// names: its content comes from [`crate::moment::newest`]. `None` without recovery points.
     pub fn newest(&self) -> Result<Option<(Self, CheckpointRef)>, ZoneError> {
         let Some(moments) = &self.moments else { return Ok(None) };
         let Some(last) = self.state().newest() else { return Ok(None) };
@@ -188,7 +188,7 @@ impl History {
         Ok(Some((Self { parts, me: self.me, last: Mutex::default(), moments, lost: self.lost.clone() }, on)))
     }
 
-    /// The difference between a run's base and its last moment that can be read, in path order.
+    /// The difference between a run's base and its last readable recovery point, in path order.
     fn last_lines(&self, moments: &HistoryMoments, run: &MomentRun) -> Result<Vec<CatalogLine>, ZoneError> {
         let mut last: HashMap<Vec<u8>, CatalogLine> = HashMap::new();
         let mut keep = |_: &Recorded, line: CatalogLine| drop(last.insert(line.path().to_vec(), line));
@@ -198,8 +198,8 @@ impl History {
         Ok(lines)
     }
 
-    /// Hands out the lines of a run in the order of its moments, as an index has them. `positions` narrows those of
-    /// folds only. No moment after an unreadable one can be restored, so the run ends there.
+    /// Yields a run's lines in the order of its recovery points, as an index has them. `positions` narrows those of
+    /// compactions only. No point after an unreadable one can be restored, so the run ends there.
     pub(super) fn each_line(
         &self,
         moments: &HistoryMoments,

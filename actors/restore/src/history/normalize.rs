@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use unicode_normalization::char::{compose, decompose_canonical};
 
-/// The alphabets and kana lie below this. Their letters are worked out once.
+/// The alphabets and kana are below this. Their letters are precomputed.
 const TABLE_END: char = '\u{3100}';
 
 /// For each character, its plain form if that is one character that joins no other.
@@ -75,7 +75,7 @@ fn is_accent(c: char) -> bool {
         | '\u{591}'..='\u{5bd}' | '\u{5bf}' | '\u{5c1}' | '\u{5c2}' | '\u{5c7}' | '\u{64b}'..='\u{65f}' | '\u{670}')
 }
 
-/// Unicode does not take these apart. A sigma at the end of a word has its own form.
+/// Unicode does not decompose these. A final sigma has its own form.
 fn bare(c: char) -> char {
     match c {
         'ø' => 'o',

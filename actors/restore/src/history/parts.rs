@@ -52,9 +52,9 @@ pub(super) struct IndexedParts {
     pub watch: Arc<QueryProgress>,
     pub home: Arc<StateDir>,
     table: SectorTable,
-    /// The sectors that cannot be opened with the keys at hand.
+    /// The sectors that the available keys cannot open.
     closed: BTreeSet<SectorId>,
-    /// The sectors without a whole copy, and whether the parts in them can still be read.
+    /// The sectors without an intact copy, and whether the parts in them can still be read.
     gone: OnceLock<BTreeSet<SectorId>>,
     readable: Mutex<HashMap<PartId, bool>>,
     targets: Arc<LateTargets>,
@@ -127,7 +127,7 @@ impl IndexedParts {
         }
     }
 
-    /// Whether the keys at hand, or local copies, open these layers.
+    /// Whether the available keys, or local copies, open these layers.
     pub fn are_open(&self, layers: &[LayerId]) -> bool {
         if self.closed.is_empty() {
             return true;
@@ -162,7 +162,6 @@ impl IndexedParts {
         self.state.layers.get(&layer).and_then(|l| Some((l, l.parts.get(at)?))).ok_or(CatalogError::Other)
     }
 
-    /// Reads the part itself.
     pub fn lines(
         &self,
         id: PartId,
@@ -294,7 +293,6 @@ pub(super) fn is_short(layer: &Layer, part: &LayerPart) -> bool {
 /// Bytes that the allocator and a map take for a small value, roughly.
 const OVERHEAD: usize = 96;
 
-/// The memory that these lines take, roughly.
 pub(super) fn weight(lines: &[CatalogLine]) -> usize {
     let rest = |line: &CatalogLine| match line {
         CatalogLine::Entry(e) => {

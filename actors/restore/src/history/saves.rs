@@ -1,7 +1,8 @@
-//! Finds the *saves*: the entries that moments have written or deleted. A file that lived for an hour is in no backup.
+//! Finds the *saves*: the entries that recovery points have written or deleted. A file that existed for an hour is in
+//! no backup.
 //!
-//! The runs are read in the order of their bases, because clocks may be wrong. A save is left out if a later run of
-//! another device covers its time: a restore of that time would give the other device's state.
+//! The runs are read in the order of their bases, because clocks may be wrong. A save is omitted if a later run of
+//! another node covers its time: a restore of that time would give the other node's state.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -17,10 +18,10 @@ use super::moments::every_position;
 use super::{CheckpointRef, History, HistoryItem, SearchTerms};
 use crate::tree::below;
 
-/// After so many unreadable folds no further one is tried. Each may have waited for a target.
+/// After this many unreadable compactions, no more are tried. Each may have waited for a target.
 const FAILURES_MAX: usize = 8;
 
-/// The change of one name in one moment.
+/// The change of one name in one recovery point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedChange {
     pub source: SourceId,
@@ -28,11 +29,11 @@ pub struct SavedChange {
     /// `None`: it was deleted.
     pub item: Option<HistoryItem>,
     pub at_ms: u64,
-    /// The backup that the moment builds on.
+    /// The backup that the recovery point builds on.
     pub base: CheckpointRef,
     /// The number of the last backup that has the same reading of the source.
     pub(super) carried_seq: u64,
-    /// The time right before the moment is not covered.
+    /// The time just before the recovery point is not covered.
     pub(super) follows_gap: bool,
 }
 
@@ -49,14 +50,13 @@ pub struct LastSighting {
     pub name: Vec<u8>,
     /// `None` for a folder that only led to a source.
     pub item: Option<HistoryItem>,
-    /// The last checkpoint that holds it, or the one that its moment builds on.
+    /// The last checkpoint that holds it, or the base of its recovery point.
     pub last: CheckpointRef,
-    /// Set if a moment after that checkpoint has it.
+    /// Set if a recovery point after that checkpoint has it.
     pub moment_ms: Option<u64>,
 }
 
 impl LastSighting {
-    /// An entry of a checkpoint.
     pub fn of(last: CheckpointRef, item: HistoryItem) -> Self {
         Self { name: item.name.clone(), item: Some(item), last, moment_ms: None }
     }
@@ -71,7 +71,7 @@ impl LastSighting {
         }
         let item = match save.item {
             Some(item) => item,
-            // The moment has deleted the backup's version.
+            // The recovery point has deleted the backup's version.
             None => in_backups?.item?,
         };
         Some(Self { name: save.name, item: Some(item), last: save.base, moment_ms: Some(save.at_ms) })
@@ -111,7 +111,7 @@ impl NameFilter<'_> {
         }
     }
 
-    /// The lines of a fold's part that may fit. `top` is the name of the source.
+    /// The lines of a compaction's part that may match. `top` is the source's name.
     fn positions(self, names: &[u8], top: &[u8]) -> Vec<usize> {
         let mut all = match self {
             Self::Fitting(sought) => sought.candidates(names),
@@ -149,8 +149,8 @@ impl NameFilter<'_> {
 }
 
 impl History {
-    /// Calls `each` for the saves that fit, in the order of the backups that they build on. It goes on after an
-    /// unreadable fold, and returns the first failure at the end.
+    /// Calls `each` for the matching saves, in the order of their base backups. It continues after an unreadable
+    /// compaction, and returns the first failure at the end.
     pub fn each_save(&self, pick: NameFilter<'_>, mut each: impl FnMut(SavedChange)) -> Result<(), ZoneError> {
         let Some(moments) = &self.moments else { return Ok(()) };
         let runs = moments.sources.iter().flat_map(|source| moments.changes.timeline.runs(*source));
@@ -196,8 +196,8 @@ impl History {
         }
     }
 
-    /// For the first `limit` names that fit: the last time at which a moment is known to have the name. One that was
-    /// only deleted has no item, because a backup has that. Failures become [`Self::doubts`].
+    /// For the first `limit` matching names: the last time at which a recovery point is known to have the name. One
+    /// that was only deleted has no item, because a backup has that. Failures become [`Self::doubts`].
     pub fn last_saves(&self, pick: NameFilter<'_>, limit: usize) -> Result<BTreeMap<Vec<u8>, SavedChange>, ZoneError> {
         let mut all = BTreeMap::<Vec<u8>, SavedChange>::new();
         let keep = |mut save: SavedChange| {

@@ -40,7 +40,6 @@ const CONTEXT_MAX: usize = if cfg!(test) { 8 } else { 4096 };
 /// Threads at most. Each may hold one part of a catalog.
 pub(super) const THREADS_MAX: usize = 8;
 
-/// The entries that a search looks for.
 #[derive(Debug)]
 pub enum SearchTerms {
     Patterns(Excludes),
@@ -99,7 +98,7 @@ impl SearchTerms {
     }
 }
 
-/// A search that can be put to one checkpoint after another. It is quickest in the order of their numbers.
+/// A search that can run on one checkpoint after another. It is quickest in the order of their numbers.
 pub struct HistorySearch<'a> {
     history: &'a History,
     threads: usize,
@@ -135,7 +134,7 @@ impl History {
     }
 }
 
-/// Whether a pattern matches a name, with or without its device.
+/// Whether a pattern matches a name, with or without its node.
 pub(super) fn matches(patterns: &Excludes, name: &[u8], kind: EntryKind) -> bool {
     let fits = |path: &[u8]| patterns.matches(path.get(1..).unwrap_or_default(), path, kind == EntryKind::Dir);
     fits(name) || (bare(name) != name && fits(bare(name)))
@@ -180,7 +179,7 @@ impl HistorySearch<'_> {
         Ok(all)
     }
 
-    /// Like [`Self::first`], in a checkpoint, in all before it, and in the history's moments.
+    /// Like [`Self::first`], in a checkpoint, all before it, and the history's recovery points.
     pub fn first_ever(self, checkpoint: CheckpointId, limit: usize) -> Result<Vec<LastSighting>, ZoneError> {
         let history = self.history;
         // Up to `limit` of these names are hits of the checkpoints too.

@@ -1,8 +1,8 @@
 //! An archive needs a stored folder as one gapless tree, though it may span several sources and the folders between
 //! them.
 //!
-//! The sources' entries are read in path order, and each folder that no catalog holds is made up before its content.
-//! Files that were fetched without modes get the usual ones.
+//! The sources' entries are read in path order, and each folder that no catalog holds is synthesized before its
+//! content. Files that were fetched without modes get the usual ones.
 
 use std::iter::Peekable;
 
@@ -59,7 +59,7 @@ impl History {
     }
 }
 
-/// The entries of a branch at and below a place.
+/// The entries of a branch at and below a location.
 fn entries_of(zone: &Zone, branch: Branch, at: Vec<u8>) -> Result<Stored<'static>, ZoneError> {
     let sources = branch.sources().map(|held| zone.state().source_ever(held.source));
     let needs_modes: Vec<bool> = sources.map(|source| source.is_some_and(has_no_modes)).collect();

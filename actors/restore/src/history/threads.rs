@@ -1,8 +1,8 @@
-//! A pool of threads for questions to the history, so that a daemon's memory does not grow with each question.
+//! A thread pool for history queries, so that a daemon's memory does not grow with each query.
 //!
 //! glibc gives each new thread the next of its heaps, eight for each core, and a heap keeps most of the memory that was
-//! freed in it. With a new thread for each question, all those heaps grow to the size that one question needs. So
-//! threads never end, and the oldest idle one is reused.
+//! freed in it. With a new thread for each query, all those heaps grow to the size that one query needs. So threads
+//! never end, and the oldest idle one is reused.
 
 use std::collections::BTreeMap;
 use std::io;

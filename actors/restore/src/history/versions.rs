@@ -13,7 +13,6 @@ use super::follow::NameVerdict;
 use super::lost::loss;
 use super::{History, HistoryItem};
 
-/// A checkpoint, as a list of versions names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointRef {
     pub checkpoint: CheckpointId,
@@ -32,7 +31,6 @@ pub struct PathVersion {
     pub kept: Expiry,
 }
 
-/// The history of a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PathVersions {
     /// Oldest first, from the first checkpoint that holds the path.
@@ -43,7 +41,6 @@ pub struct PathVersions {
     pub lost: Vec<u64>,
 }
 
-/// The history of a path in short.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PathHistorySummary {
     /// Its versions in all checkpoints. One in which it was gone is not counted.
@@ -125,7 +122,6 @@ impl History {
     }
 }
 
-/// Whether both have the same content, or both are absent.
 pub(super) fn is_same(a: Option<&HistoryItem>, b: Option<&HistoryItem>) -> bool {
     match (a, b) {
         (Some(a), Some(b)) => a.has_content_of(b),

@@ -1,8 +1,8 @@
-//! Answers a question about a few paths of nested sources, without reading their whole catalogs.
+//! Answers a query about a few paths of nested sources, without reading their whole catalogs.
 //!
 //! The merge of nested sources decides a path by the entries around it: its *context*, as `tree/seek.rs` explains. So
 //! the merge gets only the wanted entries and their context. Its verdicts on the context itself may be wrong, and must
-//! be dropped. A hard link whose file several sources may hold needs all entries, so the walk then starts again.
+//! be dropped. A hard link whose file several sources may hold needs all entries, so the walk then restarts.
 
 use std::collections::BTreeSet;
 
@@ -14,18 +14,17 @@ use super::chain::{LayerChain, LineStream};
 use super::{History, HistoryItem};
 use crate::tree::{Branch, BranchEntries, BranchEntry, below, context_in, join, run_of};
 
-/// A source of a branch, and its place in the tree.
+/// A source of a branch, and its location in the tree.
 pub(super) struct BranchSource {
     pub chain: LayerChain,
     pub at: Vec<u8>,
 }
 
-/// Places in the tree whose entries are context.
+/// Tree locations whose entries are context.
 #[derive(Default)]
 pub(super) struct MergeContext(pub BTreeSet<Vec<u8>>);
 
 impl MergeContext {
-    /// Adds the folders above a place.
     pub fn add_above(&mut self, place: &[u8]) {
         let ends = place.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(i, _)| i);
         self.0.extend(ends.chain([0]).map(|end| place[..end].to_vec()));
@@ -36,18 +35,18 @@ pub(super) fn sides(history: &History, branch: &Branch) -> Result<Vec<BranchSour
     branch.sources().zip(branch.tops()).map(|(held, at)| Ok(BranchSource { chain: history.chain(held)?, at })).collect()
 }
 
-/// Whether several sources may hold a place.
+/// Whether several sources may hold a location.
 pub(super) fn overlap(sides: &[BranchSource], place: &[u8]) -> bool {
     sides.iter().filter(|side| is_at_or_below(place, &side.at)).count() > 1
 }
 
 impl BranchSource {
-    /// The path of a place inside this source.
+    /// The path of a location inside this source.
     fn inside<'p>(&self, place: &'p [u8]) -> Option<&'p [u8]> {
         if is_at_or_below(place, &self.at) { Some(below(place, &self.at)) } else { None }
     }
 
-    /// The entry at a place, and for a hard link its file too.
+    /// The entry at a location, and for a hard link its file too.
     fn entry_and_holder(&self, place: &[u8]) -> Result<Vec<Entry>, ZoneError> {
         let Some(path) = self.inside(place) else { return Ok(Vec::new()) };
         let Some((entry, _)) = self.chain.get(path)? else { return Ok(Vec::new()) };
@@ -67,7 +66,7 @@ impl BranchSource {
         Ok(run_of(all))
     }
 
-    /// The entries at and below a place.
+    /// The entries at and below a location.
     pub fn subtree(&self, place: &[u8]) -> Result<LineStream, ZoneError> {
         let top: &[u8] = match self.inside(place) {
             Some(top) => top,
@@ -98,7 +97,7 @@ pub(super) fn merge(
     })
 }
 
-/// The entry at one place. A hard link takes its file over, because the merge is given that too.
+/// The entry at one location. A hard link takes over its file, because the merge is given that too.
 pub(super) fn one(history: &History, branch: &Branch, place: &[u8]) -> Result<Option<BranchEntry>, ZoneError> {
     let mut context = MergeContext::default();
     context.add_above(place);
@@ -108,7 +107,7 @@ pub(super) fn one(history: &History, branch: &Branch, place: &[u8]) -> Result<Op
     Ok(first.filter(|reported| reported.entry.path.is_empty()))
 }
 
-/// Decides by its place and its item whether an entry belongs to the answer.
+/// Decides by its location and item whether an entry belongs to the answer.
 type Wanted<'a> = Box<dyn Fn(&[u8], &HistoryItem) -> bool + Send + 'a>;
 
 /// The wanted items of a branch, in path order.
@@ -117,7 +116,7 @@ pub(super) struct BranchWalk<'a> {
     sides: Vec<BranchSource>,
     entries: BranchEntries,
     wanted: Wanted<'a>,
-    /// The place at which the answer goes on, once the walk has begun again with all entries.
+    /// The location at which the answer resumes, once the walk has restarted with all entries.
     resumed: Option<Vec<u8>>,
 }
 
@@ -126,7 +125,7 @@ impl<'a> BranchWalk<'a> {
         Self { branch, sides, entries, wanted, resumed: None }
     }
 
-    /// Everything at and below these places.
+    /// Everything at and below these locations.
     pub fn below(history: &History, branch: Branch, places: Vec<Vec<u8>>) -> Result<Self, ZoneError> {
         let sides = sides(history, &branch)?;
         let mut context = MergeContext::default();
@@ -135,7 +134,7 @@ impl<'a> BranchWalk<'a> {
                 context.add_above(place);
             }
         }
-        // A source may be below a place that the outer one lacks.
+        // A source may be below a location that the outer one lacks.
         for side in &sides {
             if places.iter().any(|place| is_at_or_below(&side.at, place)) {
                 context.add_above(&side.at);

@@ -106,7 +106,7 @@ struct Linking<'a> {
     in_next: TreeWalk,
     kept: Option<(&'a DiskTree, TreeWalk)>,
     as_stored: bool,
-    /// The files with several names that were found right by their content. Each can stand for one entry only.
+    /// The hard-linked files whose content was found to match. Each can stand for one entry only.
     taken: HashSet<(u64, u64)>,
     /// The current tree is not the wanted one.
     differs: bool,

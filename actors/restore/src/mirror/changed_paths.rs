@@ -30,7 +30,7 @@ const FOLDERS_MAX: usize = 200_000;
 /// Bytes of the paths of a focus. The intent log gets them, and JSON may need six bytes for one.
 const PATHS_LEN_MAX: usize = 150 << 10;
 
-/// The knowledge that the last updates have left.
+/// What is known from the last updates.
 #[derive(Default)]
 pub struct UpdateTrail {
     /// The intent log after the last update, and whether that kept special rights. If the log differs now, a command
@@ -65,7 +65,7 @@ fn note(scope: &mut ScanScope, entry: &Entry) {
     if entry.meta.kind == EntryKind::Dir { scope.add(&entry.path) } else { scope.add_below(&entry.path) }
 }
 
-/// The other names of such a file may lie anywhere.
+/// Other hard links to such a file may be anywhere.
 fn has_several_names(line: &CatalogLine) -> bool {
     let CatalogLine::Entry(entry) = line else { return false };
     match entry.meta.kind {
@@ -176,7 +176,7 @@ impl UpdateTrail {
     }
 }
 
-/// Adds the paths at which two versions differ. A catalog that was written anew does not say what has changed.
+/// Adds the paths at which two versions differ. A rewritten catalog does not say what has changed.
 fn add_difference(
     stored: &SourceCatalogs<'_>,
     [held, wanted]: [MirrorVersion; 2],

@@ -155,7 +155,6 @@ impl SourceCatalogs<'_> {
     }
 }
 
-/// Whether size and mtime are the same.
 pub(super) fn has_stamp(now: &Meta, then: &Meta) -> bool {
     (now.size, now.mtime) == (then.size, then.mtime)
 }

@@ -1,7 +1,7 @@
-//! Keeps the last good version of a source beside its mirror while an alarm stands.
+//! Keeps the last good version of a source beside its mirror while an alarm is active.
 //!
-//! Slow ransomware is noticed days after the mirror has dropped that version, so it is built again from the targets.
-//! The targets may be lost together with the live device. So the good files must also outlast a takeover, in which the
+//! Slow ransomware is noticed days after the mirror has dropped that version, so it is rebuilt from the targets. The
+//! targets may be lost together with the live node. So the good files must also outlast a takeover, in which the
 //! suspect ones become live.
 
 use zoneward_sectors::ids::LayerId;
@@ -38,7 +38,7 @@ impl MirrorTrees {
         self.intent_log.current.is_some_and(|held| held.version.layer == layer)
     }
 
-    /// Builds the requested version beside the folder, unless it is there and whole. The folder stays as it is.
+    /// Builds the requested version beside the folder, unless it is there and intact. The folder is unchanged.
     pub fn keep_beside(
         &mut self,
         zone: &Zone,

@@ -1,8 +1,8 @@
 //! The layout of a mirror on the disk, and the renames that swap its trees.
 //!
-//! Beside the folder `DIR` lies the work folder `DIR.zoneward`, with the older versions, the next one, and the files
-//! that were put aside. A crash may cut an exchange at any step, and not every file system can swap atomically. So the
-//! inode of the new tree tells afterwards how far it got. A tree of unknown origin is put aside, never deleted. Only
+//! Beside the folder `DIR` is the work folder `DIR.zoneward`, with the older versions, the next one, and the files that
+//! were put aside. A crash may interrupt an exchange at any step, and not every file system can swap atomically. So the
+//! inode of the new tree shows afterwards how far it got. A tree of unknown origin is put aside, never deleted. Only
 //! this user may write the work folder.
 
 use std::ffi::OsStr;
@@ -26,7 +26,6 @@ use super::{MirrorError, failed};
 
 /// The work folder of `DIR` is `DIR.zoneward`.
 pub const WORK_SUFFIX: &str = ".zoneward";
-/// The tree that is being built.
 pub(super) const NEXT: &str = "next";
 const ASIDE_PREFIX: &str = "aside-";
 
@@ -97,7 +96,7 @@ pub(super) struct MirrorPlace {
 }
 
 impl MirrorPlace {
-    /// Opens a place, and makes its work folder if there is none.
+    /// Opens a location, and creates its work folder if missing.
     pub fn make(path: &Path) -> Result<Self, MirrorError> {
         Self::at(path, make_in)
     }

@@ -1,4 +1,4 @@
-//! A source that moves to its mirror's device may lose something: commands that are not allowed there, a kind of
+//! A source that moves to its mirror's node may lose something: commands that are not allowed there, a kind of
 //! snapshot, special rights, or subvolumes. This file gathers those facts before the move. It changes nothing.
 
 use std::path::Path;
@@ -20,7 +20,7 @@ use super::PathSample;
 /// The top of each btrfs subvolume has this inode.
 const SUBVOLUME_INODE: u64 = 256;
 
-/// How far a device is prepared for its mirror to become live.
+/// How far a node is prepared for its mirror to become live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readiness {
     pub allows_commands: bool,
@@ -28,7 +28,7 @@ pub struct Readiness {
     pub has_snapshots: bool,
     pub starts: bool,
     pub as_stored: bool,
-    /// `--auto` has left the takeover to a person, because the newest files are suspect.
+    /// `--auto` has left the takeover to the user, because the newest files are suspect.
     #[serde(default)]
     pub waits: bool,
 }
@@ -69,7 +69,7 @@ impl MirrorExtras {
         for entry in zone.catalogs(&opener).entries(&zone.state().base_chain(source.id, CheckpointKind::Incremental))? {
             let mut entry = entry?;
             let name = if entry.path.is_empty() { b".".to_vec() } else { entry.path.clone() };
-            // SELinux gives each file a label, and the new device has its own.
+            // SELinux gives each file a label, and the new node has its own.
             entry.xattrs.retain(|(name, _)| name != b"security.selinux");
             let before = (entry.meta.mode, entry.xattrs.len());
             if !filter.pass(b"", &mut entry) || before != (entry.meta.mode, entry.xattrs.len()) {

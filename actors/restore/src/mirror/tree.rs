@@ -1,8 +1,7 @@
 //! File calls on one tree of a mirror.
 //!
-//! A tree holds symlinks from another device, and people may change it meanwhile. So each path is resolved beneath an
-//! open folder, and no link is ever followed. A file that was seen is opened or linked only if it is still the same
-//! inode.
+//! A tree holds symlinks from another node, and users may change it meanwhile. So each path is resolved beneath an open
+//! folder, and no link is ever followed. A file that was seen is opened or linked only if it is still the same inode.
 
 use std::cell::RefCell;
 use std::ffi::{CString, OsStr};
@@ -37,7 +36,6 @@ pub(super) struct DiskTree {
     last: RefCell<Option<(Vec<u8>, Rc<OwnedFd>)>>,
 }
 
-/// One name in a tree.
 pub(super) enum TreeItem {
     Entry(Box<ScannedEntry>),
     Socket,
@@ -208,7 +206,6 @@ impl TreeWalk {
         self.passed = Some(dir.to_vec());
     }
 
-    /// The path of the next item.
     pub fn upcoming(&mut self) -> Option<&[u8]> {
         let passed = self.passed.as_deref();
         let is_left_out = |found: &WalkItem| match (found, passed) {

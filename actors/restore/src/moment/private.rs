@@ -1,8 +1,8 @@
-//! Makes the changes up to a moment readable like any backup.
+//! Makes the changes up to a recovery point readable like any backup.
 //!
-//! Readers need a catalog and sectors, but a moment is in journals and folds. So its changes are packed into one more
-//! layer, in encrypted temporary files of the state directory. Only a private copy of the state knows them. Nothing is
-//! written to a target, and no command reaches the zone.
+//! Readers need a catalog and sectors, but a recovery point is in journals and compactions. So its changes are packed
+//! into one more layer, in encrypted temporary files of the state directory. Only a private copy of the state knows
+//! them. Nothing is written to a target, and no command reaches the zone.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -97,7 +97,7 @@ impl SectorSupply for PrivateState<'_> {
         let id = CopyId::random();
         let sector = SectorId::random();
         let dek = Secret32::random();
-        // Readers ask whether a copy's target is at hand. They never read this copy there.
+        // Readers check whether a copy's target is available. They never read this copy there.
         let target = zone.targets().keys().min().copied().unwrap_or_default();
         let header = mint_header(zone, (target, id), CLASS_LOG2_MAX, &dek);
         let copy = Copy::new(id, sector, (target, keys.alias(target)), (STANDARD.encode(header.used()), header.hash()));

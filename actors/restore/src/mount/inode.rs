@@ -9,7 +9,7 @@ use zoneward_zone::content::{IndexedFile, PlacedExtents, STRIDE, stretches_from}
 const IN_MEMORY_MAX: usize = 32 << 10;
 
 pub(super) struct Inode {
-    /// Its path is its place in the checkpoint's tree.
+    /// Its path is its location in the checkpoint's tree.
     pub entry: Entry,
     /// The file offset of every [`STRIDE`]th extent.
     starts: Vec<u64>,
@@ -20,7 +20,6 @@ impl Inode {
         Ok(Self { starts: entry.extents.starts(STRIDE)?, entry })
     }
 
-    /// The memory that it takes, roughly.
     pub fn weight(&self) -> usize {
         let xattrs: usize = self.entry.xattrs.iter().map(|(name, value)| name.len() + value.len()).sum();
         xattrs + size_of_val(&self.starts[..]) + self.entry.extents.len().min(IN_MEMORY_MAX) * size_of::<Extent>()

@@ -15,7 +15,7 @@ use crate::tree::{OpenBranch, Subtrees};
 
 /// The number of a tree's root. Those of rows follow.
 pub(crate) const ROOT: u64 = 0;
-/// The number of the first made-up folder.
+/// The number of the first synthetic folder.
 const MADE_UP: u64 = 1 << (super::TREE_BITS - 1);
 
 /// Gets the number of entries that are not shown because their parent is no directory.
@@ -24,16 +24,16 @@ pub(crate) type Skipped = Box<dyn Fn(usize) + Send + Sync>;
 pub(crate) struct NumberedBranch {
     branch: OpenBranch,
     top: Vec<u8>,
-    /// The owner of made-up folders.
+    /// The owner of synthetic folders.
     owner: (u32, u32),
     gaps: Mutex<Gaps>,
     skipped: Skipped,
 }
 
-/// The places that are no stored folders, though some source has entries below them.
+/// Locations that are not stored folders, though some source has entries below them.
 #[derive(Default)]
 struct Gaps {
-    /// For each, the number of the folder that is made up there, if any is.
+    /// For each, the number of the synthetic folder there, if any.
     known: HashMap<Vec<u8>, Option<u64>>,
     made_up: Vec<Vec<u8>>,
 }
@@ -41,7 +41,7 @@ struct Gaps {
 /// The entry that a name leads to. It is a hard link only if the catalog lacks the link's file.
 pub(crate) struct NamedEntry {
     pub place: Vec<u8>,
-    /// The number of the name itself. A listing can go on from it.
+    /// The number of the name itself. A listing can resume from it.
     pub position: u64,
     pub number: u64,
     pub entry: Entry,
@@ -60,7 +60,7 @@ impl NumberedBranch {
         }
     }
 
-    /// The entry of a number, with its place as its path.
+    /// The entry of a number, with its location as its path.
     pub fn entry(&self, number: u64) -> Result<Entry, CatalogError> {
         let no_root = || io::Error::new(io::ErrorKind::InvalidData, t!("its catalog has no root entry"));
         let found = match number {
@@ -89,7 +89,7 @@ impl NumberedBranch {
         Ok(Some(NamedEntry { place, position, number: position, entry }))
     }
 
-    /// The first entry of a folder, or the next one after a place in it.
+    /// The first entry of a folder, or the next after a location in it.
     pub fn next_in(&self, dir: &[u8], mut after: Option<Vec<u8>>) -> Result<Option<NamedEntry>, CatalogError> {
         while let Some(place) = self.branch.next_child(dir, after.as_deref())? {
             if let Some(named) = self.find(place.clone())? {
@@ -100,7 +100,7 @@ impl NumberedBranch {
         Ok(None)
     }
 
-    /// The made-up folder at a place, if entries below it need one. `stored` is the kind of the entry that it would
+    /// The synthetic folder at a location, if entries below need one. `stored` is the kind of the entry that it would
     /// hide.
     fn made_up(&self, place: &[u8], stored: Option<EntryKind>) -> Result<Option<NamedEntry>, CatalogError> {
         let known = self.gaps.lock().known.get(place).copied();
@@ -123,7 +123,7 @@ impl NumberedBranch {
         Ok(Some(NamedEntry { place: place.to_vec(), position: number, number, entry: self.plain_dir(place.to_vec()) }))
     }
 
-    /// Whether entries are below a place that has no entry, or a symlink. Those below a file are reported and not
+    /// Whether entries are below a location that has no entry, or a symlink. Those below a file are reported and not
     /// shown.
     fn needs_folder(&self, place: &[u8], stored: Option<EntryKind>) -> Result<bool, CatalogError> {
         let mut hidden = 0;
@@ -133,7 +133,7 @@ impl NumberedBranch {
             }
             match stored {
                 None => return Ok(true),
-                // The way to an inner source may lead through a link: its files are worth more.
+                // The path to an inner source may lead through a link: its files matter more.
                 Some(EntryKind::Symlink) => {
                     (self.skipped)(1);
                     return Ok(true);

@@ -22,10 +22,10 @@ use crate::strays::strays_of;
 use crate::work::{RestoreRun, settings};
 use crate::{RestoreRequest, below};
 
-/// Gets a stored path, its fate, and the entry that would be restored there.
+/// Gets a stored path, its planned action, and the entry that would be restored there.
 pub type DryRunSink<'a> = dyn FnMut(&[u8], PlannedAction, Option<&WantedEntry>) + 'a;
 
-/// The findings that a restore would report beside the fates of paths.
+/// The findings that a restore would report besides the planned actions.
 #[derive(Debug, Default)]
 pub struct DryRunReport {
     /// Folders with files that an earlier restore put aside, and did not report because it was interrupted.
@@ -35,8 +35,8 @@ pub struct DryRunReport {
     pub torn: Vec<TornFile>,
 }
 
-/// Reports what a restore would do with each path, and changes nothing. `each` gets stored names. The places to which
-/// files would be put aside are paths of this machine.
+/// Reports what a restore would do with each path, and changes nothing. `each` gets stored names. The locations to
+/// which files would be put aside are local paths.
 pub fn predict_checkpoint(
     zone: &Zone,
     request: &RestoreRequest<'_>,

@@ -1,17 +1,15 @@
-//! Turns the fates of a dry run into words and totals, so that the command line and REST report the same.
+//! Turns a dry run's planned actions into text and totals, so that the command line and REST report the same.
 
 use zoneward_base::message::Text;
 use zoneward_sectors::restore::{PlannedAction, WantedEntry};
 use zoneward_sectors::tree::entry::EntryKind;
 
-/// The fate of one path.
 #[derive(Debug)]
 pub struct DryRunItem<'a> {
     /// `new`, `same`, `replaces`, `stays`, `goes` or `cannot`
     pub action: &'static str,
-    /// The place to which the present entry would be put aside.
+    /// Where the existing entry would be put aside.
     pub kept: Option<&'a [u8]>,
-    /// The reason for `cannot`.
     pub why: Option<&'a Text>,
 }
 
@@ -25,7 +23,7 @@ pub struct DryRunTotals {
 }
 
 impl DryRunTotals {
-    /// Counts a path of [`crate::predict_checkpoint`], and puts its fate into words.
+    /// Counts a path of [`crate::predict_checkpoint`], and describes its planned action.
     pub fn add<'a>(&mut self, planned_action: &'a PlannedAction, wish: Option<&WantedEntry>) -> DryRunItem<'a> {
         let (action, kept, why) = match planned_action {
             PlannedAction::New => ("new", None, None),

@@ -1,8 +1,8 @@
-//! Chooses the sources that a restore in place brings to this device.
+//! Chooses the sources that an in-place restore writes to this node.
 //!
-//! A checkpoint holds the sources of all devices, and two of them may have the same path. Restoring all would write
-//! another device's files over this one's. So a foreign source comes only if the request names it, and of two sources
-//! that clash at most one is taken.
+//! A checkpoint holds the sources of all nodes, and two of them may have the same path. Restoring all would write
+//! another node's files over this one's. So a foreign source is restored only if the request names it, and of two
+//! sources that clash at most one is taken.
 
 use zoneward_model::records::Source;
 use zoneward_model::sources::path_clashes::meet;
@@ -20,11 +20,11 @@ use crate::{HeldSource, sources_of};
 pub struct Choice {
     /// Sources that may be restored. No two of them clash.
     pub taken: Vec<HeldSource>,
-    /// Sources that are not restored to this device.
+    /// Sources that are not restored to this node.
     pub left: Vec<HeldSource>,
-    /// Named sources of different devices that would go to one place. They are among those that are left.
+    /// Named sources of different nodes with the same destination. They are among those that are left.
     pub colliding: Vec<HeldSource>,
-    /// Sources that have no place on a disk. They are in no other list.
+    /// Sources with no location on a disk. They are in no other list.
     pub workloads: Vec<HeldSource>,
     /// Buckets of the store. They are in no other list either.
     pub buckets: Vec<HeldSource>,
@@ -38,7 +38,7 @@ pub fn choose(zone: &Zone, checkpoint: CheckpointId, within: &[Vec<u8>]) -> Choi
     let mut on_disk: Vec<(HeldSource, &Source)> = Vec::new();
     for held in sources_of(zone, checkpoint) {
         let Some(source) = state.source_ever(held.source) else { continue };
-        // Imported files never lay at their name, so they go there only when it is given.
+        // Imported files were never at their name, so they go there only when it is given.
         let is_imported = source.taken_ms.is_some();
         if is_imported && !within.iter().any(|name| is_within(name, &held.name)) {
             continue;
@@ -56,7 +56,7 @@ pub fn choose(zone: &Zone, checkpoint: CheckpointId, within: &[Vec<u8>]) -> Choi
     let records = if is_recovering { DeviceRecords::read(zone.home.dir()) } else { DeviceRecords::default() };
     let is_foreign = |held: &HeldSource, source: &Source| {
         let has_device_label = held.name != held.path;
-        // In a zone of level 1, a source that clashes with none comes to any device.
+        // At feature level 1, a source that clashes with none is restored to any node.
         let is_anothers = !source.is_on(zone.node()) && state.separates_devices();
         has_device_label || is_anothers || is_held_back(&records, zone.node(), held.source)
     };

@@ -1,9 +1,9 @@
 //! Decides, before anything is written, which sources a restore reads and where they go.
 //!
-//! Some sources cannot be restored: only the owner's key opens them, their catalog is out of reach, or a link or a
-//! silent share is in the way. They are set apart, so that the others go on. Their places are recorded as unknown,
-//! because `--delete` must not take the files there for strays. The whole restore is refused for a bad destination, an
-//! unmounted disk, or `--delete` on a source that is only partly stored.
+//! Some sources cannot be restored: only the owner's key opens them, their catalog is unreachable, or a link or an
+//! unresponsive share is in the way. They are set apart, so that the others continue. Their locations are recorded as
+//! unknown, because `--delete` must not treat the files there as extra. The whole restore is refused for a bad
+//! destination, an unmounted disk, or `--delete` on a source that is only partly stored.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -32,18 +32,16 @@ use crate::safeguards::unmounted_disks;
 use crate::tree::{Branch, PlacedSource, branches, from_base, join, rebased};
 use crate::{HeldSource, RestoreRequest};
 
-/// The sources of a restore, sorted by whether they can be restored.
 pub(crate) struct RestorePlan {
     pub branches: Vec<Branch>,
     /// Sources of which something wanted can be read only with the owner's key.
     pub closed: Vec<HeldSource>,
-    /// The places of the sources that are not restored. No file there counts as a stray.
+    /// The locations of the sources that are not restored. No file there counts as extra.
     pub unknown: Vec<Vec<u8>>,
     /// The closed sources whose catalogs can be read, so that a dry run can list them. Empty for a real restore.
     pub closed_branches: Vec<Branch>,
-    /// Wanted sources that cannot go to their places, each with the reason.
+    /// Wanted sources that cannot go to their locations, each with the reason.
     pub stay: Vec<(HeldSource, Text)>,
-    /// Sources whose catalogs cannot be read.
     pub unread: Vec<(HeldSource, ZoneError)>,
     /// Decides whether a symlink in the place of a stored folder is followed.
     pub link_policy: Arc<LinkPolicy>,
@@ -122,7 +120,7 @@ impl RestorePlan {
                     refuse_in_target(&targets, catalogs, request, &held, &at)?;
                     placed.push(PlacedSource { at, held, mute: false });
                 }
-                // A source without a place on this device is an error only if something of it is wanted.
+                // A source without a location on this node is an error only if some of it is wanted.
                 (Err(e), _) if !is_closed && wants_any(catalogs, &held, request, &|_| true)? => return Err(e),
                 (Err(_), _) => {}
             }
@@ -143,7 +141,7 @@ impl RestorePlan {
     }
 }
 
-/// True if a part of a source's catalog is neither on this device nor on a target that answers.
+/// True if a part of a source's catalog is neither on this node nor on a responding target.
 fn is_out_of_reach(zone: &Zone, catalogs: Catalogs<'_>, held: &HeldSource) -> bool {
     let state = zone.state();
     let parts = held.layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts).map(|p| p.sector);
@@ -219,7 +217,7 @@ fn refuse_in_target(
     Ok(())
 }
 
-/// The places of all sources that a symlink could lead into: in the destination, and where backups read them.
+/// The locations of all sources that a symlink could lead into: in the destination, and where backups read them.
 fn layouts(
     zone: &Zone,
     catalogs: Catalogs<'_>,
@@ -282,7 +280,7 @@ fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<SourcePlace>) -> Vec<Sou
     all
 }
 
-/// The positions in `all` of the sources whose wanted files need the owner's key, which is not at hand.
+/// The positions in `all` of the sources whose wanted files need the owner's key, which is not available.
 fn closed_of(
     zone: &Zone,
     opener: &SectorOpener,

@@ -21,7 +21,7 @@ pub enum RestoreTime {
     /// A checkpoint as it was made.
     #[default]
     Checkpoint,
-    /// The newest checkpoint, with the newest moments of continuous sources.
+    /// The newest checkpoint, with the newest recovery points of continuous sources.
     Newest,
     At(u64),
 }
@@ -31,11 +31,11 @@ impl RestoreTime {
         if let Self::At(ms) = self { Some(ms) } else { None }
     }
 
-    /// The sources in and around these names, as device `me` shows them. No name means all.
+    /// The sources in and around these names, as node `me` shows them. No name means all.
     pub fn sources<'s>(self, state: &'s State, me: NodeId, names: &[Vec<u8>]) -> Vec<&'s Source> {
         let is_touched = |source: &&Source| {
             let top = state.name_on(me, source);
-            // The source `/` holds no database, and no file of another device.
+            // The source `/` holds no database, and no file of another node.
             let is_in_source = |name: &[u8]| is_within(name, &top) && name.first() == top.first();
             names.is_empty() || names.iter().any(|name| is_within(&top, name) || is_in_source(name))
         };
@@ -89,7 +89,7 @@ impl RestoreTime {
         }
     }
 
-    /// The view of these names. Without moments, that is the zone itself with this checkpoint.
+    /// The view of these names. Without recovery points, that is the zone itself with this checkpoint.
     pub fn open(
         self,
         zone: Zone,
@@ -105,7 +105,7 @@ impl RestoreTime {
     }
 }
 
-/// Whether a backup that moments can build on had read the source by this time.
+/// Whether a backup that recovery points can build on had read the source by this time.
 fn had_base_by(state: &State, source: SourceId, ms: u64) -> bool {
     state.bases(source).first().is_some_and(|(_, _, base)| base.read_ms <= ms)
 }

@@ -15,7 +15,7 @@ use crate::planning::plan::RestorePlan;
 pub struct Size {
     /// Entries that are no folders.
     pub files: u64,
-    /// Holes and further names of a file take none.
+    /// Holes and further hard links take none.
     pub bytes: u64,
 }
 

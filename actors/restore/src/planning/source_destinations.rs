@@ -2,8 +2,7 @@
 //!
 //! Symlinks may have changed since the backup. A restore in place follows those above a source, as the backup did, but
 //! it must not write one source over another. So if a newer link would merge two sources that were separate, one of
-//! them is skipped and reported. So is a source behind a link that a restore made, and one on a share that does not
-//! answer.
+//! them is skipped and reported. So is a source behind a link that a restore made, and one on an unresponsive share.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -27,11 +26,9 @@ use crate::planning::in_place;
 use crate::tree::{below, join};
 use crate::{HeldSource, RestoreRequest, place_here, place_of, sources_of};
 
-/// A source, and where it goes.
 pub(crate) struct SourcePlace {
     pub held: HeldSource,
     pub at: Result<Vec<u8>, ZoneError>,
-    /// The reason to skip this source, if there is one.
     pub stays: Option<Text>,
     /// Its destination with no link resolved.
     by_name: Vec<u8>,
@@ -136,7 +133,7 @@ fn one_by_one(all: Vec<SourcePlace>, mut settle: impl FnMut(&mut SourcePlace, &[
     done
 }
 
-/// The place of a source inside the source around it, if a link would lead it elsewhere and the outer one holds its
+/// The location of a source inside the source around it, if a link would lead it elsewhere and the outer one holds its
 /// parent folder. Both are then restored as one tree, and the link is judged when that folder is restored.
 fn way_inside(catalogs: Catalogs<'_>, near: &SourcePlace, before: &[SourcePlace]) -> Option<Vec<u8>> {
     let around = before.iter().filter(|o| o.at.is_ok() && o.by_name != near.by_name);
@@ -185,7 +182,7 @@ impl HeldSource {
         other: &Self,
     ) -> Option<Text> {
         let state = zone.state();
-        // Each device maps a dfs name by itself. Such sources are known to have been separate only if both were read
+        // Each node maps a dfs name independently. Such sources are known to have been separate only if both were read
         // here.
         let has_scheme = |held: &Self| names::SourceName::parse(&held.path).has_scheme();
         let was_read_here = |held: &Self| match state.source_ever(held.source) {

@@ -1,6 +1,6 @@
 //! The targets that a recovery can reach may hold only a part of a checkpoint: copies on a slow target lag behind its
 //! head, and a source with one copy may be stored elsewhere. This file lists the missing parts before a restore begins,
-//! with the targets that have them and the newest older checkpoints that are whole. It reads only the state.
+//! with the targets that have them and the newest older checkpoints that are complete. It reads only the state.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,9 @@ use zoneward_model::planning::rotation::WholeBackupFinder;
 use zoneward_model::records::{Checkpoint, Source, State, TargetRecord};
 use zoneward_sectors::ids::TargetId;
 
-/// A checkpoint that cannot be restored whole from the targets at hand.
+/// A checkpoint that the available targets cannot fully restore.
 #[derive(Debug)]
 pub struct IncompleteCheckpoint<'a> {
-    /// The number of sectors that it lacks.
     pub sectors: usize,
     /// The newest older checkpoint that lacks none, and has one of these sources.
     pub whole: Option<&'a Checkpoint>,
@@ -24,7 +23,7 @@ pub struct IncompleteSource<'a> {
     pub source: &'a Source,
     /// The other targets that have some of them.
     pub on: Vec<&'a TargetRecord>,
-    /// The newest older checkpoint in which the source is whole.
+    /// The newest older checkpoint in which the source is complete.
     pub whole: Option<&'a Checkpoint>,
 }
 

@@ -1,8 +1,8 @@
-//! An intruder on a device can delete backups, but a target with a lock keeps their sectors for some time. This file
+//! An intruder on a node can delete backups, but a target with a lock keeps their sectors for some time. This file
 //! finds those backups in the earlier states that the target still has.
 //!
 //! The intruder can also sign heads and states, with any date. So no head is read, and the states are ordered by the
-//! time at which the target got them. Each backup is taken from the first state that has it whole.
+//! time at which the target got them. Each backup is taken from the first state that has all of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub struct DeletedBackup {
     pub stored_ms: u64,
     /// The target has each of its sectors.
     pub is_whole: bool,
-    /// An alarm has doubted it, in its own state or in a later one.
+    /// An alarm has flagged it, in its own state or in a later one.
     pub is_suspect: bool,
     /// The system sector to restore it from.
     system: CopyId,
@@ -103,7 +103,7 @@ pub fn kept_backups(
     Ok(DeletedBackups { backups, unread })
 }
 
-/// No alarm of the state doubts a backup with a lower number. `None` if there is no alarm.
+/// No alarm of the state flags a backup with a lower number. `None` if there is no alarm.
 fn first_doubted_seq(state: &State) -> Option<u64> {
     let alarms = state.alarms();
     let numbers = alarms.iter().map(|alarm| match alarm.good {
@@ -125,7 +125,7 @@ fn read_state(
 }
 
 impl DeletedBackup {
-    /// The zone's state with this backup. Only this target is at hand.
+    /// The zone's state with this backup. Only this target is available.
     pub fn state(
         &self,
         target: &Arc<UndeletedTarget>,

@@ -2,7 +2,7 @@
 //! surviving node begins a new generation as the only voter.
 //!
 //! The lost nodes may have published a newer state than this node has, so the heads on all targets are read first.
-//! Where the two histories have forked, a person must choose one. A newer state goes into a new store, which replaces
+//! Where the two histories have forked, the user must choose one. A newer state goes into a new store, which replaces
 //! the old one by an atomic rename. So an interrupted run can be repeated.
 
 use base64::Engine as _;
@@ -42,7 +42,7 @@ pub enum HistoryChoice {
     Targets,
 }
 
-/// Why the node does not go on alone. Nothing was changed, unless the cause is a [`ZoneError`].
+/// Why the node does not force quorum. Nothing was changed, unless the cause is a [`ZoneError`].
 #[derive(Debug)]
 pub enum ForceQuorumError {
     Zone(ZoneError),
@@ -57,7 +57,7 @@ pub enum ForceQuorumError {
     },
     /// The owner's keys were changed in the history that would not count.
     OtherKeys,
-    /// Only this device has signed the newer state.
+    /// Only this node has signed the newer state.
     Unbacked(String),
 }
 
@@ -73,7 +73,6 @@ impl From<HomeError> for ForceQuorumError {
     }
 }
 
-/// The result of going on alone.
 #[derive(Debug)]
 pub struct ForcedQuorum {
     /// The state came from the targets.
@@ -180,7 +179,7 @@ fn names_new_state(own: &State, head: &SignedHead) -> bool {
     }
 }
 
-/// Fits the list of targets that gave no answer to a newer state, which may have other targets.
+/// Adapts the list of unresponsive targets to a newer state, which may have other targets.
 fn update_unasked(unasked: &mut Vec<SearchNote>, found: &FoundState) {
     let is_listed = |name: &String| found.state.targets.values().any(|target| target.name == *name);
     unasked.retain(

@@ -1,10 +1,10 @@
 //! A slow target gets the newest head before it has all sectors of the newest backup. Its head then says, for each
-//! source that lags, which backup is whole there. A recovery from such a target must fall back to those backups
+//! source that lags, which backup is complete there. A recovery from such a target must fall back to those backups
 //! (decision 0423).
 //!
-//! The recovered state gets one more checkpoint, which has the newest whole backup of each such source. So `latest`,
-//! the loading of databases and the next backup need not know of the backlog. The newer backups keep their numbers.
-//! Damage must not pass for a backlog, or a restore would return old files without an error.
+//! The recovered state gets one more checkpoint, with the newest complete backup of each such source. So `latest`, the
+//! loading of databases and the next backup need not know of the backlog. The newer backups keep their numbers. Damage
+//! must not pass for a backlog, or a restore would return old files without an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId};
 
 use super::FoundState;
 
-/// A source whose newest backup had not reached the targets at hand.
+/// A source whose newest backup had not reached the available targets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SourceFallback {
@@ -89,8 +89,8 @@ impl FoundState {
 /// For each target: the sources for which it is behind, with the backups that it promises.
 pub(super) type TargetPromises = BTreeMap<TargetId, BTreeMap<SourceId, u64>>;
 
-/// Forgets the folds and bases of a source that have not arrived, where `taken` is its task in backup `seq`. The
-/// moments then come from the journals, which the target has kept.
+/// Forgets a source's compactions and bases that have not arrived, where `taken` is its task in backup `seq`. The
+/// recovery points then come from the journals, which the target has kept.
 fn drop_absent_moments(state: &mut State, within: &mut WholeBackupFinder<'_>, taken: &Task, seq: u64) {
     let Some(taken_base) = &taken.base else { return };
     let is_affected = |it: &Checkpoint| it.is_complete() && (it.seq > seq || !it.folds.is_empty());

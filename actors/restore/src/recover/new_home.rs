@@ -43,18 +43,17 @@ use zoneward_zone::util::clock::now_ms;
 use super::target_heads::own_records;
 use super::{FoundState, RecoverError, SourceFallback, StaleStateReason, pending_items};
 
-/// A state directory's record of an unfinished recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PendingRecovery {
     pub format: u32,
-    /// Number of the checkpoint that is brought back.
+    /// Number of the checkpoint being restored.
     pub checkpoint: Option<u64>,
     pub begun_ms: u64,
     /// Why the state may not be the newest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<StaleStateReason>,
-    /// The sources that the recovery has restored to some place, each with the number of that backup.
+    /// The sources that the recovery has restored somewhere, each with the number of that backup.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restored: BTreeMap<SourceId, u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -87,8 +86,8 @@ pub fn finish(home: &Path) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// Makes a state directory in `dir` with one new node, in place of all lost ones. If the node `replaces` only one of
-/// them, the sources of the others wait for new devices. A key file that `is_shown` by the target may be newer than the
+/// Creates a state directory in `dir` with one new node, in place of all lost ones. If the node `replaces` only one of
+/// them, the sources of the others wait for new nodes. A key file that `is_shown` by the target may be newer than the
 /// state, and counts from now on.
 pub fn take_over(
     dir: &Path,
@@ -141,7 +140,7 @@ pub fn take_over(
         files::NOTICES.write(dir, notices).map_err(ZoneError::from)?;
     }
     let mut devices = found.devices;
-    // No merge: another device may have described these losses in advance, under a higher revision.
+    // No merge: another node may have described these losses in advance, under a higher revision.
     for (id, loss) in losses {
         *devices.loss_mut(id) = loss;
     }
@@ -200,7 +199,7 @@ pub fn take_over(
     Ok(())
 }
 
-/// Gives the heir the lost device's path of each dfs name that still exists.
+/// Gives the successor the lost node's path of each dfs name that still exists.
 fn inherit_dfs_names(state: &mut State, loss: &DeviceLoss, heir: NodeId) {
     for (name, path) in &loss.names {
         if let Some(places) = state.policy.names.get_mut(name) {

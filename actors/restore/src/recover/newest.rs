@@ -147,7 +147,7 @@ impl HeadSearch<'_> {
         Ok(newest)
     }
 
-    /// Corrects the chosen state by the targets' content, and judges who stands behind it.
+    /// Corrects the chosen state by the targets' content, and determines who backs it.
     fn finish(self, best: Candidate, backing_max: StateTrust) -> Result<FoundState, RecoverError> {
         let Self { owner, opened, mut notes, heads } = self;
         let Candidate { mut system, head } = best;
@@ -246,7 +246,7 @@ fn use_zones_name(notes: &mut [SearchNote], first: &dyn Target, state: &State) {
     }
 }
 
-/// Reads the state of the target that the person named: by its head if possible, and else by a search of its sectors.
+/// Reads the state of the target that the user named: by its head if possible, and else by a search of its sectors.
 fn on_first_target(
     opened: &RecoveryTargets,
     here: &OpenTarget,
@@ -272,7 +272,7 @@ fn on_first_target(
     let system = match read_system(opened, &head.payload, owner) {
         Ok(system) => system,
         Err(e) => {
-            // An older state lists the other targets, which may have the newest one whole.
+            // An older state lists the other targets, which may have the newest one intact.
             let system = search(here, owner).map_err(|_| e)?;
             notes.push(SearchNote::Unreadable { target, n: head.payload.n, time_ms: head.payload.time_ms });
             return Ok(Candidate { system, head: None });
@@ -376,7 +376,6 @@ fn compare(
     Ok(())
 }
 
-/// Whether a head is newer than another one, or overrules it.
 fn is_better(head: &SignedHead, than: &SignedHead) -> bool {
     matches!(than.against(head), HeadComparison::Newer | HeadComparison::Overrules)
 }

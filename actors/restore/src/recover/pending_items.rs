@@ -1,11 +1,11 @@
-//! Restored folders are only a part of a lost device. Its databases, containers, mirrors, people and consent must come
-//! back too, and a person needs a checklist of them (decision 0330).
+//! Restored folders are only a part of a lost node. Its databases, containers, mirrors, users and consent must be
+//! restored too, and the user needs a checklist of them (decision 0330).
 //!
-//! That list is stored nowhere. It is computed from the zone's state, the records of devices, and what this device
-//! sees. A row ends when its item is seen to be back, by whatever command, or when a person gives it up.
+//! That list is not stored. It is computed from the zone's state, the node records, and what this node sees. A row ends
+//! when its item is found restored, by whatever command, or when the user abandons it.
 //!
-//! This file records losses and returns, and puts the list together. `inheritance` has the rows of one lost device, and
-//! `signed` decides which consent its heir gets.
+//! This file records losses and restores, and builds the list. `inheritance` has the rows of one lost node, and
+//! `signed` decides which consent its successor gets.
 
 mod inheritance;
 mod signed;
@@ -28,7 +28,7 @@ use self::inheritance::LostNodes;
 pub(super) use self::signed::InheritedConsent;
 use self::signed::SignedSettings;
 
-/// The kind of a row. They come back in this order.
+/// The kind of a row. They are restored in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PendingItemKind {
@@ -44,11 +44,11 @@ pub enum PendingItemKind {
     /// The settings of a live folder that has mirrors.
     Program,
     Mirror,
-    /// Consent that the lost device had not given either.
+    /// Consent that the lost node had not given either.
     NewConsent,
-    /// The good versions of files that came back corrupted.
+    /// The good versions of files that were restored corrupted.
     Ruined,
-    /// A source with content, a mirror, and a disk of the store that no lost device has signed.
+    /// A source with content, a mirror, and a disk of the store that no lost node has signed.
     UnsignedSource,
     UnsignedMirror,
     UnsignedStoreDisk,
@@ -90,8 +90,8 @@ impl PendingItemKind {
         ]
     };
 
-    /// Whether `recover --rest` brings it back. The others need a choice of a person. A kind before `NewConsent` needs
-    /// a step in that command, or its row is settled with nothing restored.
+    /// Whether `recover --rest` restores it. The others need the user's decision. A kind before `NewConsent` needs a
+    /// step in that command, or its row is settled with nothing restored.
     pub fn comes_with_the_rest(self) -> bool {
         self < Self::NewConsent
     }
@@ -100,17 +100,17 @@ impl PendingItemKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PendingItem {
     pub part: PendingItemKind,
-    /// The name of a source, a device or a target, or the path of a folder.
+    /// The name of a source, a node or a target, or the path of a folder.
     pub name: Vec<u8>,
-    /// The device that brings it back. `None`: any.
+    /// The node that restores it. `None`: any.
     pub device: Option<NodeId>,
     pub item: LostItem,
-    /// The device that it was lost with.
+    /// The node that it was lost with.
     pub lost: NodeId,
 }
 
-/// The losses of a zone that a new `node` takes over. Without `replaces`, it is the heir of each device whose sources
-/// all come to it.
+/// The losses of a zone that a new `node` takes over. Without `replaces`, it succeeds each node whose sources all move
+/// to it.
 pub(super) fn after_recovery(
     (state, records): (&State, &DeviceRecords),
     (node, replaces): (NodeId, Option<NodeId>),
@@ -135,7 +135,7 @@ pub(super) fn after_recovery(
         loss.is_awaited = state.nodes.get(&id).is_some_and(|device| device.standing != MemberState::Standby);
         all.insert(id, loss);
     }
-    // One loss also stands for the shared sources and the targets, which belong to no device.
+    // One loss also covers the shared sources and the targets, which belong to no node.
     let first_replaced = all.iter().find(|(_, loss)| loss.heir.is_some()).map(|(id, _)| *id);
     let oldest_device = devices.min_by_key(|device| device.joined_ms).map(|device| device.id);
     if let Some(id) = first_replaced.or(oldest_device)
@@ -147,7 +147,7 @@ pub(super) fn after_recovery(
         let missing = state.targets.values().filter(|target| !available.contains(&target.id) && !target.is_swapped());
         loss.targets = missing.map(|target| target.id).collect();
     }
-    // The recovery itself brings the folders back, and is unfinished until it has.
+    // The recovery itself restores the folders, and is unfinished until it has.
     for source in state.sources.values() {
         if !state.is_folder(source) || held_back.contains(&source.id) {
             continue;
@@ -161,13 +161,13 @@ pub(super) fn after_recovery(
     all
 }
 
-/// False for a source that was removed, or whose path clashes with a source of another device.
+/// False for a source that was removed, or whose path clashes with a source of another node.
 fn comes_to_new_node(state: &State, id: SourceId) -> bool {
     let Some(source) = state.sources.get(&id) else { return false };
     !state.sources.values().any(|other| source.clashes(other))
 }
 
-/// Whether the content of a source was lost, and is neither back nor given up.
+/// Whether a source's content was lost, and is neither restored nor abandoned.
 fn awaits_content(loss: &DeviceLoss, source: SourceId) -> bool {
     loss.sources.contains(&source) && !loss.settled.contains(&LostItem::Content(source))
 }
@@ -177,8 +177,8 @@ pub fn is_held_back(records: &DeviceRecords, me: NodeId, source: SourceId) -> bo
     records.losses().any(|(_, loss)| loss.heir == Some(me) && awaits_content(loss, source))
 }
 
-/// Records the things of a device that is about to leave the zone, or to hand its sources over. One that still
-/// `answers` is retired on purpose, and is missed only for its sources.
+/// Records the items of a node that is about to leave the zone, or to hand its sources over. One that still `answers`
+/// is retired on purpose, and only its sources count as lost.
 pub fn note_loss(here: ReadingDevice<'_>, device: NodeId, answers: bool) -> Result<(), ZoneError> {
     Ok(DeviceRecords::edit(here.home, |all| {
         let has_people = all.settings(device, &owner_of(here.state)).is_some_and(|settings| settings.has_people);
@@ -198,7 +198,7 @@ pub fn note_loss(here: ReadingDevice<'_>, device: NodeId, answers: bool) -> Resu
     })?)
 }
 
-/// Notes the device that has taken the place of a lost one.
+/// Records the node that has replaced a lost one.
 pub fn note_successor(home: &Path, lost: NodeId, heir: NodeId) -> Result<(), ZoneError> {
     Ok(DeviceRecords::edit(home, |all| {
         let loss = all.loss_mut(lost);
@@ -212,7 +212,7 @@ fn owner_of(state: &State) -> [u8; 32] {
     state.zone.as_ref().and_then(|zone| zone.owner_signer()).unwrap_or_default()
 }
 
-/// Notes that a person has brought the content of a source back.
+/// Records that the user has restored the content of a source.
 pub fn note_content(home: &Path, source: SourceId) -> Result<(), ZoneError> {
     if DeviceRecords::read(home).losses().any(|(_, loss)| awaits_content(loss, source)) {
         DeviceRecords::edit(home, |all| {
@@ -222,7 +222,7 @@ pub fn note_content(home: &Path, source: SourceId) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// Notes that this device gets corrupted files of a source.
+/// Records that this node gets corrupted files of a source.
 pub fn note_corrupted(here: ReadingDevice<'_>, source: SourceId, now_ms: u64) -> Result<(), ZoneError> {
     Ok(DeviceRecords::edit(here.home, |all| {
         for loss in all.0.values_mut().filter_map(|record| record.loss.as_mut()) {
@@ -240,7 +240,7 @@ pub fn note_undone(home: &Path, source: SourceId) -> Result<(), ZoneError> {
     })?)
 }
 
-/// The devices that have left the zone and have no heir, with their names.
+/// The nodes that have left the zone and have no successor, with their names.
 pub fn lost_devices(state: &State, records: &DeviceRecords) -> BTreeMap<NodeId, String> {
     let recorded = records.losses().filter(|(_, loss)| loss.heir.is_none() && !loss.name.is_empty());
     let mut all = BTreeMap::from_iter(recorded.map(|(id, loss)| (id, loss.name.clone())));
@@ -249,7 +249,7 @@ pub fn lost_devices(state: &State, records: &DeviceRecords) -> BTreeMap<NodeId, 
     all
 }
 
-/// Settles the items that this device sees to be back.
+/// Settles the items that this node finds restored.
 fn see_returns(here: ReadingDevice<'_>, records: &mut DeviceRecords, signed: &SignedSettings) {
     let mut seen = Vec::new();
     for inheritance in LostNodes::of(here.state, records, signed).all {
@@ -274,7 +274,7 @@ fn see_returns(here: ReadingDevice<'_>, records: &mut DeviceRecords, signed: &Si
     }
 }
 
-/// Writes the items that are back into the records, so that they stay settled and the other devices learn of them.
+/// Writes the restored items into the records, so that they stay settled and the other nodes learn of them.
 pub fn note_returns(here: ReadingDevice<'_>) -> Result<(), ZoneError> {
     Ok(DeviceRecords::edit(here.home, |all| {
         let signed = SignedSettings::seen_from(here, all);
@@ -282,12 +282,12 @@ pub fn note_returns(here: ReadingDevice<'_>) -> Result<(), ZoneError> {
     })?)
 }
 
-/// Whether a device whose place this one has taken had allowed a source as it is now.
+/// Whether a node that this one replaced had allowed a source as it is now.
 pub fn was_allowed(here: ReadingDevice<'_>, records: &DeviceRecords, source: &Source) -> bool {
     LostNodes::of(here.state, records, &SignedSettings::of(here.state, records)).was_allowed(here.node, source)
 }
 
-/// The list, in the order in which things come back. A target that `answers` is not on it.
+/// The list, in restore order. A target that `answers` is not on it.
 pub fn rows(here: ReadingDevice<'_>, answers: impl Fn(TargetId) -> bool) -> Vec<PendingItem> {
     let mut records = DeviceRecords::read(here.home);
     let signed = SignedSettings::seen_from(here, &records);
@@ -299,7 +299,7 @@ pub fn rows(here: ReadingDevice<'_>, answers: impl Fn(TargetId) -> bool) -> Vec<
     all
 }
 
-/// The row of a folder that came to this device without a recorded loss: by `source set --node`, or from a release that
+/// The row of a folder that moved to this node without a recorded loss: by `source set --node`, or from a release that
 /// keeps no records.
 fn row_of_moved_folder(here: ReadingDevice<'_>, records: &DeviceRecords, source: &Source) -> Option<PendingItem> {
     let ReadingDevice { state, node, home } = here;
@@ -322,7 +322,7 @@ fn row_of_moved_folder(here: ReadingDevice<'_>, records: &DeviceRecords, source:
     Some(PendingItem { part, name: state.full_name(source), device: Some(node), item, lost: node })
 }
 
-/// The rows of all inheritances, and of the devices that are lost or faulty.
+/// The rows of all inheritances, and of the nodes that are lost or faulty.
 fn rows_of(state: &State, records: &DeviceRecords, signed: &SignedSettings) -> Vec<PendingItem> {
     let mut all = Vec::new();
     let estate = LostNodes::of(state, records, signed);
@@ -360,7 +360,7 @@ fn rows_of(state: &State, records: &DeviceRecords, signed: &SignedSettings) -> V
         }
     }
     all.sort();
-    // After a second loss, two devices may have left the same thing.
+    // After a second loss, two nodes may have left the same item.
     all.dedup_by(|a, b| (a.part, &a.name, a.device) == (b.part, &b.name, b.device));
     all
 }

@@ -40,19 +40,18 @@ use super::new_home::head_record;
 use super::target_heads::record_own;
 use super::{ForceQuorumError, FoundState, RecoverError, SearchNote, find};
 
-/// A zone as it will be after its reunion.
+/// A zone as it will be after the merge.
 #[derive(Debug)]
 pub struct ReunitedZone {
     pub state: State,
-    /// The target whose state counts. `None`: this state directory's does.
+    /// The target whose state is kept. `None`: this state directory's is.
     pub from: Option<String>,
-    /// The history that does not count, as far as it is known here.
+    /// The discarded history, as far as it is known here.
     pub other: Option<State>,
-    /// The number of its backups that were adopted.
     pub adopted: usize,
     /// The backups whose work the newest one lacks.
     pub covered: Vec<CoveredBackup>,
-    /// The devices that only the other history has removed.
+    /// The nodes that only the other history has removed.
     pub removed: Vec<NodeId>,
     /// The targets that may know of a third history.
     pub unasked: Vec<SearchNote>,
@@ -92,7 +91,7 @@ fn covered_backups(kept: &State, other: &State, zone: &Zone) -> Vec<CoveredBacku
         if !knows(later_history, earlier) {
             all.push(CoveredBackup { source, checkpoint: earlier.0.id });
         }
-        // A recovery has given this device the older files, and its next backup reads those.
+        // A recovery has given this node the older files, and its next backup reads those.
         let is_here = |state: &State| state.sources.get(&source).is_some_and(|it| it.is_on(zone.node()));
         if is_here(zone.state()) && !is_here(later_history) && !knows(zone.state(), later) {
             all.push(CoveredBackup { source, checkpoint: later.0.id });
@@ -174,7 +173,7 @@ impl ReunitedZone {
         }
         covered.retain(|it| kept.state.checkpoints.contains_key(&it.checkpoint));
         for it in &covered {
-            // No rule forgets a backup with this tag.
+            // No retention policy forgets a backup with this tag.
             if let Some(checkpoint) = kept.state.checkpoints.get_mut(&it.checkpoint) {
                 checkpoint.tags.insert(UNDELETED.into());
             }
@@ -192,7 +191,7 @@ impl ReunitedZone {
         let mut state = self.state.clone();
         let starts = [zone.state(), &state].iter().filter_map(|s| s.nodes.get(&me)).map(|n| n.incarnation).max();
         count_start(home.dir(), starts.unwrap_or(0).saturating_add(STARTS_SKIPPED))?;
-        // A device whose state directory was restored from an old copy counts its starts from a lower number.
+        // A node whose state directory was restored from an old copy counts its starts from a lower number.
         for node in state.nodes.values_mut() {
             node.incarnation = node.incarnation.min(1);
         }
@@ -233,7 +232,7 @@ impl ReunitedZone {
     }
 }
 
-/// Gives the history that counts the targets and backups of the other one. Returns the number of those backups.
+/// Adds the other history's targets and backups to the one that is kept. Returns the number of those backups.
 fn merge(
     zone: &Zone,
     kept: &mut KeyedHistory,
@@ -266,7 +265,7 @@ fn merge(
         kept.state.targets.insert(id, target);
         record_superseded(&mut kept.state, id, heads);
     }
-    // The next secret must have an epoch that no device has used.
+    // The next secret must have an epoch that no node has used.
     for epoch in kept.secrets.newest().saturating_add(1)..=other.secrets.newest() {
         if let Some(secret) = other.secrets.get(epoch) {
             kept.secrets.put(secret.clone()).map_err(ZoneError::from)?;

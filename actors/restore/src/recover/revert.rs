@@ -3,7 +3,7 @@
 //! former chains back.
 //!
 //! The zone has dropped those chains and the keys of their sectors. The owner's key opens the sectors, and the older
-//! system data among them has the chains.
+//! zone metadata among them has the chains.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ const CHAINS_EACH: usize = 16;
 struct KeptSectors {
     /// The records that their copies of content get.
     content: BTreeMap<SectorId, Vec<Copy>>,
-    /// The copies of system data, with the time at which each was written.
+    /// The copies of zone metadata, each with the time it was written.
     systems: Vec<(u64, TargetId, CopyId)>,
 }
 
@@ -65,7 +65,7 @@ pub fn revert_prunes(zone: &mut Zone, owner: &OwnerKeys, usable: &BTreeSet<Targe
     Ok(incomplete_before.saturating_sub(count_incomplete(zone.state(), usable)))
 }
 
-/// Reverts the chains that the targets at hand cannot restore, in a zone that has one node again.
+/// Reverts the chains that the available targets cannot restore, in a zone that has one node again.
 pub(super) fn after_recovery(zone: &mut Zone, owner: &OwnerKeys) -> Result<(), ZoneError> {
     let available = zone.targets().keys().copied().collect();
     if count_incomplete(zone.state(), &available) == 0 {
@@ -82,7 +82,7 @@ fn count_incomplete(state: &State, usable: &BTreeSet<TargetId>) -> usize {
     state.history().filter(|checkpoint| !checkpoint.chains().all(|(_, chain)| within.holds(chain))).count()
 }
 
-/// Opens the released content and all system data on these targets. A copy that is damaged or gone is left out.
+/// Opens the released content and all zone metadata on these targets. A damaged or missing copy is skipped.
 fn open_kept_sectors(zone: &Zone, opened: &RecoveryTargets, owner: &OwnerKeys) -> Result<KeptSectors, ZoneError> {
     let state = zone.state();
     let mut kept = KeptSectors::default();
@@ -90,7 +90,7 @@ fn open_kept_sectors(zone: &Zone, opened: &RecoveryTargets, owner: &OwnerKeys) -
         for (id, len) in open.target.list(open.alias)?.sectors {
             let known = state.copies.get(&id).filter(|copy| copy.target == *target);
             let released = known.filter(|copy| copy.unneeded.is_some() && copy.stored_len == len);
-            // The system data from before the prune may still be in use, or no longer be on record.
+            // The zone metadata from before the prune may still be in use, or no longer be recorded.
             let is_content = known.and_then(|copy| state.sectors.get(&copy.sector)).is_some_and(|it| !it.system);
             if is_content && released.is_none() {
                 continue;

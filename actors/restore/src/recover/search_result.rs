@@ -21,14 +21,14 @@ use zoneward_zone::storage::copy_reader::Targets;
 use super::lagging_target::{SourceFallback, TargetPromises};
 use super::target_heads::SeenHeads;
 
-/// A finding of the search that a person should know.
+/// A finding of the search that the user should know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SearchNote {
     /// The target shows no trusted head, so all its sectors were searched. Newer data may be elsewhere.
     NoHead { target: String },
     /// The target's head cannot be read, so all its sectors were searched.
     HeadAway { target: String, why: Text },
-    /// The system data that the target's head names cannot be read there, so older system data was used.
+    /// The zone metadata that the target's head names cannot be read there, so older metadata was used.
     Unreadable { target: String, n: u64, time_ms: u64 },
     /// This target shows an older head: it may be behind, or show an old state.
     Older { target: String, n: u64, time_ms: u64 },
@@ -36,7 +36,7 @@ pub enum SearchNote {
     Overruled { target: String, n: u64, time_ms: u64 },
     /// A node of the zone has signed the head, but no chain of signatures leads from the owner to it.
     Unvouched { n: u64 },
-    /// These devices signed the state by the mandates of the others, and the owner never confirmed that.
+    /// These nodes signed the state by the mandates of the others, and the owner never confirmed that.
     Mandated { voters: Vec<String> },
     /// The target cannot be reached, and may have newer data.
     Away { target: String, why: Text },
@@ -50,7 +50,6 @@ pub enum SearchNote {
     SideUnread { why: Text },
 }
 
-/// Why a state may not be the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StaleStateReason {
@@ -60,21 +59,18 @@ pub enum StaleStateReason {
     NoHead,
 }
 
-/// The newest system data that was found.
 pub struct FoundState {
     pub state: State,
     /// The head that names the state. `None` if the state was found without one.
     pub head: Option<HeadPayload>,
-    /// When the state was written.
     pub time_ms: u64,
     pub notes: Vec<SearchNote>,
     /// The content for [`zoneward_zone::home::Home::notices`].
     pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
-    /// The device that sealed it, if nothing shows that most of the zone's voters stand behind it.
+    /// The node that sealed it, if nothing shows that a quorum of the zone's voters backs it.
     pub lone_signer: Option<String>,
     /// The user, if this is their export.
     pub exported_user: Option<String>,
-    /// The offline backups that were merged into the state, or refused.
     pub offline_backups: Vec<OfflineBackup>,
     /// The targets that could be opened.
     pub available: BTreeSet<TargetId>,
@@ -101,7 +97,7 @@ impl FoundState {
         let on = Vec::from_iter(self.available.clone());
         let (found, failure) = in_state(&mut self.state, (node, &keys, &self.targets), Some(owner), |adoption| {
             adoption.of_records(&on, &mut BTreeSet::new())?;
-            // A zone of one device makes no offline backups.
+            // A zone of one node makes no offline backups.
             let damaged = if adoption.state.nodes.len() > 1 { adoption.damaged.take() } else { None };
             Ok((std::mem::take(&mut adoption.found), adoption.failure.take().or(damaged)))
         })?;
@@ -112,7 +108,6 @@ impl FoundState {
         Ok(())
     }
 
-    /// Why this may not be the newest state.
     pub fn doubt(&self) -> Option<StaleStateReason> {
         if self.misses_newer_state() {
             Some(StaleStateReason::Older)
@@ -123,7 +118,6 @@ impl FoundState {
         }
     }
 
-    /// Whether a head names a newer state that could not be read anywhere.
     fn misses_newer_state(&self) -> bool {
         self.notes.iter().any(|note| match (note, &self.head) {
             (SearchNote::Unreadable { n, .. }, Some(head)) => *n > head.n,
@@ -132,7 +126,7 @@ impl FoundState {
         })
     }
 
-    /// The head, as a person may have written it down.
+    /// The head, as the user may have written it down.
     pub fn head_code(&self) -> Option<HeadCode> {
         let head = self.head.as_ref()?;
         let text = self.head_text.as_ref()?;

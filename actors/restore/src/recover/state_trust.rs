@@ -19,11 +19,11 @@ pub(crate) const EXPORT_NAME: &str = "export";
 /// How far a state can be trusted, the weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StateTrust {
-    /// No majority stands behind it, so its signers may be thieves.
+    /// No quorum backs it, so its signers may be stolen nodes.
     Lone,
-    /// Most gave its signers a mandate, in a removal that the owner never confirmed.
+    /// A quorum gave its signers a mandate, in a removal that the owner never confirmed.
     Mandated,
-    /// Most signed or seconded it.
+    /// A quorum signed or seconded it.
     Signed,
 }
 
@@ -70,8 +70,8 @@ impl SystemData {
         follow(&SignatureChain::of(zone.id, zone.vouched.as_ref()?, handovers), &zone.owner_signer()?)
     }
 
-    /// The better of two backings: by the voters, and by the devices on the roster. A vouched head needs no such check.
-    /// A zone without a roster cannot make it, and is trusted as in the first release.
+    /// The better of two backings: by the voters, and by the nodes on the roster. A vouched head needs no such check. A
+    /// zone without a roster cannot make it, and is trusted as in the first release.
     pub fn backing(&self, head: Option<&SignedHead>) -> StateTrust {
         let Some(roster) = self.state.roster() else { return StateTrust::Signed };
         let is_vouched = head.is_some_and(|head| head.standing.is_some());

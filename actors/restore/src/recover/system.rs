@@ -41,11 +41,10 @@ use super::RecoverError;
 /// The size limit of a zone secret, in bytes.
 const SECRET_LEN_MAX: u64 = 1 << 16;
 
-/// The total timeout for the sectors of one target that do not open. A listing can be made up, and each entry can take
-/// as long as a request may.
+/// The total timeout for the sectors of one target that do not open. A listing can be forged, and each entry can take a
+/// full request timeout.
 pub(crate) const WASTE_MAX: Duration = Duration::from_secs(60);
 
-/// A target that is open, with the zone's alias there.
 pub(crate) struct OpenTarget {
     pub name: String,
     pub alias: ZoneAlias,
@@ -62,14 +61,12 @@ impl OpenTarget {
 
 pub(crate) type RecoveryTargets = BTreeMap<TargetId, OpenTarget>;
 
-/// The content of a system sector.
 pub(super) struct SystemData {
     pub state: State,
     pub secret: ZoneSecrets,
     pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
     pub devices: DeviceRecords,
     pub time_ms: u64,
-    /// The node that signed the sector's header.
     pub sealer: NodeId,
 }
 
@@ -114,7 +111,7 @@ pub(crate) fn any_sector(
     opened
 }
 
-/// Reads the system data that a head names, from any of its copies that can be reached.
+/// Reads the zone metadata that a head names, from any reachable copy.
 pub(super) fn read_system(
     opened: &RecoveryTargets,
     head: &HeadPayload,
@@ -150,7 +147,6 @@ pub(super) fn read_system(
     Err(RecoverError::Unreadable { n: head.n, why })
 }
 
-/// The state that a head names.
 pub(crate) fn read_state(
     opened: &RecoveryTargets,
     head: &HeadPayload,
@@ -175,7 +171,7 @@ pub(super) fn has_system_data(
     }
 }
 
-/// The system data of the highest rank among all sectors of a target. It serves where no head can be used.
+/// The highest-ranking zone metadata among all sectors of a target. Used when no head is usable.
 pub(super) fn search(open: &OpenTarget, owner: &OwnerKeys) -> Result<SystemData, RecoverError> {
     search_beside(open, owner, &State::default(), Duration::ZERO)?.0.ok_or(RecoverError::NothingFound)
 }
@@ -209,7 +205,7 @@ pub(super) fn search_beside(
 }
 
 /// Visits each listed copy that the state does not know as content, and then the others while the `time` lasts. The
-/// small ones come first, because system data is small. `false` if some were left out.
+/// small ones come first, because zone metadata is small. `false` if some were skipped.
 fn each_candidate(
     listed: Vec<(CopyId, u64)>,
     state: &State,
@@ -233,8 +229,8 @@ fn each_candidate(
     Ok(true)
 }
 
-/// The state and the zone's secret in a system sector, if they fit each other, the owner and the place they came from.
-/// The base of a difference may also come from `others`.
+/// The state and the zone's secret in a system sector, if they match each other, the owner and their location. The base
+/// of a difference may also come from `others`.
 pub(super) fn system_in(
     header: &Header,
     reader: &SectorReader,
@@ -268,11 +264,11 @@ pub(super) fn system_in(
             None => bad(&t!("it belongs to a different storage location")),
         });
     }
-    // Unreadable notice channels do not fail a recovery. Empty bytes tell the caller that they are lost.
+    // Unreadable notification channels do not fail a recovery. Empty bytes tell the caller that they are lost.
     let read = |(offset, len)| reader.read_tar(offset, len, files::NOTICES.len_max).unwrap_or_default().into();
     let stored = at.devices.and_then(|(offset, len)| reader.read_tar(offset, len, files::DEVICE_RECORDS.len_max).ok());
     let mut devices = DeviceRecords::default();
-    // Unreadable device records do not fail it either. A device without a record counts as one of an older release.
+    // Unreadable node records do not fail it either. A node without a record counts as one of an older release.
     devices
         .merge(serde_json::from_slice(&stored.unwrap_or_default()).unwrap_or_default(), owner.public().sign_public());
     Ok(SystemData {
@@ -304,7 +300,7 @@ fn state_in(reader: &SectorReader, at: IndexSystem, base: Option<State>) -> Resu
     Ok(state)
 }
 
-/// The whole state that a difference builds on, from any copy that can be read.
+/// The full state that a difference builds on, from any readable copy.
 fn read_base(
     base: &IndexBase,
     here: &OpenTarget,

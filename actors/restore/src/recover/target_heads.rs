@@ -13,7 +13,7 @@ use zoneward_sectors::ids::{TargetId, ZoneAlias};
 pub(super) struct SeenHead {
     pub head: SignedHead,
     pub alias: ZoneAlias,
-    /// The target holds the system data that the head names, including its base.
+    /// The target holds the zone metadata that the head names, including its base.
     pub has_system_data: bool,
 }
 
@@ -33,7 +33,6 @@ pub(super) fn own_records(state: &State, seen: &SeenHeads) -> Vec<(TargetId, Hea
     records
 }
 
-/// Writes [`own_records`] into the state.
 pub(super) fn record_own(state: &mut State, seen: &SeenHeads) {
     for (target, record) in own_records(state, seen) {
         record.put_into(state, target);

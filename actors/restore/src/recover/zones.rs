@@ -1,5 +1,5 @@
-//! The first step of a recovery. A target may hold several zones, under aliases that tell nothing. This file lists them
-//! with the owner's sealed key files, so that the caller can try a passphrase or the 24 words on each.
+//! The first step of a recovery. A target may hold several zones, under opaque aliases. This file lists them with the
+//! owner's sealed key files, so that the caller can try a passphrase or the 24 recovery words on each.
 //!
 //! Nothing on the target is trusted yet, so the number of zones and the size of each key file are limited.
 
@@ -18,7 +18,6 @@ const HEADERS_MAX: usize = 8;
 /// The most zones of one target whose keys are read: far above the limit of an account.
 const ZONES_MAX: usize = 1000;
 
-/// A zone that has files on a target.
 #[derive(Debug)]
 pub struct ZoneOn {
     pub alias: ZoneAlias,

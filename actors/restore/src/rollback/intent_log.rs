@@ -20,10 +20,8 @@ use zoneward_zone::home::{HomeFile, LoadError, StateDir, files, io_at};
 
 use super::RollbackError;
 
-/// The version of the file's format.
 const FORMAT: u32 = 1;
 
-/// Bytes of a path or name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PathBytes(#[serde(with = "path_text")] pub Vec<u8>);
@@ -34,11 +32,10 @@ impl PathBytes {
     }
 }
 
-/// The progress of a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RollbackPhase {
-    /// The checkpoint is being restored beside the present files. Nothing has changed places.
+    /// The checkpoint is being restored beside the current files. Nothing has been swapped.
     Staging,
     /// The current and the restored files are being swapped.
     Swapping,
@@ -46,9 +43,8 @@ pub enum RollbackPhase {
     Swapped,
     /// The replaced files are being moved back.
     Undoing,
-    /// The replaced files are back, and those that stood in their place are kept.
+    /// The replaced files are back, and those that had replaced them are kept.
     Undone,
-    /// The kept files are being deleted.
     Releasing,
 }
 
@@ -225,7 +221,6 @@ impl Swap {
     }
 }
 
-/// A rollback of this node's sources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackLog {

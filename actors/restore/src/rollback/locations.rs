@@ -26,21 +26,21 @@ use crate::safeguards::owners::{Owners, mapping_for};
 use crate::tree::{Region, ancestors, region};
 use crate::{HeldSource, OwnerMapping, sources_of};
 
-/// A source, and its place here.
+/// A source, and its location on this node.
 pub(super) struct SourceLocation {
     held: HeldSource,
     /// Its path, with no link followed.
     name: PathBuf,
-    /// Where links lead it now, or why they are not followed.
+    /// Where links resolve it now, or why they are not followed.
     pub led: Result<ResolvedPath, Text>,
-    /// Its place in the tree of the checkpoint; `None` if nobody can tell where a link led then.
+    /// Its location in the checkpoint's tree; `None` if it is unknown where a link pointed then.
     at: Option<PathBuf>,
     /// Why it cannot be rolled back on its own.
     pub stays: Option<Text>,
 }
 
 impl SourceLocation {
-    /// Its present place, with links followed if they may be.
+    /// Its current location, with links followed if allowed.
     fn now(&self) -> &Path {
         match &self.led {
             Ok(led) => &led.path,
@@ -58,18 +58,18 @@ impl SourceLocation {
         self.led.as_ref().ok()?.made_ms
     }
 
-    /// Whether its place in the tree of the checkpoint is its present one.
+    /// Whether its location in the checkpoint's tree is its current one.
     fn is_at_present_place(&self) -> bool {
         self.at.as_deref() == Some(self.now())
     }
 
-    /// Its place in the tree of the checkpoint, as far as anybody can tell.
+    /// Its location in the checkpoint's tree, as far as it is known.
     pub fn place(&self) -> &Path {
         self.at.as_deref().unwrap_or_else(|| self.now())
     }
 }
 
-/// The places of all sources that a checkpoint holds, and of those that are read here and that it does not hold.
+/// The locations of all sources that a checkpoint holds, and of those that are read here and that it lacks.
 pub(super) struct SourceLocations<'a> {
     pub zone: &'a Zone,
     pub checkpoint: CheckpointId,
@@ -136,7 +136,7 @@ impl<'a> SourceLocations<'a> {
         Owners::new(self.zone, opener, mapping, true, std::iter::once((Vec::new(), held.path.clone(), held)))
     }
 
-    /// Whether another device has stored a source, or one that is in or around it.
+    /// Whether another node has stored a source, or one that is in or around it.
     pub fn is_foreign(&self, source: SourceId) -> Result<bool, ZoneError> {
         let mut near = vec![source];
         if let Some(own) = self.of(source) {
@@ -149,8 +149,8 @@ impl<'a> SourceLocations<'a> {
         Ok(!origin::foreign(self.zone, near.into_iter())?.is_empty())
     }
 
-    /// The checkpoint's content at and below a source's place, whichever source read it last. Paths are relative to the
-    /// source. The caller drops the files that are not `wanted`.
+    /// The checkpoint's content at and below a source's location, whichever source read it last. Paths are relative to
+    /// the source. The caller drops the files that are not `wanted`.
     pub fn region<'w>(
         &self,
         opener: &SectorOpener,
@@ -158,19 +158,19 @@ impl<'a> SourceLocations<'a> {
         wanted: impl Fn(&[u8]) -> bool + Clone + Send + 'w,
     ) -> Result<Region<'w>, ZoneError> {
         let at = |held: &HeldSource| Some(names::inside(self.of(held.source)?.at.as_ref()?.as_os_str().as_bytes()));
-        // Without the source's own place, nobody can tell which others overlap it.
+        // Without the source's own location, it is unknown which others overlap it.
         let is_known = at(source).is_some();
         let place = |held: &HeldSource| if is_known { at(held) } else { None };
         region(self.zone, opener, self.checkpoint, source, place, wanted)
     }
 }
 
-/// The checkpoint's sources on this device's disks, and the sources that are read here and that it lacks. Those have no
+/// The checkpoint's sources on this node's disks, and the sources that are read here and that it lacks. Those have no
 /// layers.
 fn local_sources(zone: &Zone, checkpoint: CheckpointId) -> Vec<HeldSource> {
     let state = zone.state();
     let mut all = sources_of(zone, checkpoint);
-    // A source with a label is on another device's disk.
+    // A source with a label is on another node's disk.
     all.retain(|held| held.name == held.path);
     for source in state.sources.values() {
         let is_held = all.iter().any(|held| held.source == source.id);
@@ -213,7 +213,7 @@ fn overlap(a: &Path, b: &Path) -> bool {
     a.starts_with(b) || b.starts_with(a)
 }
 
-/// The place of a source in the one around it.
+/// The location of a source in the enclosing one.
 fn place_in(
     catalogs: Catalogs<'_>,
     around: &SourceLocation,
@@ -224,7 +224,7 @@ fn place_in(
     let Some(link) = way.into_iter().find(|e| e.meta.kind == EntryKind::Symlink) else {
         return Ok(around.at.as_ref().map(|at| at.join(path)));
     };
-    // It was read through that link. So its place is known only if the link has not changed.
+    // It was read through that link, so its location is known only if the link is unchanged.
     let now = std::fs::read_link(around.now().join(OsStr::from_bytes(&link.path)));
     let is_same = now.is_ok_and(|to| to.as_os_str().as_bytes() == link.link);
     match &inner.led {
@@ -233,7 +233,7 @@ fn place_in(
     }
 }
 
-/// Whether a source would go back to where another one lies, and is no part of that one.
+/// Whether a source would be rolled back onto another one that it is not part of.
 fn collides(catalogs: Catalogs<'_>, location: &SourceLocation, other: &SourceLocation) -> Result<bool, ZoneError> {
     let now = location.now();
     let overlaps_stored_place = other.at.as_deref().is_some_and(|at| overlap(now, at));

@@ -40,18 +40,17 @@ use super::preserved;
 use super::space::{SpaceAndEntries, SpaceShortage, short};
 use crate::{HeldSource, sources_of};
 
-/// A source that would go back.
+/// A source that would be rolled back.
 #[derive(Debug)]
 pub struct PlannedSwap {
     pub swap: Swap,
-    /// When what the checkpoint holds of it was read.
+    /// When the checkpoint's version of it was read.
     pub as_of_ms: u64,
-    /// Notes for the user.
     pub notes: Vec<Text>,
     needs: SpaceAndEntries,
 }
 
-/// Why a source does not go back.
+/// Why a source is not rolled back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SkipCause {
     /// The checkpoint does not hold it.
@@ -60,13 +59,12 @@ pub enum SkipCause {
     Workload,
     /// Only these nodes can roll it back.
     Elsewhere(Vec<NodeId>),
-    /// It goes back with this source, in which it lies.
+    /// It is rolled back with this enclosing source.
     Along(Vec<u8>),
-    /// This node could roll it back, but for this reason.
+    /// The reason that prevents this node from rolling it back.
     Here(Text),
 }
 
-/// A source that would stay as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedSource {
     pub source: SourceId,
@@ -80,14 +78,12 @@ impl SkippedSource {
     }
 }
 
-/// The preview of a rollback.
 #[derive(Debug)]
 pub struct RollbackPreview {
     pub checkpoint: CheckpointId,
     pub seq: u64,
     pub planned: Vec<PlannedSwap>,
     pub left: Vec<SkippedSource>,
-    /// The file systems that lack the space for it.
     pub short: Vec<SpaceShortage>,
 }
 
@@ -111,7 +107,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<RollbackPreview,
             Err(why) => out.left.push(SkippedSource::of(source, why)),
         }
     }
-    // Outer sources come first: they take the inner ones along.
+    // Outer sources come first: their swaps include the inner ones.
     candidates.sort_by(|a, b| a.location.place().cmp(b.location.place()));
     let mut swapped: Vec<(&Candidate<'_>, Swap)> = Vec::new();
     for candidate in &candidates {
@@ -157,7 +153,7 @@ struct Candidate<'a> {
     held: &'a HeldSource,
     places: &'a SourceLocations<'a>,
     location: &'a SourceLocation,
-    /// Its place, links followed.
+    /// Its location, links followed.
     real: PathBuf,
 }
 
@@ -185,7 +181,8 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether the swap of an outer source moves this one too: by its place in the checkpoint, or by its present one.
+    /// Whether the swap of an outer source moves this one too: by its location in the checkpoint, or by its current
+    /// one.
     fn goes_with(&self, outer: &Candidate<'_>, swap: &Swap) -> bool {
         let SourceLocations { zone, checkpoint, .. } = self.places;
         let outer_task = task_of(zone.state(), *checkpoint, outer.source.id);
@@ -215,7 +212,6 @@ fn takes_along(real: &Path, swap: &Swap, path: &Path) -> bool {
     }
 }
 
-/// The totals of a catalog.
 #[derive(Default)]
 struct Counts {
     files: u64,
@@ -248,10 +244,10 @@ fn root_of(candidate: &Candidate<'_>) -> Result<Option<Entry>, RollbackError> {
     Ok(first.transpose().map_err(ZoneError::from)?.map(|reported| reported.entry).filter(|entry| entry.path.is_empty()))
 }
 
-/// The error is the reason why a source is left alone, in words for the user.
+/// The error is the reason why a source is skipped, as a message for the user.
 type OrReason<T> = Result<T, Text>;
 
-/// How one source would go back, or why it cannot.
+/// How one source would be rolled back, or why it cannot be.
 fn plan_source(
     zone: &Zone,
     seq: u64,
@@ -383,7 +379,7 @@ fn swap_of(
     Ok(swap)
 }
 
-/// The state directory and the targets that are folders here.
+/// The state directory and the local folder targets.
 fn own_places(zone: &Zone) -> Vec<PathBuf> {
     let urls = zone.state().targets.values().filter_map(|t| t.url.parse::<Url>().ok());
     let folders = urls.filter_map(|u| match u {
@@ -393,7 +389,7 @@ fn own_places(zone: &Zone) -> Vec<PathBuf> {
     folders.chain([real(zone.home.dir())]).collect()
 }
 
-/// The homes of any zones inside a source. A daemon that runs there must not have its files moved.
+/// The state directories of any zones inside a source. A daemon that runs there must not have its files moved.
 fn homes_in(dir: &Path) -> Result<Vec<PathBuf>, WalkError> {
     if !dir.is_dir() {
         return Ok(Vec::new());

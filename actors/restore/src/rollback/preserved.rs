@@ -1,9 +1,9 @@
-//! A rollback spares the paths that backups leave out, because nothing could bring them back: excluded ones, caches,
-//! kits, homes, and those that cannot be read. They are never moved. So the folders above them stay too, and the swap
-//! goes on inside those.
+//! A rollback spares the paths that backups skip, because nothing could restore them: excluded ones, caches, recovery
+//! kits, state directories, and unreadable ones. They are never moved. So the folders above them stay too, and the swap
+//! continues inside those.
 //!
 //! This file finds such paths by walking a tree. The intent log records them before the first rename, and again before
-//! an undo. A release refuses to delete any that are among the replaced files all the same.
+//! an undo. A release refuses to delete any that are among the replaced files nevertheless.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -38,7 +38,7 @@ enum Reason {
     Excluded,
     /// It cannot be read now, or the checkpoint could not read it.
     Unreadable,
-    /// The checkpoint lacks it, and left out paths of which nobody knows the names.
+    /// The checkpoint lacks it, and skipped paths whose names are unknown.
     Unknown,
     /// The name of a log that a spared database may get. No log of another state must come there.
     FutureLog,
@@ -50,7 +50,7 @@ struct Finder<'a> {
     root: PathBuf,
     /// The source and those inside it, each with its path.
     scans: Vec<(Vec<u8>, ScanRecord)>,
-    /// Whether the paths count that the checkpoint could not read. They do not among restored files.
+    /// Whether paths that the checkpoint could not read count. Among restored files they do not.
     counts_unread: bool,
     /// The tree that takes this one's place, if it exists.
     other: Option<PathBuf>,

@@ -1,5 +1,5 @@
-//! Deletes the kept or staged files of a rollback. That is a recursive delete inside a person's source, often as root,
-//! of a tree that may hold symbolic links, mount points and read-only directories.
+//! Deletes the kept or staged files of a rollback. That is a recursive delete inside a user's source, often as root, of
+//! a tree that may hold symbolic links, mount points and read-only directories.
 //!
 //! It must never leave the rollback's own folder. So it works through directory descriptors, follows no link, and fails
 //! at another file system. A name that is already gone is no error, so an interrupted run can be repeated.

@@ -13,7 +13,6 @@ use super::swap::failed;
 /// The approximate unit in which disks allocate space.
 const BLOCK: u64 = 4096;
 
-/// Space and entries on a file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpaceAndEntries {
     pub bytes: u64,
@@ -39,7 +38,6 @@ impl SpaceAndEntries {
     }
 }
 
-/// A file system that lacks space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpaceShortage {
     /// A source that is on it.

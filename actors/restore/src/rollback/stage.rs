@@ -2,7 +2,7 @@
 //! `new` beside the current files, and reads it back to verify it.
 //!
 //! The current files are not touched, so a failure here costs nothing. A single entry that fails stops the rollback:
-//! the swap must never put an incomplete tree in place of a whole one.
+//! the swap must never replace a complete tree with an incomplete one.
 
 use std::os::fd::AsFd;
 

@@ -29,12 +29,10 @@ pub(super) const NEW: &str = "new";
 pub(super) const LATE: &str = "late";
 /// The flags that open a directory for listing, and follow no link.
 pub(super) const LIST: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
-/// How often one name may stand in the way.
+/// The most retries when one name is in the way.
 const LATE_MAX: u32 = 10_000;
-/// The bit that lets the owner write.
 const OWNER_WRITES: u32 = 0o200;
 
-/// The side effects that the steps need.
 pub(super) struct SwapEffects<'a> {
     /// Makes the intent log durable.
     pub save: &'a mut dyn FnMut(&RollbackLog) -> Result<(), RollbackError>,

@@ -25,11 +25,10 @@ use crate::RestoreRequest;
 use crate::history::History;
 use crate::safeguards::restored_links::restored_link;
 
-/// The kind of thing that a restore writes at its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DestinationKind {
     Folder,
-    /// A folder, a file or a device.
+    /// A folder, a file or a block device.
     Any,
 }
 
@@ -86,7 +85,7 @@ pub fn check_request(zone: &Zone, request: &RestoreRequest<'_>) -> Result<(), Zo
     }
 }
 
-/// The real paths of the targets that are folders of this device and are there now.
+/// The real paths of the folder targets on this node that are present now.
 pub(crate) fn local_targets(zone: &Zone) -> Vec<PathBuf> {
     let mut folders = Vec::new();
     for target in zone.state().targets.values() {

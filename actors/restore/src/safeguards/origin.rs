@@ -1,7 +1,7 @@
 //! Decides whose files may be restored with their special rights, such as set-uid bits and device nodes.
 //!
-//! Whoever controls another device could store a set-uid program, and wait until root restores it here. So only a
-//! source that this device alone has read, with consent given here, is trusted. An unknown source is foreign.
+//! Whoever controls another node could store a set-uid program, and wait until root restores it here. So only a source
+//! that this node alone has read, with consent given here, is trusted. An unknown source is foreign.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use zoneward_sources::{ReadingDevice, live_path, require_allowed};
 use zoneward_zone::Zone;
 use zoneward_zone::errors::ZoneError;
 
-/// The sources that are not allowed here, that another device of the zone has read, or whose files came from elsewhere.
+/// The sources that are not allowed here, that another node has read, or whose files came from elsewhere.
 pub(crate) fn foreign(zone: &Zone, among: impl Iterator<Item = SourceId>) -> Result<BTreeSet<SourceId>, ZoneError> {
     let state = zone.state();
     let me = zone.node();
@@ -36,8 +36,8 @@ pub(crate) fn foreign(zone: &Zone, among: impl Iterator<Item = SourceId>) -> Res
     Ok(among.filter(|id| !is_own(id)).collect())
 }
 
-/// Whether a device that has read a source is neither `me` nor its predecessor. A predecessor has left the zone, and
-/// the source is now `assigned` to this device alone.
+/// Whether a node that has read a source is neither `me` nor its predecessor. A predecessor has left the zone, and the
+/// source is now `assigned` to this node alone.
 fn is_other_device(reader: NodeId, is_in_zone: bool, me: NodeId, assigned: &[NodeId]) -> bool {
     let is_predecessor = !is_in_zone && assigned == [me];
     reader != me && !is_predecessor

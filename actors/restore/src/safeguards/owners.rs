@@ -42,8 +42,8 @@ const CONTAINER_STORES: [&[u8]; 9] = [
     b"/var/snap/lxd",
 ];
 
-/// The mapping for a whole restore. One that brings back `/etc/passwd` brings back the meaning of the stored numbers
-/// too. `is_restored` tells whether a source's file of that name is selected.
+/// The mapping for a whole restore. Restoring `/etc/passwd` also restores the meaning of the stored ids. `is_restored`
+/// tells whether a source's file of that name is selected.
 pub(crate) fn mapping_for(
     zone: &Zone,
     checkpoint: CheckpointId,
@@ -74,7 +74,6 @@ pub(crate) struct Owners<'a> {
     opener: &'a SectorOpener,
     mapping: OwnerMapping,
     is_in_place: bool,
-    /// The user and the group of this process.
     own_ids: (u32, u32),
     /// Each source with its path among the entries, and its names once they are read. The deepest comes first.
     sources: Vec<(Vec<u8>, &'a HeldSource, Option<Renumbering>)>,
@@ -159,8 +158,8 @@ impl<'a> Owners<'a> {
         Ok(names.as_mut())
     }
 
-    /// Warnings about the owners of the entries that have passed. Only root can give files away, so other users get
-    /// them only if they ask for names.
+    /// Warnings about the owners of the entries processed so far. Only root can change owners, so other users get them
+    /// only if they ask for names.
     pub fn warnings(self) -> BTreeSet<Text> {
         if self.own_ids.0 != 0 && self.mapping != OwnerMapping::All {
             return BTreeSet::new();

@@ -13,7 +13,6 @@ use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, fstat, open, openat, stat
 use zoneward_sectors::fsx::file_owner::NewFileOwner;
 
 const FOLDER: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
-/// The deepest nesting of root's folders that is checked.
 const DEPTH_MAX: u32 = 64;
 
 /// Folders that a restore is about to make, and that stand for no stored one.
@@ -42,7 +41,7 @@ impl ParentAccess {
         }
         let caller = NewFileOwner::behind_sudo();
         let mut heirs: Vec<NewFileOwner> = NewFileOwner::of(&around).into_iter().chain(caller).collect();
-        // The deepest first: nobody can change what is in a folder before it is judged.
+        // The deepest first, so that nobody can change a folder's content before it is checked.
         for dir in way.iter().rev() {
             let is_roots = fstat(dir).is_ok_and(|st| st.st_uid == 0);
             heirs.retain(|successor| is_roots && leads_only_to(dir, successor.uid(), DEPTH_MAX));

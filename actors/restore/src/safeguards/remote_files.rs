@@ -47,7 +47,6 @@ pub(crate) struct InheritedAccess {
 
 type Acls = Vec<(&'static CStr, Vec<u8>)>;
 
-/// The mode and the ACL of a folder.
 #[derive(Clone, Debug)]
 struct Permissions {
     mode: u32,
@@ -123,7 +122,7 @@ fn is_like_tmp(folder: &Path) -> bool {
     meta.mode() & STICKY != 0 && meta.mode() & OTHERS_WRITE != 0
 }
 
-/// Whether a folder is like `/tmp`, or is in a folder that a stranger has made in such a place.
+/// Whether a folder is like `/tmp`, or is in a folder that another user has created in such a one.
 fn is_anybodys(folder: &Path) -> bool {
     let trusted = [0, geteuid().as_raw(), NewFileOwner::behind_sudo().map_or(0, NewFileOwner::uid)];
     let has_trusted_owner = |path: &Path| path.metadata().is_ok_and(|meta| trusted.contains(&meta.uid()));

@@ -1,9 +1,9 @@
-//! Tells symlinks that a restore made from those that a person made. Only a person's link may redirect a restore: a
-//! stored one could lead files anywhere.
+//! Distinguishes symlinks that a restore created from those that a user created. Only a user's link may redirect a
+//! restore: a stored one could lead files anywhere.
 //!
-//! A link cannot carry a mark, but a restore gives it its stored mtime. A new link has the time at which it was made.
-//! Copies and installed packages have older times too, so in a source a checkpoint must also hold the link. A catalog
-//! that cannot be read counts as holding it.
+//! A link cannot carry a mark, but a restore gives it its stored mtime. A new link has its creation time. Copies and
+//! installed packages have older times too, so in a source a checkpoint must also hold the link. A catalog that cannot
+//! be read counts as holding it.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

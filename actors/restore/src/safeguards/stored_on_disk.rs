@@ -1,7 +1,7 @@
-//! Tells a restore which files on the disk a checkpoint holds, so that it may replace them without putting them aside.
+//! Tells a restore which files on the disk a checkpoint holds, so that it may replace them without moving them aside.
 //!
 //! The disk most likely has the versions of the newest checkpoint. That catalog is read beside the restored one, in
-//! path order, and each wish gets the entry of its path. In doubt nothing counts as stored, so that no only copy is
+//! path order, and each request gets the entry of its path. In doubt nothing counts as stored, so that no sole copy is
 //! lost.
 
 use std::collections::HashMap;
@@ -20,7 +20,7 @@ use crate::planning::plan::near;
 use crate::planning::source_destinations::SourcePlace;
 use crate::tree::{Branch, PlacedSource, branches, rebased};
 
-/// Adds to each wish the entry that the [compared checkpoint](compared_checkpoint) has at its path.
+/// Adds to each request the entry that the [compared checkpoint](compared_checkpoint) has at its path.
 pub(crate) struct WithNewest<I> {
     wishes: I,
     newest: Newest,
@@ -95,7 +95,7 @@ impl<I> WithNewest<I> {
     }
 }
 
-/// A checkpoint's entries at the place of a branch. If it has no source there, the restored state is the newest one.
+/// A checkpoint's entries at a branch's location. If it has no source there, the restored state is the newest one.
 fn newest(
     zone: &Zone,
     catalogs: Catalogs<'_>,
@@ -103,7 +103,7 @@ fn newest(
     branch: &Branch,
     id: CheckpointId,
 ) -> Result<Newest, ZoneError> {
-    // The branch's sources keep their places in both, whichever links the other checkpoint holds on the way.
+    // The branch's sources keep their locations in both, whichever links the other checkpoint holds on the path.
     let here: HashMap<SourceId, Vec<u8>> = branch.sources().map(|held| held.source).zip(branch.tops()).collect();
     let mut placed = Vec::new();
     for SourcePlace { held, at, stays, .. } in near(zone, catalogs, request, id) {

@@ -31,12 +31,12 @@ use crate::tree::{self, OpenBranch, PlacedSource, branches, from_base, rebased};
 /// Sources of a checkpoint, laid out below a directory.
 pub(crate) struct SourceLayout {
     pub dir: PathBuf,
-    /// The place in the tree that `dir` stands for.
+    /// The location in the tree that `dir` stands for.
     pub base: Vec<u8>,
-    /// The sources lie where backups read them, and not in a separate destination.
+    /// The sources are where backups read them, not in a separate destination.
     pub is_live: bool,
     pub placed: Vec<PlacedSource>,
-    /// The places of sources whose stored content is unknown.
+    /// The locations of sources whose stored content is unknown.
     pub unknown: Vec<Vec<u8>>,
 }
 
@@ -49,17 +49,16 @@ pub(crate) struct CheckpointClaims {
     history: Option<History>,
 }
 
-/// Nested sources, and their place on this machine.
+/// Nested sources, and their location on this machine.
 struct Tree {
     top: PathBuf,
-    /// The place of `top` in the checkpoint's tree.
+    /// The location of `top` in the checkpoint's tree.
     place: Vec<u8>,
     /// `None` if the state lacks one of its layers.
     branch: Option<OpenBranch>,
     sources: Vec<Location>,
 }
 
-/// Where a source lies.
 struct Location {
     at: PathBuf,
     name: Vec<u8>,
@@ -69,7 +68,6 @@ struct Location {
 }
 
 impl Location {
-    /// `at` with all links resolved.
     fn real_path(&self) -> &Path {
         self.real.get_or_init(|| real(&self.at))
     }
@@ -86,7 +84,6 @@ fn join(dir: &Path, path: &[u8]) -> PathBuf {
     if path.is_empty() { dir.to_owned() } else { dir.join(OsStr::from_bytes(path)) }
 }
 
-/// The path relative to `dir`.
 fn below<'p>(path: &'p Path, dir: &Path) -> Option<&'p [u8]> {
     path.strip_prefix(dir).ok().map(|rest| rest.as_os_str().as_bytes())
 }

@@ -34,7 +34,7 @@ struct IntactVersions<'a> {
     zone: &'a Zone,
     seeker: Seeker,
     checkpoint: CheckpointId,
-    /// The place of the stream's top in the checkpoint's tree, and the places of the sources.
+    /// The locations of the stream's top in the checkpoint's tree, and of the sources.
     place: Vec<u8>,
     sources: Vec<(Vec<u8>, &'a HeldSource)>,
 }
@@ -46,9 +46,9 @@ pub(crate) struct TornFiles<'a> {
     /// The path of the stream's top below the destination.
     top: Vec<u8>,
     torn: Vec<TornFile>,
-    /// The places, as they are shown, of the files that mark the folders of database servers.
+    /// The displayed paths of the files that mark the folders of database servers.
     server_files: Vec<String>,
-    /// The paths of those that were met.
+    /// The paths of those that were found.
     servers: Vec<Vec<u8>>,
     /// Torn files whose earlier versions could not be looked up, with the reason.
     unread: Vec<(Vec<u8>, Text)>,
@@ -120,7 +120,6 @@ impl<'a> TornFiles<'a> {
         })
     }
 
-    /// Adds the torn files to a report.
     pub fn report(self, report: &mut RestoreReport) {
         for file in self.torn {
             report.note_torn(file);

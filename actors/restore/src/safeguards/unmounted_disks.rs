@@ -37,14 +37,14 @@ fn is_always_known(identity: &str) -> bool {
     matches!(kind, "ext2" | "ext3" | "ext4" | "btrfs") || !id.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-')
 }
 
-/// Whether the file system that is `now` at a source's place differs from the one that its backup read.
+/// Whether the file system that is `now` at a source's location differs from the one its backup read.
 fn is_other(was: &SourceMounts, now: &SourceMounts, place_exists: bool) -> bool {
     if let Some(same) = is_same_disk(was, now) {
         return !same;
     }
     match (was.identity(), now.identity()) {
         _ if is_blind(was) => false,
-        // A stick that was pulled out took its folder along.
+        // An unplugged USB drive's folder disappears with it.
         (Some(_), None) if !place_exists => true,
         (Some(known), None) if is_always_known(known) => true,
         // Older releases recorded no identity for a file system in memory.
@@ -57,7 +57,7 @@ fn is_other(was: &SourceMounts, now: &SourceMounts, place_exists: bool) -> bool 
     }
 }
 
-/// Whether the source lay on a file system in memory, and nothing is mounted at that mount point now.
+/// Whether the source was on an in-memory file system, and nothing is mounted at that mount point now.
 fn is_memory_unmounted(was: &SourceMounts) -> bool {
     let Some(at) = memory_at(was) else { return false };
     let Ok(all) = mounts() else { return false };
@@ -141,7 +141,7 @@ pub(crate) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
         if (place_exists && now.is_mounted(folder)) || has_entries(&at) {
             continue;
         }
-        // A temporary mount that took its mount point along is not missed.
+        // A temporary mount whose mount point is gone too does not count as missing.
         if *is_persistent || at.is_dir() {
             unmounted.push(MissingDisk {
                 at,

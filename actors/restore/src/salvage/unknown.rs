@@ -1,8 +1,8 @@
-//! If system data is destroyed, a target holds sectors that no state knows. This file opens them with the owner's key,
-//! and sorts them by the time in their trailers.
+//! If zone metadata is destroyed, a target holds sectors that no state knows. This file opens them with the owner's
+//! key, and sorts them by the time in their trailers.
 //!
-//! Tar members have only their paths, and two devices may have the same ones. A sector names the device that wrote it,
-//! so each device gets its own output folder. A device that continued another one's sources shares that one's folder.
+//! Tar members have only their paths, and two nodes may have the same ones. A sector names the node that wrote it, so
+//! each node gets its own output folder. A node that continued another one's sources shares that one's folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::recover::system::{OpenTarget, WASTE_MAX};
 
 pub(super) enum OpenedCopy {
     Whole(Box<SectorReader>),
-    /// Its trailer is destroyed, and with it its time. This device has written the copy.
+    /// Its trailer is destroyed, and with it its time. This node has written the copy.
     Undated(Box<SectorRecords>, NodeId),
 }
 
@@ -56,7 +56,7 @@ pub(super) struct SortedCopies<'a> {
     writers: BTreeMap<NodeId, Writer>,
 }
 
-/// The sectors of one device: the first and the last time, and their sources.
+/// The sectors of one node: the first and the last time, and their sources.
 #[derive(Clone, Debug, Default)]
 struct Writer {
     times: Option<(u64, u64)>,
@@ -95,7 +95,7 @@ impl<'a> SortedCopies<'a> {
         sorted
     }
 
-    /// The folder of each device's files. There is none if all are of one device, or of those that took its place.
+    /// The folder of each node's files. There is none if all are from one node or its successors.
     pub fn folders(&self) -> BTreeMap<NodeId, String> {
         folders(&self.writers)
     }

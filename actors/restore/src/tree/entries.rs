@@ -18,17 +18,16 @@ use super::logs::LogMatcher;
 use super::scanned_paths::ScanTime;
 use super::{PathVerdict, Speaker, below, join, speaks_for};
 
-/// The file that marks a cache.
 pub(super) const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
 
-/// An entry, and the number of the source in its branch that speaks for it.
+/// An entry, and the index of its authoritative source in the branch.
 #[derive(Debug)]
 pub struct BranchEntry {
     pub by: usize,
     pub entry: Entry,
 }
 
-/// Files with several names, for some of which another source speaks. The first name that is left takes the content.
+/// Files with several names, some of which come from another source. The first remaining name takes the content.
 #[derive(Debug, Default)]
 struct Links(HashMap<Vec<u8>, Holder>);
 
@@ -65,12 +64,11 @@ impl Links {
     }
 }
 
-/// The position of the merge in one source's catalog.
 struct Cursor<I> {
     entries: I,
     /// Its next entry, and where that is in the tree.
     head: Option<(Vec<u8>, Entry)>,
-    /// The place and kind of its previous entry.
+    /// The path and kind of its previous entry.
     last: Option<(Vec<u8>, EntryKind)>,
     links: Links,
 }
@@ -80,7 +78,7 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> Cursor<I> {
         self.head.as_ref().map(|(_, entry)| entry)
     }
 
-    /// Returns the next entry, and reads the one after it. `at` is the source's place in the tree.
+    /// Returns the next entry, and reads the one after it. `at` is the source's location in the tree.
     fn advance(&mut self, at: &[u8]) -> Result<Option<Entry>, CatalogError> {
         let next = self.entries.next().transpose()?.map(|entry| (join(at, &entry.path), entry));
         let Some((path, entry)) = std::mem::replace(&mut self.head, next) else { return Ok(None) };
@@ -162,11 +160,11 @@ fn common<'p>(a: &[u8], b: &'p [u8]) -> &'p [u8] {
     head.iter().rposition(|b| *b == b'/').and_then(|end| head.get(..end)).unwrap_or_default()
 }
 
-/// The entries of a branch in path order. Each path comes once, from the source that looked there last.
+/// The entries of a branch in path order. Each path comes once, from the source that scanned it last.
 pub struct BranchEntries<I = MergedEntries> {
     speakers: Arc<Vec<Speaker>>,
     cursors: Vec<Cursor<I>>,
-    /// Only entries at or below this place are returned, with paths relative to it.
+    /// Only entries at or below this path are returned, with paths relative to it.
     top: Vec<u8>,
     stage: Stage,
     /// The directories of mute sources above the current path. They are returned only if an entry below them is.
@@ -212,7 +210,7 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
         }
     }
 
-    /// The source that speaks for a path. One that could not read the path ranks by the time at which it last could.
+    /// The authoritative source for a path. One that could not read the path ranks by the time at which it last could.
     fn speaks(&self, path: &[u8], verdicts: &[PathVerdict]) -> Option<usize> {
         let mut sightings = Vec::with_capacity(verdicts.len());
         for (by, (speaker, verdict)) in self.speakers.iter().zip(verdicts).enumerate() {
@@ -223,14 +221,14 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
         let latest_first: Vec<PathVerdict> = sightings.iter().map(|sighting| sighting.verdict).collect();
         let overrules = |later: usize, holder: usize| {
             let holder = &sightings[holder];
-            // If nobody knows when the holder saw the path, nobody knows that it was gone afterwards.
+            // If it is unknown when the holder saw the path, it is also unknown whether it was gone afterwards.
             holder.saw.is_some() && sightings[later].speaker.looked.is_on_same_disk(&holder.speaker.looked)
         };
         let winner = speaks_for(&latest_first, overrules)?;
         Some(sightings[winner].by)
     }
 
-    /// The source that speaks instead of `by` for a file with hard links: the outermost of those that saw the same
+    /// The source that is used instead of `by` for a file with hard links: the outermost of those that saw the same
     /// file, because it knows the most names.
     fn widest(&self, by: usize, path: &[u8], verdicts: &[PathVerdict]) -> usize {
         let Some(seen) = self.cursors[by].next_entry() else { return by };
@@ -267,7 +265,7 @@ impl<I: Iterator<Item = Result<Entry, CatalogError>>> BranchEntries<I> {
         widest
     }
 
-    /// Tells `logs` of the entries at this path. That of source `speaks` is the one that is restored.
+    /// Reports the entries at this path to `logs`. That of source `speaks` is the one that is restored.
     fn note_for_logs(&mut self, path: &[u8], speaks: usize, verdicts: &[PathVerdict]) {
         let Some(logs) = &mut self.logs else { return };
         let cursors = &self.cursors;

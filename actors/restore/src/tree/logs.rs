@@ -28,7 +28,6 @@ struct DatabaseSource {
     together: bool,
 }
 
-/// The name of the database that a log of this name would belong to.
 pub(super) fn database_of(path: &[u8]) -> Option<&[u8]> {
     database::owner(path).filter(|(_, end)| *end != SHARED).map(|(database, _)| database)
 }

@@ -35,7 +35,7 @@ pub(super) struct RelinkedEntries<F> {
     entries: CatalogEntries<'static>,
     chain: SeekChain,
     wanted: F,
-    /// The wanted name that has taken the place of each first name.
+    /// The wanted name that has replaced each first name.
     moved: HashMap<Vec<u8>, Vec<u8>>,
     batch: VecDeque<Entry>,
     /// An error that follows the batch, and ends the stream.
@@ -87,7 +87,7 @@ impl<F: Fn(&[u8]) -> bool> RelinkedEntries<F> {
         // The sort is stable, so the first link of a file stays first.
         orphans.sort_by(|a, b| path_cmp(&self.batch[*a].link, &self.batch[*b].link));
         for at in orphans {
-            // An earlier error has cut the batch off before this link.
+            // An earlier error has truncated the batch before this link.
             if at >= self.batch.len() {
                 continue;
             }

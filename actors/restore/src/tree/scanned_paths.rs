@@ -1,8 +1,8 @@
 //! A path can be missing from a catalog because it was deleted, or because the scan excluded it or could not read it.
-//! Only the first may hide the file of an overlapping source, or let `--delete` put a file aside.
+//! Only the first may hide the file of an overlapping source, or let `--delete` move a file aside.
 //!
-//! Catalogs do not record the reason. This file infers it from the source's present patterns and the warnings of its
-//! checkpoints, and finds when each path was last seen. Where those do not tell, the path counts as not looked at.
+//! Catalogs do not record the reason. This file infers it from the source's current patterns and the warnings of its
+//! checkpoints, and finds when each path was last seen. Where those are inconclusive, the path counts as not scanned.
 
 use zoneward_model::records::migrate::text_fields::UnreadPaths;
 use zoneward_model::records::{Checkpoint, Source, State, Task, TaskState};
@@ -24,13 +24,13 @@ pub(crate) struct ScanRecord {
     before: Vec<Reading>,
     /// The nodes that read it. Empty means all.
     nodes: Vec<NodeId>,
-    /// It is under a dfs name or a device's label, so it shares no disk with a source that has a plain path.
+    /// It is under a dfs name or a node's label, so it shares no disk with a source that has a plain path.
     apart: bool,
     /// `None`: its patterns cannot be used.
     pub left_out: Option<ExcludeFilter>,
     pub caches: bool,
     pub one_file_system: bool,
-    /// The scan excluded something, and none of the present rules explains that.
+    /// The scan excluded something, and none of the current patterns explains that.
     pub unknown: bool,
 }
 
@@ -79,7 +79,7 @@ impl ScanRecord {
     /// Looks up in the checkpoints up to this one when the source was read last, and when it last saw the paths that it
     /// could not read then. Its catalog holds those paths as of that time.
     pub fn recall(&mut self, state: &State, (id, up_to): (CheckpointId, u64), source: SourceId) {
-        // Usually this checkpoint tells all.
+        // Usually this checkpoint is enough.
         let this = state.checkpoints.get(&id).filter(|checkpoint| checkpoint.is_complete());
         let task = this.and_then(|checkpoint| checkpoint.task(source));
         self.last.at.1 = match task {
@@ -112,12 +112,11 @@ impl ScanRecord {
         self.last.at
     }
 
-    /// When it last looked at a path inside it. `None`: before the oldest checkpoint that is left.
+    /// When it last scanned a path inside it. `None`: before the oldest remaining checkpoint.
     pub fn saw(&self, path: &[u8]) -> Option<ScanTime> {
         std::iter::once(&self.last).chain(&self.before).find(|r| !r.lacks(path)).map(|r| r.at)
     }
 
-    /// Whether both sources were read from the same disk.
     pub fn is_on_same_disk(&self, other: &Self) -> bool {
         self.apart == other.apart && self.is_read_by(&other.nodes)
     }
@@ -143,7 +142,7 @@ impl ScanRecord {
         self.last.lacks(path)
     }
 
-    /// Whether the last scan left out paths of which nobody knows the names.
+    /// Whether the last scan skipped paths whose names are unknown.
     pub fn has_unnamed_gaps(&self) -> bool {
         self.unknown || self.last.unread.is_incomplete
     }

@@ -20,7 +20,6 @@ use super::logs::database_of;
 use super::relink::{RelinkedEntries, holder_of};
 use super::{Branch, BranchEntries, Speaker, below, from_base, join};
 
-/// The entries that [`OpenBranch::select`] gives.
 pub type SelectedEntries<'a> = BranchEntries<catalogs::CatalogEntries<'a>>;
 
 /// The roots of some subtrees, in path order. None is in another.
@@ -159,7 +158,7 @@ impl OpenBranch {
         Ok(context)
     }
 
-    /// The row at a place, from the source that speaks for it.
+    /// The row at a path, from its authoritative source.
     pub fn row(&self, place: &[u8]) -> Result<Option<BranchRow>, CatalogError> {
         let mut rows = Vec::new();
         let mut sources_around = 0;
@@ -210,8 +209,8 @@ impl OpenBranch {
         Ok(holder_of(&self.chains[of.by], link)?.map(|(row, entry)| (BranchRow { by: of.by, row }, entry)))
     }
 
-    /// The place of a folder's first child, or of the child after another one. A child counts if any source has an
-    /// entry at or below it.
+    /// The path of a folder's first child, or of the child after another one. A child counts if any source has an entry
+    /// at or below it.
     pub fn next_child(&self, dir: &[u8], after: Option<&[u8]>) -> Result<Option<Vec<u8>>, CatalogError> {
         // A zero byte sorts right after the slash, so this skips all that is below the last child.
         let from = match after {

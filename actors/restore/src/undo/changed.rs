@@ -1,9 +1,9 @@
-//! Some damage cannot be told from a file's form, such as truncation. It shows only as a mass change of many
+//! Some damage, such as truncation, cannot be detected from a file's format. It shows only as a mass change of many
 //! files. An alarm of corruption also covers the mass changes of its source, so an undo may end it only if the
 //! corrupted files explain them.
 //!
-//! This file compares the backup before the mass change with the newest one, and counts the changed files that the
-//! undo would not bring back.
+//! This file compares the backup before the mass change with the newest one, and counts the changed files that the undo
+//! would not restore.
 
 use std::collections::HashSet;
 
@@ -71,7 +71,7 @@ pub(super) fn beside_corruption(
         }
         match next.as_ref().filter(|new| new.path == old.path) {
             Some(new) if has_same_content(&old, new) => same += 1,
-            // An odd one is repaired already, or is reported as not judged.
+            // A suspicious file is repaired already, or is reported as unchecked.
             Some(new) if new.looks_odd() => {}
             Some(_) => changed += 1,
             None if found.misses(&old) => changed += 1,

@@ -1,4 +1,4 @@
-//! The present state of a source may no longer show all corruption. A person or a virus scanner deletes remains, and an
+//! The current state of a source may no longer show all corruption. A user or a virus scanner deletes leftovers, and an
 //! undo can be interrupted. Those files would then never get their good versions.
 //!
 //! So the backups that found corruption are searched too, and their corrupted files are added. A file whose old name
@@ -16,7 +16,6 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::ransomware_leftovers::OldName;
 
-/// The most missing files that are listed.
 const GONE_MAX: usize = 10_000;
 
 /// Adds the corrupted files of the backups that found corruption, unless they are repaired. `folder` is the live one.
@@ -47,7 +46,7 @@ pub(super) fn add_stored(
             if file.good.looks_odd() || known.contains(&file.good.path) {
                 continue;
             }
-            // Remains count only if they are still there, under a name of their own.
+            // Leftovers count only if they still exist, under a name of their own.
             if let Some(remains) = &file.remains
                 && (*remains == file.good.path || !unjudged.contains(remains))
             {
@@ -76,13 +75,13 @@ pub(super) fn add_stored(
     Ok(())
 }
 
-/// Whether a file is on the disk, and the scan has left it out.
+/// Whether a file is on the disk, and the scan has excluded it.
 fn is_excluded(file: &Entry, folder: Option<&Path>, found: &RansomwareDamage) -> bool {
     let Some(folder) = folder else { return false };
     !found.is_present(&file.path) && OldName::of(folder, file) != OldName::Free
 }
 
-/// Whether a file that was corrupted earlier still needs its good version, or its remains put aside.
+/// Whether a file that was corrupted earlier still needs its good version, or its leftover moved aside.
 fn is_unmended(file: &CorruptedFile, folder: Option<&Path>, found: &RansomwareDamage) -> bool {
     let Some(folder) = folder else { return !found.is_present(&file.good.path) };
     match OldName::of(folder, &file.good) {
@@ -92,9 +91,10 @@ fn is_unmended(file: &CorruptedFile, folder: Option<&Path>, found: &RansomwareDa
     }
 }
 
-/// The first files of the last good backup that have gone without remains. Nobody can tell who has deleted them.
+/// The first files of the last good backup that are gone without a leftover. It is unknown who deleted them.
 ///
-/// If several new files of noise have their sizes, those may be the remains in another folder, and count as unjudged.
+/// If several new files of random data have their sizes, those may be the leftovers in another folder, and count as
+/// unchecked.
 pub(super) fn gone(
     zone: &Zone,
     alarm: &Alarm,

@@ -1,8 +1,9 @@
-//! The search for corruption compares a source's history with its present state, as a stream of catalog entries. This
-//! file supplies that stream: from a scan of the live folder, or else from the newest backup with its newest moment.
+//! The search for corruption compares a source's history with its current state, as a stream of catalog entries. This
+//! file supplies that stream: from a scan of the live folder, or else from the newest backup with its newest recovery
+//! point.
 //!
 //! The scan stores nothing. It skips the unfinished files of an interrupted undo, and a path that it cannot read is
-//! reported as not judged.
+//! reported as unchecked.
 
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -28,7 +29,7 @@ use zoneward_zone::errors::ZoneError;
 
 const SCAN_THREADS: usize = 2;
 
-/// The newest backup of a source, with its newest moment.
+/// The newest backup of a source, with its newest recovery point.
 pub(super) fn stored(zone: &Zone, moments: &TimelineSectors, newest: &Task) -> Result<MergedEntries, ZoneError> {
     let opener = zone.opener();
     let catalogs = zone.catalogs(&opener);

@@ -2,8 +2,8 @@
 //! the user's sources from a checkpoint, and packs them into a new zone that the user owns. No plaintext is spooled:
 //! content goes from opened frames into sealed segments.
 //!
-//! Nothing of the exporting zone may leak. Credentials, commands, homes of zones, recovery kits and the names of other
-//! users stay behind. Names of devices go along only if two sources clash.
+//! Nothing of the exporting zone may leak. Credentials, commands, state directories, recovery kits and the names of
+//! other users are omitted. Node names are exported only if two sources clash.
 //!
 //! The new zone's state directory is in `exports/` until the export is published. After an interruption, sealed sectors
 //! stay, and packing continues after the last path in a sealed catalog.
@@ -49,7 +49,6 @@ use crate::recover::EXPORT_NAME;
 use crate::tree::region_of;
 use crate::{HeldSource, sources_of};
 
-/// The content and destination of an export.
 #[derive(Debug)]
 pub struct ExportRequest<'a> {
     pub user: &'a User,
@@ -62,11 +61,9 @@ pub struct ExportRequest<'a> {
     pub threads: usize,
 }
 
-/// The result of an export.
 #[derive(Debug)]
 pub struct ExportReport {
     pub zone: ZoneId,
-    /// It has continued an interrupted export.
     pub resumed: bool,
     pub sources: Vec<(Source, TaskStats)>,
     /// The names of the sources whose commands were not exported.
@@ -91,13 +88,11 @@ pub fn held(zone: &Zone, user: &User, checkpoint: CheckpointId) -> Vec<HeldSourc
     sources_of(zone, checkpoint).into_iter().filter(|held| user.sources.contains(&held.source)).collect()
 }
 
-/// The newest complete checkpoint that holds something of a user.
 pub fn newest<'z>(zone: &'z Zone, user: &User) -> Option<&'z Checkpoint> {
     let mut newest_first = zone.state().complete().into_iter().rev();
     newest_first.find(|it| it.tasks.iter().any(|task| user.sources.contains(&task.source) && !task.layers.is_empty()))
 }
 
-/// The totals of a source in the checkpoint that is exported.
 fn stats_of(zone: &Zone, wish: &ExportRequest<'_>, source: SourceId) -> TaskStats {
     let task = zone.state().checkpoints.get(&wish.checkpoint).and_then(|checkpoint| checkpoint.task(source));
     task.map(|task| task.stats.clone()).unwrap_or_default()
@@ -156,7 +151,7 @@ fn records_of<'a>(zone: &'a Zone, held: &'a [HeldSource]) -> impl Iterator<Item 
     held.iter().filter_map(|h| zone.state().source_ever(h.source)).cloned()
 }
 
-/// A source with only its path and its user's settings. Commands stay behind: they belong to this machine, and people
+/// A source with only its path and its user's settings. Commands are omitted: they belong to this machine, and people
 /// write passwords into them.
 fn without_the_zone(source: Source) -> Source {
     let Source { id, path, priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =
@@ -174,7 +169,7 @@ fn without_the_zone(source: Source) -> Source {
     }
 }
 
-/// The sources of an export, and their devices. Only if sources clash are the labels of devices exported, with new ids.
+/// The sources of an export, and their nodes. Node labels are exported, with new ids, only if sources clash.
 fn on_own_devices(state: &State, all: &[Source]) -> (Vec<Source>, Vec<(NodeId, String)>) {
     let clashes = |source: &Source| all.iter().any(|other| source.clashes(other));
     let needs_devices = all.iter().any(clashes);
@@ -184,7 +179,7 @@ fn on_own_devices(state: &State, all: &[Source]) -> (Vec<Source>, Vec<(NodeId, S
         let devices: Vec<NodeId> = if !needs_devices {
             Vec::new()
         } else if source.nodes.is_empty() && clashes(source) {
-            // A shared source needs a device too if a removed one had its path.
+            // A shared source needs a node too if a removed one had its path.
             state.nodes.keys().copied().collect()
         } else {
             source.nodes.clone()
@@ -380,7 +375,6 @@ fn finish_tasks(
 
 type Lines = std::iter::Peekable<Box<dyn Iterator<Item = Result<CatalogLine, CatalogError>> + Send>>;
 
-/// A source with the catalog lines that are still to be packed.
 struct SourceToPack {
     source: SourceId,
     layer: LayerId,
@@ -389,7 +383,7 @@ struct SourceToPack {
     bytes: u64,
 }
 
-/// Paths that must not be exported: homes of zones, and recovery kits. Older checkpoints hold them.
+/// Paths that must not be exported: state directories and recovery kits. Older checkpoints hold them.
 struct SecretPaths {
     homes: BTreeSet<Vec<u8>>,
     kits: BTreeSet<Vec<u8>>,
@@ -493,7 +487,7 @@ fn pack(
                 layer,
                 prefix,
                 root: PathBuf::new(),
-                // The folders around the source and the names of other users are not this user's to take along.
+                // The source's parent folders and the names of other users are not this user's to export.
                 above: Vec::new(),
                 accounts: Default::default(),
                 clones: zoneward_sectors::pack::CloneUse::Never,

@@ -1,8 +1,8 @@
 //! Brings a user's export into this zone. That can take hours, and must neither overwrite a file nor leave half a
-//! source in its place.
+//! source at its destination.
 //!
-//! First the export is recovered into its own home in `imports/`. Then each source is restored beside its place, and
-//! renamed in one step if the name is free. Last, commands add the sources and the user to the zone.
+//! First the export is recovered into its own state directory in `imports/`. Then each source is restored beside its
+//! destination, and renamed in one step if the name is free. Last, commands add the sources and the user to the zone.
 //!
 //! The note (`import.json`) is durable before each step, and each step is idempotent. An interrupted run continues
 //! without the user's key, because the recovered state directory can open the export's sectors.
@@ -39,7 +39,6 @@ use crate::rollback::SpaceAndEntries;
 use crate::safeguards::torn::TornFiles;
 use crate::{HeldSource, sources_of};
 
-/// The working folder for an import from this URL.
 pub fn dir_of(home: &Path, from: &Url) -> PathBuf {
     files::IMPORTS.path(home).join(of_url(from))
 }
@@ -134,7 +133,7 @@ pub fn go_on(
     Ok(total)
 }
 
-/// Abandons an import, and deletes the staged sources. Those that are in their places stay, and are returned.
+/// Abandons an import, and deletes the staged sources. Those already at their destinations stay, and are returned.
 pub fn give_up(dir: &Path, plan: &ImportPlan) -> Result<Vec<PathBuf>, UserError> {
     let mut stay = Vec::new();
     for imported in &plan.sources {
@@ -155,7 +154,7 @@ fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> UserErro
     move |source| UserError::Place { what, path, source }
 }
 
-/// Where a source lies until it is whole. That is in the same folder as its place, so that a rename can move it.
+/// Where a source is until it is complete: in the same folder as its destination, so that a rename can move it.
 fn staging_path(plan: &ImportPlan, imported: &ImportedSource) -> PathBuf {
     let name = format!("{STAGED_PREFIX}{:.8}-{:.8}", plan.zone.to_string(), imported.source.id.to_string());
     match imported.place().parent() {
@@ -196,7 +195,7 @@ fn require_space(from: &Zone, held: &[HeldSource], plan: &ImportPlan) -> Result<
     Ok(())
 }
 
-/// Restores a source beside its place. The files of an earlier run are compared, and not restored again.
+/// Restores a source beside its destination. The files of an earlier run are compared, and not restored again.
 fn restore_beside(
     from: &Zone,
     plan: &ImportPlan,
@@ -237,7 +236,7 @@ fn restore_beside(
     Ok(report)
 }
 
-/// Renames a staged source into its place. Fails if something else has that name.
+/// Renames a staged source to its destination. Fails if something else has that name.
 fn put_in_place(plan: &ImportPlan, imported: &ImportedSource) -> Result<(), UserError> {
     let from = staging_path(plan, imported);
     let to = imported.place();

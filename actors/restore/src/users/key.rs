@@ -15,7 +15,7 @@ use zoneward_sectors::keys::zone_keys::ZoneKeys;
 use zoneward_transport::identity::NodeIdentity;
 use zoneward_zone::errors::ZoneError;
 
-/// Makes a key for a user, sealed under new words, and under their passphrase if there is one.
+/// Creates a key for a user, sealed under new recovery words, and under their passphrase if there is one.
 pub fn make(
     zone: &ZoneKeys,
     user: UserId,
@@ -41,7 +41,6 @@ pub(super) fn adopt(zone: &ZoneKeys, user: UserId, owner: &OwnerKeys, file: &Own
     }
 }
 
-/// The parts of a user's key that writing an export needs.
 pub(super) struct ExportKey {
     pub public: OwnerPublic,
     pub file: OwnerKeyFile,

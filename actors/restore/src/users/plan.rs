@@ -3,7 +3,7 @@
 //! changes nothing.
 //!
 //! The export is not trusted. Its commands are dropped, and its priorities and copies are lowered to the rights that
-//! this zone grants. No source gets a place where something exists.
+//! this zone grants. No source gets a path where something exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -25,12 +25,10 @@ use zoneward_zone::home::real;
 
 use super::UserError;
 
-/// The content that an export offers.
 #[derive(Clone, Debug)]
 pub struct ExportOffer {
     pub zone: ZoneId,
     pub user: User,
-    /// Fingerprint of the user's key.
     pub fingerprint: Digest,
     pub checkpoint: CheckpointId,
     pub tags: BTreeSet<String>,
@@ -38,10 +36,9 @@ pub struct ExportOffer {
     pub schedules: BTreeMap<String, Schedule>,
 }
 
-/// One source that an export holds.
 #[derive(Clone, Debug)]
 pub struct OfferedSource {
-    /// Its path, with its device's label if the export has that path twice.
+    /// Its path, with its node's label if the export has that path twice.
     pub name: Vec<u8>,
     pub source: Source,
     pub files: u64,
@@ -92,7 +89,6 @@ pub fn offer(state: &State) -> Result<ExportOffer, UserError> {
     })
 }
 
-/// The options of an import.
 #[derive(Clone, Debug, Default)]
 pub struct ImportOptions {
     /// Another name for the user here.
@@ -114,14 +110,13 @@ pub struct ImportedSource {
     pub was: Vec<u8>,
     /// Its record in this zone.
     pub source: Source,
-    /// It is fully restored: it is beside its place, or has been renamed into it.
+    /// It is fully restored: it is beside its destination, or has been renamed to it.
     pub whole: bool,
     pub files: u64,
     pub bytes: u64,
 }
 
 impl ImportedSource {
-    /// Where it goes.
     pub fn place(&self) -> PathBuf {
         PathBuf::from(OsString::from_vec(self.source.path.clone()))
     }
@@ -137,7 +132,6 @@ pub struct ImportPlan {
     pub checkpoint: CheckpointId,
     pub user: UserId,
     pub name: String,
-    /// The user is not known here yet.
     pub new: bool,
     pub had: Rights,
     pub granted: Rights,
@@ -149,7 +143,6 @@ pub struct ImportPlan {
     pub key: Option<zoneward_model::records::users::UserKey>,
 }
 
-/// Findings that are shown before an import begins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportFindings {
     /// Obstacles to the import.
@@ -160,7 +153,7 @@ pub struct ImportFindings {
     pub notes: Vec<Text>,
 }
 
-/// Plans an import onto the device `node`.
+/// Plans an import onto `node`.
 pub fn plan(state: &State, node: NodeId, offer: &ExportOffer, asked: &ImportOptions) -> (ImportPlan, ImportFindings) {
     let mut said = ImportFindings::default();
     let name = asked.name.clone().unwrap_or_else(|| offer.user.name.clone());
@@ -248,7 +241,7 @@ fn compare_rights(had: &Rights, granted: &Rights, said: &mut ImportFindings) {
     }
 }
 
-/// Chooses the place and the settings of one source. `None` if it has no path, and the person has named no place.
+/// Chooses the destination and the settings of one source. `None` if it has no path, and the user has named none.
 fn place_one(
     state: &State,
     node: NodeId,
@@ -321,7 +314,7 @@ fn real_parent(path: &Path) -> PathBuf {
     }
 }
 
-/// The reason why no source can be imported to this place, if there is one.
+/// The reason why no source can be imported to this path, if there is one.
 fn in_the_way(state: &State, node: NodeId, place: &Path) -> Option<Text> {
     let shown = place.display();
     let parent = place.parent()?;
@@ -338,7 +331,7 @@ fn in_the_way(state: &State, node: NodeId, place: &Path) -> Option<Text> {
     None
 }
 
-/// Two sources must not share a place or lie in each other, because each is renamed into its place as a whole.
+/// Two sources must not share a destination or be nested, because each is renamed into place as a whole.
 fn refuse_nested(sources: &[ImportedSource], said: &mut ImportFindings) {
     for (i, one) in sources.iter().enumerate() {
         for other in sources.iter().skip(i + 1) {

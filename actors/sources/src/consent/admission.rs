@@ -1,8 +1,8 @@
-//! Decides whether this device may read a source now.
+//! Decides whether this node may read a source now.
 //!
-//! Any device can add a source to the zone's state, or make a write-only one readable. So the state alone must not make
-//! this device give its data away. A source is admitted only if it belongs to this device, is allowed here, and passes
-//! the checks of its kind. A place that was stored write-only stays so until a person here decides otherwise.
+//! Any node can add a source to the zone's state, or make a write-only one readable. So the state alone must not make
+//! this node give its data away. A source is admitted only if it belongs to this node, is allowed here, and passes the
+//! checks of its kind. A location that was stored write-only stays so until a user here decides otherwise.
 //!
 //! The proof is an [`Admitted`], which only this module can make. [`crate::prepare`] and a load into a server take one.
 
@@ -19,7 +19,7 @@ use crate::consent::allowed::{self, WorkloadUse};
 use crate::link::follow;
 use crate::{ReadingDevice, devices_of, live_path, source_path};
 
-/// A source that this device may read now.
+/// A source that this node may read now.
 #[derive(Clone, Debug)]
 pub struct Admitted(Source);
 
@@ -33,21 +33,21 @@ impl Deref for Admitted {
 
 /// The checks of admission that differ between the kinds of sources. The provided methods are those of workloads.
 pub(crate) trait AdmissionChecks {
-    /// Fails unless somebody on this device has allowed the source. The error reveals nothing about its content.
+    /// Fails unless somebody on this node has allowed the source. The error reveals nothing about its content.
     fn check_allowed(&self, here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
         require_allowed(here, source, WorkloadUse::Read)
     }
 
-    /// Fails if this device cannot read the source, or must never store it.
+    /// Fails if this node cannot read the source, or must never store it.
     fn check(&self, _: ReadingDevice<'_>, _: &Source) -> Result<(), ZoneError> {
         Ok(())
     }
 }
 
-/// Fails unless a source is this device's, and allowed here.
+/// Fails unless a source is this node's, and allowed here.
 fn require_own(kind: &dyn AdmissionChecks, here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
     if !source.is_on(here.node) {
-        // On this device the same name means other content.
+        // On this node the same name means other content.
         return Err(ZoneError::Elsewhere { path: source_path(source), devices: devices_of(here.state, source) });
     }
     kind.check_allowed(here, source)
@@ -79,7 +79,7 @@ pub(crate) fn admit_as(
     Ok(Admitted(source.clone()))
 }
 
-/// Fails unless somebody on this device has allowed this use of a workload.
+/// Fails unless somebody on this node has allowed this use of a workload.
 pub fn require_allowed(here: ReadingDevice<'_>, source: &Source, purpose: WorkloadUse) -> Result<(), ZoneError> {
     if !allowed::has_workload(here.home, source, purpose)? {
         return Err(ZoneError::PathNotAllowed { path: source_path(source), device: here.state.label(here.node) });
@@ -87,7 +87,7 @@ pub fn require_allowed(here: ReadingDevice<'_>, source: &Source, purpose: Worklo
     Ok(())
 }
 
-/// Remembers that a source of this device is write-only. Readable sources that are in it already stay as they are.
+/// Remembers that a source of this node is write-only. Readable sources that are in it already stay as they are.
 pub fn keep_write_only(here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
     let is_readable_here = |other: &&Source| other.id != source.id && other.is_on(here.node) && !other.write_only;
     let others = here.state.sources.values().filter(is_readable_here);
@@ -95,8 +95,8 @@ pub fn keep_write_only(here: ReadingDevice<'_>, source: &Source) -> Result<(), Z
     Ok(consent(here).close(source.id, &place_of(here, source), readable)?)
 }
 
-/// The sources that were stored by the devices which a recovered device replaces. Those devices may have refused the
-/// rest. `state` is that of the lost zone. With `replaces` as `None`, all devices are replaced.
+/// The sources that were stored by the nodes which a recovered node replaces. Those nodes may have refused the rest.
+/// `state` is that of the lost zone. With `replaces` as `None`, all nodes are replaced.
 pub fn stored_by_replaced(state: &State, replaces: Option<NodeId>) -> BTreeSet<SourceId> {
     let stored = BTreeSet::from_iter(state.layers.values().map(|layer| layer.source));
     let mut found = BTreeSet::new();
@@ -108,13 +108,13 @@ pub fn stored_by_replaced(state: &State, replaces: Option<NodeId>) -> BTreeSet<S
     found
 }
 
-/// A source has a ground for each device that has read it. One without any counts as read by every device.
+/// A source has a mount record for each node that has read it. One without any counts as read by every node.
 fn was_read_by_replaced(state: &State, source: &Source, replaces: Option<NodeId>) -> bool {
     if source.grounds.is_empty() {
         return true;
     }
     for reader in source.grounds.keys() {
-        // A device that has left has handed its sources over.
+        // A node that has left has handed its sources over.
         let has_left = !state.nodes.contains_key(reader);
         let is_replaced = replaces.is_none() || replaces == Some(*reader);
         if has_left || (is_replaced && source.is_on(*reader)) {
@@ -124,8 +124,8 @@ fn was_read_by_replaced(state: &State, source: &Source, replaces: Option<NodeId>
     false
 }
 
-/// Gives the state directory of a recovered device its consent. A source stays write-only if its last backup is, or if
-/// the lost device has refused to store it otherwise.
+/// Gives the state directory of a recovered node its consent. A source stays write-only if its last backup is, or if
+/// the lost node has refused to store it otherwise.
 pub fn adopt(here: ReadingDevice<'_>, inherited: &BTreeSet<SourceId>) -> Result<(), ZoneError> {
     consent(here).adopt(inherited)?;
     for source in here.state.sources.values().filter(|source| source.is_on(here.node)) {
@@ -160,18 +160,17 @@ pub fn last_refusal(state: &State, source: SourceId) -> Option<u16> {
     None
 }
 
-/// Whether this device refuses to store a source so that the zone can read it.
+/// Whether this node refuses to store a source so that the zone can read it.
 pub fn is_kept_write_only(here: ReadingDevice<'_>, source: &Source) -> Result<bool, ZoneError> {
     Ok(!consent(here).may_be_readable(source.id, || place_of(here, source))?)
 }
 
-/// Notes that a person on this device has chosen to let the zone read a source's backups.
+/// Records that a user on this node has chosen to let the zone read a source's backups.
 pub fn allow_readable(here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
     Ok(consent(here).reopen(source.id, || place_of(here, source))?)
 }
 
-/// Notes that a person on this device has added a source. It may be readable, unless it takes the place of a write-only
-/// one.
+/// Records that a user on this node has added a source. It may be readable, unless it replaces a write-only one.
 pub fn allow_readable_inside(here: ReadingDevice<'_>, source: &Source) -> Result<(), ZoneError> {
     Ok(consent(here).except(source.id, || place_of(here, source))?)
 }

@@ -1,8 +1,8 @@
-//! This device's consent to run commands, and to read or drill workloads.
+//! This node's consent to run commands, and to read or drill workloads.
 //!
-//! Any device can change the zone's state, and the state holds commands and the addresses of servers. That must not be
-//! enough to run a program here. So each device keeps an allowlist in its state directory, which is not replicated.
-//! Each line is the hash of one exact permission, so a changed command or address needs new consent.
+//! Any node can change the zone's state, and the state holds commands and the addresses of servers. That must not be
+//! enough to run a program here. So each node keeps an allowlist in its state directory, which is not replicated. Each
+//! line is the hash of one exact permission, so a changed command or address needs new consent.
 //!
 //! The bytes that are hashed must not change, because stored lists and signed permits depend on them. A list that
 //! cannot be read is an error, and allows nothing.
@@ -44,7 +44,6 @@ fn line(source: SourceId, what: &str, command: &str) -> String {
     sha256(&[&source.0, what.as_bytes(), b"\0", command.as_bytes()]).to_string()
 }
 
-/// The lines for all commands in `reading`.
 fn command_lines(source: SourceId, reading: &ReadOptions) -> Vec<String> {
     reading.commands().map(|(what, command)| line(source, what, command)).collect()
 }
@@ -54,12 +53,12 @@ pub fn allow(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<(),
     add(home, command_lines(source, reading))
 }
 
-/// Lets this node run commands that a person has typed here. Those of another device's source wait for [`take_over`].
+/// Lets this node run commands that a user has entered here. Those of another node's source wait for [`take_over`].
 pub fn allow_typed(home: &Path, me: NodeId, source: &Source, typed: &ReadOptions) -> Result<(), HomeError> {
     add_typed(home, me, source, command_lines(source.id, typed))
 }
 
-/// Adds lines that a person has typed here. They take effect at once only if the source is this device's.
+/// Adds lines that a user has entered here. They take effect at once only if the source is this node's.
 fn add_typed(
     home: &Path,
     me: NodeId,
@@ -72,12 +71,12 @@ fn add_typed(
     add(home, lines.into_iter().map(|line| for_another(&line)))
 }
 
-/// A line that was typed here for another device. It allows nothing.
+/// A line that was entered here for another node. It allows nothing.
 fn for_another(line: &str) -> String {
     sha256(&[b"for-another\0", line.as_bytes()]).to_string()
 }
 
-/// Allows all that was typed here for a source, when a person here moves it to this device.
+/// Allows all that was entered here for a source, when a user here moves it to this node.
 pub fn take_over(home: &Path, source: &Source) -> Result<(), HomeError> {
     let all = read(home)?;
     let mut lines = command_lines(source.id, &source.reading);
@@ -86,10 +85,9 @@ pub fn take_over(home: &Path, source: &Source) -> Result<(), HomeError> {
     add(home, lines)
 }
 
-/// The purposes for which a workload is allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WorkloadUse {
-    /// Reading it on this device, and loading into its server.
+    /// Reading it on this node, and loading into its server.
     Read,
     /// Running the code in its backups.
     Drill,
@@ -106,7 +104,7 @@ fn workload_lines(source: &Source) -> [String; 2] {
     [WorkloadUse::Read, WorkloadUse::Drill].map(|purpose| workload_line(source, purpose))
 }
 
-/// Lets this node drill a workload, and read it if it is this device's. That holds until its address or login changes.
+/// Lets this node drill a workload, and read it if it is this node's. That holds until its address or login changes.
 pub fn allow_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), HomeError> {
     let mut lines = vec![workload_line(source, WorkloadUse::Drill)];
     if source.is_on(me) {
@@ -115,7 +113,7 @@ pub fn allow_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), Ho
     add(home, lines)
 }
 
-/// Allows a workload whose settings a person has typed here. That of another device waits for [`take_over`].
+/// Allows a workload whose settings a user has entered here. That of another node waits for [`take_over`].
 pub fn allow_typed_workload(home: &Path, me: NodeId, source: &Source) -> Result<(), HomeError> {
     add_typed(home, me, source, workload_lines(source))
 }
@@ -135,8 +133,8 @@ pub fn has_workload(home: &Path, source: &Source, purpose: WorkloadUse) -> Resul
     Ok(all.contains(&workload_line(source, purpose)) || all.contains(&workload_line(source, WorkloadUse::Read)))
 }
 
-/// The hash of a source with its folder, commands and address. A device signs those that it has allowed, so that its
-/// successor can tell them from what another device has put into the state.
+/// The hash of a source with its folder, commands and address. A node signs those that it has allowed, so that its
+/// successor can distinguish them from what another node put into the state.
 pub fn permit(state: &State, device: NodeId, source: &Source) -> Digest {
     let place = state.folder_read_by(device, source).unwrap_or_default();
     let texts = source.reading.access().chain(source.reading.commands());
@@ -144,7 +142,7 @@ pub fn permit(state: &State, device: NodeId, source: &Source) -> Digest {
     sha256(&[b"permit\0", &source.id.0, &source.path, b"\0", place.as_os_str().as_encoded_bytes(), texts.as_bytes()])
 }
 
-/// This device's sources that are allowed here, with all their commands. No link is followed, so no share can hang.
+/// This node's sources that are allowed here, with all their commands. No link is followed, so no share can hang.
 pub fn in_force(here: ReadingDevice<'_>) -> Result<Vec<&Source>, HomeError> {
     let ReadingDevice { home, state, node: me } = here;
     let lines = read(home)?;
@@ -169,17 +167,17 @@ fn is_under_any(folder: &Path, allowed_paths: &BTreeSet<PathBuf>) -> bool {
     allowed_paths.iter().any(|path| folder.starts_with(path))
 }
 
-/// The hash of the folder in which a device has a mirror of a source, or the live one beside mirrors.
+/// The hash of the folder in which a node has a mirror of a source, or the live one beside mirrors.
 pub fn mirror_permit(source: SourceId, path: &[u8]) -> Digest {
     sha256(&[b"mirror\0", &source.0, path])
 }
 
-/// The hash of a folder that a device has given to the store.
+/// The hash of a folder that a node has given to the store.
 pub fn disk_permit(path: &str) -> Digest {
     sha256(&[b"store-disk\0", path.as_bytes()])
 }
 
-/// The consent that this device signs for its successor. Each part rests on its state directory or its disks, never on
+/// The consent that this node signs for its successor. Each part rests on its state directory or its disks, never on
 /// the state alone.
 pub fn leave(here: ReadingDevice<'_>) -> Result<DeviceConsent, HomeError> {
     let ReadingDevice { home, state, node: me } = here;
@@ -218,7 +216,7 @@ pub fn leave(here: ReadingDevice<'_>) -> Result<DeviceConsent, HomeError> {
     Ok(leave)
 }
 
-/// Release 0.3 had one line for both purposes. For the workloads of other devices it now allows only drills.
+/// Release 0.3 had one line for both purposes. For the workloads of other nodes it now allows only drills.
 pub fn narrow_older_lines(home: &Path, me: NodeId, state: &State) -> Result<(), HomeError> {
     let before = read(home)?;
     let mut all = before.clone();
@@ -236,12 +234,12 @@ pub fn narrow_older_lines(home: &Path, me: NodeId, state: &State) -> Result<(), 
     if all == before { Ok(()) } else { write(home, all) }
 }
 
-/// A command that takes notices, as a line of the list.
+/// A notification command, as a line of the list.
 fn notice_line(words: &[String]) -> String {
     sha256(&[b"notices\0", words.join("\0").as_bytes()]).to_string()
 }
 
-/// Lets this node hand notices to a program with these arguments.
+/// Lets this node pass notifications to a program with these arguments.
 pub fn allow_for_notices(home: &Path, words: &[String]) -> Result<(), HomeError> {
     add(home, [notice_line(words)])
 }
@@ -255,8 +253,7 @@ fn setup_line(token: Digest) -> String {
     sha256(&[b"setup\0", &token.0]).to_string()
 }
 
-/// Lets an API token list this device's folders and name new targets, for which this node calls servers and starts
-/// `ssh`.
+/// Lets an API token list this node's folders and name new targets, for which this node calls servers and starts `ssh`.
 pub fn allow_for_setup(home: &Path, token: Digest) -> Result<(), HomeError> {
     add(home, [setup_line(token)])
 }
@@ -269,7 +266,7 @@ fn put_back_line() -> String {
     sha256(&[b"put-back\0"]).to_string()
 }
 
-/// Lets other devices have files put back in this node's sources, or ends that.
+/// Allows or forbids other nodes to request restores into this node's sources.
 pub fn let_others_put_back(home: &Path, may: bool) -> Result<(), HomeError> {
     if may {
         return add(home, [put_back_line()]);

@@ -11,7 +11,7 @@ use zoneward_zone::util::paths::{FOLDER_PREFIX, STAGED_PREFIX};
 
 /// Directories of this name are snapshots of btrfs sources: they are a part of no source.
 pub(crate) const BTRFS_PREFIX: &str = ".zoneward-snapshot-";
-/// How the line begins that names them.
+/// The prefix of the line that lists them.
 pub const OWN: &str = "left out as Zoneward's own: ";
 
 fn is_hex(text: &[u8], len: usize) -> bool {
@@ -33,8 +33,8 @@ pub fn is_of_rollback(name: &[u8]) -> bool {
     }
 }
 
-/// A snapshot that a backup of this or another source just made, what a rollback keeps and what an import or a restore
-/// has not put in its place, are a part of no source.
+/// Backup snapshots of this or another source, files that a rollback keeps, and files that an import or a restore has
+/// not moved into place yet belong to no source.
 pub(crate) fn is_own(path: &[u8], is_dir: bool) -> bool {
     let name = path.rsplit(|b| *b == b'/').next().unwrap_or(path);
     if !is_dir {
@@ -51,7 +51,7 @@ pub fn stores(zone: &Zone) -> BTreeSet<Vec<u8>> {
     zone.state().targets.keys().map(|id| zone.keys().alias(*id).to_string().into_bytes()).collect()
 }
 
-/// Whether a person made a folder that has such a name: a rollback's holds what it replaced, or what it brings.
+/// Whether a user created a folder that has such a name: a rollback's holds the replaced or the staged files.
 pub(crate) fn only_looks_so(root: &Path, path: &[u8]) -> bool {
     use std::os::unix::ffi::OsStrExt;
     let name = path.rsplit(|b| *b == b'/').next().unwrap_or(path);
@@ -59,7 +59,7 @@ pub(crate) fn only_looks_so(root: &Path, path: &[u8]) -> bool {
     is_of_rollback(name) && !["old", "new"].iter().any(|side| at.join(side).is_dir())
 }
 
-/// The line that names what was left out of a source, and how much there is.
+/// The line that lists what was excluded from a source, with the count.
 pub fn line(count: u64, paths: &[Vec<u8>]) -> Option<Text> {
     let name = |p: &Vec<u8>| if p.is_empty() { ".".into() } else { show_path(p) };
     let named = paths.iter().map(name).collect::<Vec<_>>().join(", ");

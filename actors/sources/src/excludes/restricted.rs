@@ -1,8 +1,8 @@
 //! A source that is write-only, or restricted to some targets, may be inside another source that is not. The outer
-//! source must not store the same files under its wider settings, so it leaves that folder out.
+//! source must not store the same files under its wider settings, so it excludes that folder.
 //!
-//! Each backup names the folders that it left out in its notes. A restore reads those notes, because it must not take
-//! the folders for deleted, whatever the settings are by then.
+//! Each backup lists the folders that it excluded in its notes. A restore reads those notes, because it must not treat
+//! the folders as deleted, whatever the settings are by then.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
@@ -28,7 +28,7 @@ const NAMED_MAX: usize = 50;
 /// Paths relative to a source.
 pub type RestrictedPaths = BTreeSet<Vec<u8>>;
 
-/// Whether a path is one of these, or the place to which a restore has put one of them aside.
+/// Whether a path is one of these, or the path to which a restore has moved one of them aside.
 pub fn is_among(paths: &RestrictedPaths, path: &[u8]) -> bool {
     if paths.is_empty() {
         return false;
@@ -50,7 +50,7 @@ fn read_below(source: &Source, top: &Path, path: &Path) -> Option<Vec<u8>> {
     if inside.is_empty() || is_excluded { None } else { Some(inside.to_vec()) }
 }
 
-/// The path of `inner` in `outer`, if `outer` has to leave it out.
+/// The path of `inner` in `outer`, if `outer` has to exclude it.
 pub fn path_in(state: &State, outer: &Source, inner: &Source) -> Option<Vec<u8>> {
     if is_stricter(inner, outer) { place_in(state, outer, inner) } else { None }
 }
@@ -63,7 +63,7 @@ pub fn place_in(state: &State, outer: &Source, inner: &Source) -> Option<Vec<u8>
         .find_map(|node| read_below(outer, &state.folder_read_by(*node, outer)?, &state.folder_read_by(*node, inner)?))
 }
 
-/// The sources of this device that are stricter than `source`, each with its path after following links.
+/// The sources of this node that are stricter than `source`, each with its path after following links.
 fn stricter_places<'a>(here: ReadingDevice<'a>, source: &Source) -> Vec<(&'a Source, PathBuf)> {
     let mut all = Vec::new();
     for other in here.state.sources.values().filter(|other| is_stricter(other, source)) {
@@ -74,11 +74,11 @@ fn stricter_places<'a>(here: ReadingDevice<'a>, source: &Source) -> Vec<(&'a Sou
     all
 }
 
-/// The paths that a source leaves out when this device reads it at `live`.
+/// The paths that a source excludes when this node reads it at `live`.
 pub fn paths_in(here: ReadingDevice<'_>, source: &Source, live: &Path) -> Result<RestrictedPaths, ZoneError> {
     let mut places = Vec::from_iter(stricter_places(here, source).into_iter().map(|(_, place)| place));
     if !source.write_only {
-        // Another device may have removed a write-only source, or made it readable.
+        // Another node may have removed a write-only source, or made it readable.
         places.extend(Consent { home: here.home, state: here.state, me: here.node }.write_only_places()?);
     }
     let by_name = here.state.sources.values().filter_map(|inner| path_in(here.state, source, inner));
@@ -91,7 +91,7 @@ pub(crate) fn twin_of<'a>(here: ReadingDevice<'a>, source: &Source, live: &Path)
     twins.find(|twin| !is_stricter(source, twin))
 }
 
-/// The notes by which a backup records the paths that it left out.
+/// The notes by which a backup records the paths that it excluded.
 pub(crate) fn notes(paths: impl Iterator<Item = Vec<u8>>) -> Vec<Text> {
     let mut notes = Vec::from_iter(paths.take(NAMED_MAX + 1).map(|path| told(&path, RESTRICTED_NOTE)));
     if let Some(further) = notes.get_mut(NAMED_MAX) {
@@ -100,12 +100,11 @@ pub(crate) fn notes(paths: impl Iterator<Item = Vec<u8>>) -> Vec<Text> {
     notes
 }
 
-/// Whether a warning of a checkpoint is such a note.
 pub fn is_note(warning: &str) -> bool {
     warning.ends_with(RESTRICTED_NOTE)
 }
 
-/// The paths that one backup left out, read from its notes.
+/// The paths that one backup excluded, read from its notes.
 #[derive(Clone, Debug, Default)]
 pub struct RecordedPaths {
     shown: BTreeSet<String>,
@@ -127,7 +126,7 @@ impl RecordedPaths {
         self.shown.len() as u64
     }
 
-    /// Whether the backup may have left out this path, or a folder above it.
+    /// Whether the backup may have excluded this path, or a folder above it.
     pub fn may_cover(&self, path: &[u8]) -> bool {
         if self.shown.is_empty() {
             return false;
@@ -138,7 +137,7 @@ impl RecordedPaths {
     }
 }
 
-/// Checkpoints in which an outer source did not leave a stricter one out.
+/// Checkpoints in which an outer source did not exclude a stricter one.
 #[derive(Debug)]
 pub struct EarlierCopies<'a> {
     pub outer: &'a Source,

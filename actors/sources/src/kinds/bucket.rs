@@ -74,10 +74,10 @@ fn locate<'a>(state: &'a State, name: &[u8], store: Option<&str>) -> Result<(&'a
     found().ok_or_else(|| ZoneError::Unmapped { path: String::from_utf8_lossy(name).into_owned().into() })
 }
 
-/// Whether a source is a bucket that is in or around a target's place.
+/// Whether a source is a bucket that is in or around a target's location.
 pub fn overlaps(state: &State, name: &[u8], target: &Url) -> bool {
     let Url::S3(other) = target else { return false };
-    // The store answers at every address of its devices, so only the port tells.
+    // The store answers at every address of its nodes, so only the port identifies it.
     let engines = state.bucket_store().into_iter().flat_map(|store| store.engines.values());
     let mut ports = engines.filter_map(|engine| engine.contact.as_ref()).map(|contact| contact.api.port());
     let store = ports.any(|port| other.server.host.ends_with(&format!(":{port}"))).then_some(&*other.server.host);
@@ -96,7 +96,7 @@ fn refuse_targets(state: &State, name: &[u8]) -> Result<(), ZoneError> {
     met.map_or(Ok(()), |target| Err(overlap(&target.name).of(name)))
 }
 
-/// This device's address of the zone's store. It is read from the state directory, so that no leader can have objects
+/// This node's address of the zone's store. It is read from the state directory, so that no leader can have objects
 /// sent elsewhere.
 fn bucket_store(zone: &Zone) -> Result<String, WorkloadError> {
     let noted = HomeFile::<SocketAddr>::of(&files::STORE_API, zone.home.dir()).load_if_readable();
@@ -131,7 +131,7 @@ pub fn failed(objects: &Objects, e: &TargetError) -> WorkloadError {
     if objects.is_stopped() { WorkloadError::Stopped } else { WorkloadError::Failed(chain(e)) }
 }
 
-/// Whether the bucket has failed, and not only one of its objects. It is asked, because one error does not tell.
+/// Whether the bucket has failed, and not only one of its objects. It is probed, because one error is inconclusive.
 pub(crate) fn is_down(objects: &Objects) -> bool {
     objects.lists("").is_err()
 }
@@ -145,7 +145,7 @@ fn awaits_its_objects(zone: &Zone, source: &Source) -> bool {
 }
 
 impl AdmissionChecks for BucketKind {
-    /// It reads nothing of this device, and only with credentials that were given for this URL.
+    /// It reads nothing of this node, and only with credentials that were given for this URL.
     fn check_allowed(&self, _: ReadingDevice<'_>, _: &Source) -> Result<(), ZoneError> {
         Ok(())
     }
@@ -205,7 +205,7 @@ pub(crate) fn excludes(source: &Source) -> Result<Excludes, WorkloadError> {
     Excludes::new(&source.excludes, false).map_err(|e| WorkloadError::Unfit(Text::of(&e)))
 }
 
-/// A bucket whose listing is whole.
+/// A bucket whose listing is complete.
 struct Listed {
     source: Source,
     prepared: PreparedFolder,

@@ -53,11 +53,11 @@ use crate::{Admitted, Pass, PassPurpose};
 
 /// Lists the tables that a drill must find. A server without any has no such file.
 const TABLES: &str = "tables.json";
-/// The server's settings, for a person to read. They name its paths and ports, so private copies take only a few.
+/// The server's settings, for the user to read. They name its paths and ports, so test instances take only a few.
 const SETTINGS: &str = "settings.txt";
 /// The pause between two calls of a server that is starting.
 const RETRY: Duration = Duration::from_millis(500);
-/// A server that was started gets so long, and counts as running after so many answers in a row.
+/// The startup timeout of a server, and the number of consecutive answers after which it counts as running.
 const START_TIME: Duration = Duration::from_secs(180);
 const STEADY_ANSWERS: u32 = 6;
 
@@ -107,7 +107,6 @@ struct DatabaseInfo {
     time_zone: Option<String>,
 }
 
-/// The conventions of a family of servers.
 struct ServerDefaults {
     /// The accounts of the system that such a server runs as.
     accounts: &'static [&'static str],
@@ -118,7 +117,7 @@ struct ServerDefaults {
     /// The variables in which the official images take that user and their password.
     user_variables: &'static [&'static str],
     password_variables: &'static [&'static str],
-    /// The name of a private copy's socket, and the signal that stops the copy cleanly.
+    /// The name of a test instance's socket, and the signal that stops the instance cleanly.
     socket_name: &'static str,
     stop_signal: &'static str,
     guide: &'static str,
@@ -135,7 +134,7 @@ trait DatabaseEngine: Sync {
 
     fn tables(&self, server: &DatabaseServer, databases: &BTreeSet<String>) -> Result<Tables>;
 
-    /// The rough size of each table, under the names of `tables`. `None` if only the dump tells: see `measured`.
+    /// The rough size of each table, under the names of `tables`. `None` if only the dump shows it: see `measured`.
     fn facts(&self, server: &DatabaseServer, databases: &BTreeSet<String>) -> Result<Option<SourceFacts>>;
 
     /// The group and the name of a table in the facts.
@@ -148,7 +147,6 @@ trait DatabaseEngine: Sync {
         member
     }
 
-    /// The files of a dump.
     fn members(&self, server: &DatabaseServer, about: &DatabaseAbout) -> Result<Vec<DumpMember>>;
 
     /// Makes an empty data folder, and returns the call that serves it on the folder's socket alone.
@@ -159,7 +157,7 @@ trait DatabaseEngine: Sync {
         Ok(Vec::new())
     }
 
-    /// Gives a private copy that has just started what the stored server had besides its data. Returns warnings.
+    /// Gives a newly started test instance what the stored server had besides its data. Returns warnings.
     fn equip(&self, _copy: &DatabaseServer, _: &stored::StoredDump) -> Result<Vec<Text>> {
         Ok(Vec::new())
     }
@@ -172,7 +170,7 @@ trait DatabaseEngine: Sync {
         None
     }
 
-    /// Whether `set_up` has put the data in place, so that a private copy needs no loading.
+    /// Whether `set_up` has put the data in place, so that a test instance needs no loading.
     fn starts_loaded(&self) -> bool {
         false
     }
@@ -211,7 +209,7 @@ fn engine_of(source: &Source) -> Result<&'static dyn DatabaseEngine> {
     })
 }
 
-/// The address at which a source's server is called from this device.
+/// The address at which this node connects to a source's server.
 pub fn address_of(source: &Source) -> Result<ServerAddress> {
     Ok(server::login_of(source, engine_of(source)?.defaults())?.address)
 }
@@ -387,7 +385,6 @@ fn tables_member(
     })))
 }
 
-/// A name between quotation marks of SQL.
 fn quoted(name: &str, mark: &str) -> String {
     [mark, &name.replace(mark, &mark.repeat(2)), mark].concat()
 }

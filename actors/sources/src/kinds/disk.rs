@@ -45,8 +45,8 @@ use crate::{Pass, PassPurpose};
 pub const IMAGE: &str = "disk.raw";
 /// Lists the holes of the image that are free space. All other holes are zeros.
 const FREE: &str = "free.txt";
-/// The end of a file's name, its format in QEMU's terms, and its first bytes. The content never chooses the format: a
-/// guest could make its raw disk look like one that names a file of the host.
+/// A file name suffix, its format in QEMU's terms, and its first bytes. The content never chooses the format: a guest
+/// could make its raw disk look like one that names a file of the host.
 const FORMATS: [(&str, &str, &[u8]); 5] = [
     ("qcow2", "qcow2", b"QFI\xfb"),
     ("vmdk", "vmdk", b"KDMV"),

@@ -3,7 +3,6 @@
 pub mod application;
 pub(crate) mod client;
 mod description;
-mod disks;
 mod managers;
 mod order;
 mod passes;
@@ -44,7 +43,6 @@ pub fn unsaved_mounts<'a>(state: &'a State, source: &Source) -> Vec<&'a Path> {
     mounts.filter(|mount| project::needs_backup(source, mount) && !is_stored(mount)).collect()
 }
 
-/// Whether a folder source of a node reads this path.
 fn is_in_folder_source(state: &State, node: NodeId, path: &Path) -> bool {
     state.sources.values().any(|source| {
         let Some(top) = state.folder_read_by(node, source).filter(|top| path.starts_with(top)) else { return false };
@@ -96,7 +94,7 @@ impl SourceKind for Docker {
         Ok(Some(sizes.facts(&[])))
     }
 
-    /// `prepare` has looked at its disks and its containers.
+    /// `prepare` has checked its disks and its containers.
     fn check_place(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
         Ok(())
     }

@@ -82,7 +82,7 @@ impl SourceKind for Folder {
     }
 }
 
-/// Refuses a source in or around a mirror of this device. One around a folder that is apart goes on as before.
+/// Refuses a source in or around a mirror of this node. One around a folder that is apart continues as before.
 fn refuse_mirror(here: ReadingDevice<'_>, source: &Source, place: &Path) -> Result<(), ZoneError> {
     let others = here.state.sources.values().filter(|s| !s.is_live_on(here.node));
     for folder in others.filter_map(|s| s.mirrors.folders.get(&here.node)) {
@@ -94,7 +94,7 @@ fn refuse_mirror(here: ReadingDevice<'_>, source: &Source, place: &Path) -> Resu
     Ok(())
 }
 
-/// Why a source that lies here would be stored as a name without content.
+/// Why a source at this path would be stored as a name without content.
 pub fn not_storable(place: &Path) -> Option<&'static str> {
     let kind = place.metadata().ok()?.file_type();
     if kind.is_block_device() {

@@ -1,10 +1,10 @@
 //! The kind of source that is another program's old backup (decision 0353).
 //!
-//! Its name is only a label, and is never read or allowed. The folder is known to this device alone: the command notes
-//! it in the state directory, and that note is the consent.
+//! Its name is only a label, and is never read or allowed. The folder is known to this node alone: the command notes it
+//! in the state directory, and that note is the consent.
 //!
-//! rsnapshot renames its folders with each run, also during an import. So the note tells which folder had the date, and
-//! a backup counts only if that one is in its place before and after the reading.
+//! rsnapshot renames its folders with each run, also during an import. So the note records which folder had the date,
+//! and a backup counts only if that one is in place before and after the reading.
 
 use std::ffi::OsString;
 use std::io;

@@ -76,7 +76,7 @@ pub fn seal(zone: &Zone, source: &Source, credentials: &Credentials) -> String {
     seal_credentials(zone.keys(), seal_id(&seal_text(source)), credentials)
 }
 
-/// The login of a source. `None` if it has none for its address.
+/// The credentials of a source. `None` if it has none for its address.
 pub fn login(zone: &Zone, source: &Source) -> Option<Credentials> {
     open_credentials(zone.keys(), seal_id(&seal_text(source)), source.reading.credentials.as_ref()?).ok()
 }
@@ -116,7 +116,7 @@ fn refusal(line: &RemoteConnections, fault: RemoteFault) -> WorkloadError {
     }
 }
 
-/// Whether a source would store a target's files, or lies among them.
+/// Whether a source would store a target's files, or is among them.
 pub fn overlaps(source: &Source, target: &Url) -> bool {
     let Some(RemoteAddress::Rclone(own)) = address_of(source) else { return false };
     let Url::Rclone(target) = target else { return false };
@@ -124,7 +124,7 @@ pub fn overlaps(source: &Source, target: &Url) -> bool {
     target.path_to(&own).is_some() || own.path_to(target).is_some_and(|path| holds(&path))
 }
 
-/// Whether the source's patterns leave out a path, or a folder above it.
+/// Whether the source's patterns exclude a path, or a folder above it.
 pub fn is_excluded(source: &Source, path: &[u8], is_dir: bool) -> bool {
     let Ok(fits) = filter(source) else { return false };
     fits(path, is_dir) || (0..path.len()).any(|end| path[end] == b'/' && fits(&path[..end], true))
@@ -136,7 +136,7 @@ fn filter(source: &Source) -> Result<ExcludeFilter, WorkloadError> {
     Ok(Arc::new(move |path, is_dir| !patterns.is_empty() && patterns.matches(path, &absolute(&top, path), is_dir)))
 }
 
-/// Also leaves out the zone's own backups, by whatever way the source leads to a target.
+/// Also excludes the zone's own backups, by whatever path the source leads to a target.
 fn without_backups(zone: &Zone, excludes: ExcludeFilter) -> ExcludeFilter {
     let stores = stores(zone);
     Arc::new(move |path, is_dir| {

@@ -47,7 +47,7 @@ use crate::ready::ReadySource;
 use crate::survey::Survey;
 use crate::{Pass, PassPurpose};
 
-/// Files around a disk that are looked at for an overlay.
+/// Files near a disk that are checked for an overlay.
 const NEIGHBOURS_MAX: usize = 10_000;
 
 pub(crate) struct Vm;
@@ -80,7 +80,7 @@ impl SourceKind for Vm {
         SourceNature::Images
     }
 
-    /// A machine that is restored has new ids, so only its content tells.
+    /// A restored machine has new ids, so only its content identifies it.
     fn stored_facts(&self, _: &Zone, _: &Checkpoint, _: &Source) -> Result<Option<SourceFacts>, ZoneError> {
         Ok(None)
     }
@@ -111,7 +111,7 @@ impl SourceKind for Vm {
     }
 }
 
-/// Takes a source's bitmaps out of its machine.
+/// Removes a source's bitmaps from its machine.
 fn clear(home: &Path, source: &Source) -> Result<(), ZoneError> {
     let file = last_seen(home, source);
     fsx::remove_file(file.path()).map_err(io_at("remove", file.path()))?;
@@ -182,7 +182,7 @@ fn describe(source: &Source, home: &Path, timeouts: &WaitLimits) -> Result<(Mach
     Ok((machine, monitor))
 }
 
-/// Whoever owns a socket chooses its answers. A disk whose file they cannot read is read only through their QEMU.
+/// A socket's owner controls its responses. A disk whose file they cannot read is read only through their QEMU.
 fn as_its_user_may_read(mut machine: Machine, socket: &Path, timeouts: &WaitLimits) -> Result<Machine> {
     let owner = socket.metadata().map_err(WorkloadError::at(socket))?.uid();
     machine.files.iter().try_for_each(|file| on_behalf::require(socket, owner, &file.path, timeouts))?;
@@ -196,7 +196,7 @@ fn as_its_user_may_read(mut machine: Machine, socket: &Path, timeouts: &WaitLimi
     Ok(machine)
 }
 
-/// A qcow2 file that builds on an image, in the image's folder or one below. A snapshot makes such a file.
+/// A qcow2 file backed by an image, in the image's folder or one below. A snapshot creates such a file.
 fn overlay_on(image: &Path) -> Option<PathBuf> {
     let image = image.canonicalize().ok().filter(|image| image.is_file())?;
     let inside =
@@ -213,7 +213,7 @@ fn overlay_on(image: &Path) -> Option<PathBuf> {
         if !head.starts_with(b"QFI\xfb") {
             return None;
         }
-        // The header has the place and the length of the name, which has at most 1,023 bytes.
+        // The header has the offset and the length of the name, which has at most 1,023 bytes.
         let mut name = vec![0; u32::from_be_bytes(*head.last_chunk()?).min(1023) as usize];
         fsx::read_exact_at(&file, &mut name, u64::from_be_bytes(*head[8..].first_chunk()?)).ok()?;
         path.parent()?.join(OsStr::from_bytes(&name)).canonicalize().ok()

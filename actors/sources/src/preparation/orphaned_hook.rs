@@ -1,7 +1,7 @@
-//! Waits for a person's command that has outlived its backup.
+//! Waits for a user-defined command that has outlived its backup.
 //!
-//! A killed backup's `before` goes on. If `after` ran meanwhile, `before` would stop the service last, and leave it
-//! stopped. So the command's shell first writes down who it is, and the next start waits for that process.
+//! A killed backup's `before` keeps running. If `after` ran meanwhile, `before` would stop the service last, and leave
+//! it stopped. So the command's shell first records its identity, and the next start waits for that process.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,15 +11,14 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use zoneward_sectors::fsx;
 use zoneward_zone::util::log::dropped;
 
-/// Writes the machine's start and the process's status into the file `$0`, and becomes the shell of the command `$1`.
+/// Writes the boot id and the process's status into the file `$0`, and becomes the shell of the command `$1`.
 const NOTING: &str = r#"{ read -r boot </proc/sys/kernel/random/boot_id; read -r stat </proc/$$/stat; echo "$boot $stat" >"$0"; } 2>/dev/null
 exec /bin/sh -c "$1""#;
 const LOOK: Duration = Duration::from_millis(50);
-/// The places of the state and of the start time in `/proc/PID/stat`, counted after the program's name.
+/// The indexes of the state and of the start time in `/proc/PID/stat`, counted after the program's name.
 const STATE_AT: usize = 0;
 const STARTED_AT: usize = 19;
 
-/// A shell that runs `text`, and leaves a `note` for [`await_end`].
 pub(super) fn shell(note: &Path, text: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", NOTING]).arg(note).arg(text);
@@ -30,7 +29,7 @@ fn field(stat: &str, at: usize) -> Option<&str> {
     stat.rsplit_once(") ")?.1.split(' ').nth(at)
 }
 
-/// The process of a note, while it runs. Another one may have its number by now.
+/// The process of a note, while it runs. Its PID may have been reused.
 fn running(note: &str) -> Option<Pid> {
     let (boot, noted) = note.split_once(' ')?;
     let pid: i32 = noted.split_once(' ')?.0.parse().ok()?;

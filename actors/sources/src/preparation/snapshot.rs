@@ -28,7 +28,6 @@ use crate::kinds::qemu::leftover::Leftover;
 /// The time limit for one call of a file system's tool.
 const TOOL: Duration = Duration::from_secs(120);
 
-/// Why there is no snapshot.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
@@ -44,7 +43,7 @@ fn io_at<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> Sn
     move |source| SnapshotError::Io { what, path: path.to_owned(), source }
 }
 
-/// A snapshot, as it is written down: what has to be removed.
+/// The record of a snapshot: what has to be removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 enum SnapshotRecord {
@@ -76,7 +75,7 @@ struct PlannedSnapshot {
     make: Vec<Command>,
 }
 
-/// A snapshot that is there. Dropping it removes it.
+/// An existing snapshot. Dropping it removes it.
 #[derive(Debug)]
 pub struct TakenSnapshot {
     /// The source as it was.
@@ -130,14 +129,14 @@ fn forget(record: &Path) -> Result<(), SnapshotError> {
     fsx::remove_file(record).map_err(io_at("cannot remove", record))
 }
 
-/// Makes a snapshot of the tree at `path`. `apart`: what is on other file systems is not wanted anyway.
+/// Takes a snapshot of the tree at `path`. `apart`: other file systems are excluded anyway.
 pub fn take(home: &Path, kind: SnapshotKind, path: &Path, apart: bool) -> Result<TakenSnapshot, SnapshotError> {
     let path = &path.canonicalize().map_err(io_at("cannot find", path))?;
     if !apart {
         refuse_mounts_below(path)?;
     }
     let dir = records(home);
-    // Random, so that it meets nothing of an earlier run, whose snapshot may still be there.
+    // Random, to avoid colliding with an earlier run, whose snapshot may still exist.
     let name = SourceId::random().to_string();
     let planned = match kind {
         SnapshotKind::Btrfs => btrfs::plan(path, &name, apart)?,
@@ -184,7 +183,7 @@ fn make(home: &Path, name: &str, planned: PlannedSnapshot) -> Result<TakenSnapsh
     let file = record_at(&record);
     let made = planned.made.clone();
     live().insert(record.clone());
-    // From here on, whatever happens, the value below removes what there is.
+    // From here on, whatever happens, the value below cleans up.
     let taken = TakenSnapshot { read: planned.read, made: Some(planned.made), record };
     file.store(&made).map_err(io::Error::from).map_err(io_at("cannot write", &taken.record))?;
     fsx::point("source-snapshot:before");
@@ -195,7 +194,7 @@ fn make(home: &Path, name: &str, planned: PlannedSnapshot) -> Result<TakenSnapsh
     Ok(taken)
 }
 
-/// A snapshot holds what one file system holds: what is mounted below would be left out without a word.
+/// A snapshot covers one file system: mounts below it would be skipped silently.
 fn refuse_mounts_below(path: &Path) -> Result<(), SnapshotError> {
     let all = mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
     match first_below(&all, path) {
@@ -208,7 +207,7 @@ fn refuse_mounts_below(path: &Path) -> Result<(), SnapshotError> {
     }
 }
 
-/// Removes the snapshots that earlier runs left; answers what could not be removed, in words.
+/// Removes the snapshots that earlier runs left. Returns messages for those that remain.
 pub fn sweep(home: &Path) -> Vec<Text> {
     // A missed command must run once, and end before a backup runs its own.
     static SWEEPING: Mutex<()> = Mutex::new(());
@@ -242,7 +241,7 @@ pub fn sweep(home: &Path) -> Vec<Text> {
     failed
 }
 
-/// Runs a file system's tool; its answer as text.
+/// Runs a file system's tool, and returns its output.
 fn tool(command: &mut Command) -> Result<String, SnapshotError> {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     let what = words.map(|w| w.to_string_lossy().into_owned()).collect::<Vec<_>>().join(" ");

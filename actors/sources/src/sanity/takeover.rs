@@ -1,8 +1,8 @@
-//! A device takes a source over after `recover`, `node replace`, `invite --as` or a move. The source may then be empty
+//! A node takes a source over after `recover`, `node replace`, `invite --as` or a move. The source may then be empty
 //! there, half restored, or an older copy. Its first backup must not make that the newest version.
 //!
-//! So the first backup of a source on a device gets stricter checks. Files are compared with the last backup, and are
-//! refused if they are missing or older. Where nothing tells the age, [`backup_in_doubt`] names the backup that may be
+//! So the first backup of a source on a node gets stricter checks. Files are compared with the last backup, and are
+//! refused if they are missing or older. Where the age is unknown, [`backup_in_doubt`] names the backup that may be
 //! newer. A restore relaxes the checks through [`note_back`].
 
 use std::collections::BTreeSet;
@@ -30,9 +30,9 @@ const UNDATED_COPY: &str = "most of its files on its new node have lost their or
 const CLOSED_BACKUP: &str = "it may be an outdated copy, and only the owner can compare it with its last checkpoint: \
      restore it first, with --with-owner-key";
 
-/// Whether this device has never backed a source up. One that all devices share is new only after a recovery.
+/// Whether this node has never backed a source up. One that all nodes share is new only after a recovery.
 pub(super) fn is_new_here(zone: &Zone, source: &Source) -> bool {
-    // A backup records a ground for the device that has read the source.
+    // A backup records the mounts for the node that has read the source.
     let was_read_here = source.grounds.contains_key(&zone.node());
     let is_of_all_devices = source.nodes.is_empty();
     if was_read_here || (is_of_all_devices && !source.grounds.is_empty()) {
@@ -41,7 +41,7 @@ pub(super) fn is_new_here(zone: &Zone, source: &Source) -> bool {
     !has_offline_backup(zone, source)
 }
 
-/// Whether this device has read a source in an offline backup. Such a backup records no ground.
+/// Whether this node has read a source in an offline backup. Such a backup records no mounts.
 fn has_offline_backup(zone: &Zone, source: &Source) -> bool {
     let me = zone.node();
     for checkpoint in zone.state().checkpoints.values() {
@@ -50,7 +50,7 @@ fn has_offline_backup(zone: &Zone, source: &Source) -> bool {
         }
         for task in &checkpoint.tasks {
             let is_offline_backup = task.source == source.id && task.state == TaskState::Done && task.side.is_some();
-            // This device may have folded the journal of the one before it, without reading the source.
+            // This node may have compacted its predecessor's journal, without reading the source.
             let is_of_other_device = task.base.as_ref().is_some_and(|base| base.node != me);
             if is_offline_backup && !is_of_other_device {
                 return true;
@@ -70,12 +70,12 @@ fn list(home: &Path) -> HomeFile<BTreeSet<SourceId>> {
     HomeFile::of(&files::SOURCES_BACK, home)
 }
 
-/// The sources that [`note_back`] was told of, and that have had no backup since.
+/// The sources that were passed to [`note_back`], and that have had no backup since.
 pub fn noted_back(home: &Path) -> BTreeSet<SourceId> {
     list(home).load_if_readable().unwrap_or_default()
 }
 
-/// Notes that the files of these sources are in their places. A few may then go before the first backup here.
+/// Notes that the files of these sources are restored. A few may then be deleted before the first backup here.
 pub fn note_back(zone: &Zone, sources: &[SourceId]) -> Result<(), ZoneError> {
     let awaits_first_backup = |id: &SourceId| match zone.state().sources.get(id) {
         Some(source) => is_new_here(zone, source),
@@ -90,9 +90,8 @@ pub fn note_back(zone: &Zone, sources: &[SourceId]) -> Result<(), ZoneError> {
     Ok(list(zone.home.dir()).store(&all)?)
 }
 
-/// The number of the backup that may be newer than a source which has passed the checks for its new device. Nothing
-/// tells the age of a database or an image, and a clone of an older disk looks like a folder from which files were
-/// deleted.
+/// The number of the backup that may be newer than a source which has passed the checks for its new node. The age of a
+/// database or an image is unknown, and a clone of an older disk looks like a folder from which files were deleted.
 pub fn backup_in_doubt(zone: &Zone, source: &Source, counts: &DiffCounts) -> Option<u64> {
     let state = zone.state();
     if !is_new_here(zone, source) || was_mirror(zone, source) || noted_back(zone.home.dir()).contains(&source.id) {
@@ -108,7 +107,7 @@ pub fn backup_in_doubt(zone: &Zone, source: &Source, counts: &DiffCounts) -> Opt
             let lacks_files = counts.gone > 0 || counts.files < files_of(state, source.id);
             lacks_files && counts.dropped.is_empty()
         }
-        // A bucket outside the zone's store and a remote source lie on another computer, which was not replaced.
+        // A bucket outside the zone's store and a remote source are on another computer, which was not replaced.
         None if !state.is_in_store(source) => false,
         Some(Workload::Remote(_)) => false,
         _ => {
@@ -122,20 +121,20 @@ pub fn backup_in_doubt(zone: &Zone, source: &Source, counts: &DiffCounts) -> Opt
     Some(state.newest_version_or_part(source.id)?.seq)
 }
 
-/// Whether the list after a loss has brought a source back, or a person has given its content up.
+/// Whether disaster recovery has restored a source, or the user has abandoned its content.
 fn is_settled(zone: &Zone, source: &Source) -> bool {
     let content = LostItem::Content(source.id);
     let records = DeviceRecords::read(zone.home.dir());
     records.losses().any(|(_, loss)| loss.heir == Some(zone.node()) && loss.settled.contains(&content))
 }
 
-/// Whether a switch or a takeover has made this device's mirror the live folder.
+/// Whether a switch or a takeover has made this node's mirror the live folder.
 fn was_mirror(zone: &Zone, source: &Source) -> bool {
     source.mirrors.moves.last().is_some_and(|last| last.to == zone.node())
 }
 
-/// Whether this device's mirror took a source over, and the newest backup was made of the old device's journal. The
-/// takeover has said which of those moments it left out.
+/// Whether this node's mirror took a source over, and the newest backup was made from the old node's journal. The
+/// takeover has reported the recovery points that it skipped.
 fn lacks_only_moments(zone: &Zone, source: &Source) -> bool {
     if !was_mirror(zone, source) {
         return false;
@@ -144,7 +143,7 @@ fn lacks_only_moments(zone: &Zone, source: &Source) -> bool {
     task.base.as_ref().is_some_and(|base| base.taken.is_some())
 }
 
-/// Whether a folder has come to this device, and neither a restore nor a mirror has put its files there.
+/// Whether a folder has moved to this node, and neither a restore nor a mirror has put its files there.
 pub fn may_be_older_copy(zone: &Zone, source: &Source) -> bool {
     zone.state().is_folder(source)
         && is_new_here(zone, source)
@@ -152,7 +151,7 @@ pub fn may_be_older_copy(zone: &Zone, source: &Source) -> bool {
         && !noted_back(zone.home.dir()).contains(&source.id)
 }
 
-/// Refuses a device's first backup of a source that it took over, if stored files are missing or older there.
+/// Refuses a node's first backup of a source that it took over, if stored files are missing or older there.
 pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
     if !is_new_here(zone, source) {
         return Ok(());
@@ -178,7 +177,7 @@ pub(super) fn refuse_missing_files(zone: &Zone, source: &Source, scan: &Survey) 
     }
 }
 
-/// Whether the last backup is whole, but this device cannot open its catalog.
+/// Whether the last backup is intact, but this node cannot open its catalog.
 fn needs_owner_key(zone: &Zone, source: &Source) -> bool {
     let Some((_, last)) = last_backup(zone, source) else { return false };
     let is_open = zone.catalogs(&zone.opener()).are_open(&last.layers);
@@ -209,7 +208,7 @@ fn flaw_of_copy(counts: &DiffCounts, stored_files: u64, has_later_moments: bool)
     None
 }
 
-/// Whether another device's journal has changes of a source that no backup holds, so that no scan can see them.
+/// Whether another node's journal has changes of a source that no backup holds, so that no scan can see them.
 fn has_later_moments(zone: &Zone, source: &Source) -> bool {
     let state = zone.state();
     for (_, journal) in state.journals() {

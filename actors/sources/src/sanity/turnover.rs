@@ -18,7 +18,7 @@ use zoneward_zone::errors::ZoneError;
 const SAMPLE_LEN: u64 = 1 << 30;
 /// About so many short pieces of a dump are remembered.
 const PIECES_MAX: u64 = 1 << 16;
-/// Bytes that are fetched ahead.
+/// Bytes to prefetch.
 const AHEAD_LEN: u64 = 16 << 20;
 
 /// The stored bytes of two backups of a source, without holes.
@@ -55,8 +55,8 @@ impl Turnover {
     }
 }
 
-/// The percent of a dump's short pieces that the next one lacks. This reads both whole. One changed row in each chunk
-/// makes all chunks new, and few such pieces.
+/// The percent of a dump's short pieces that the next one lacks. This reads both in full. One changed row in each chunk
+/// makes all chunks new, but few such pieces.
 pub(super) fn rewritten_percent(zone: &Zone, old: &Task, new: &Task) -> Result<u64, ZoneError> {
     let mut pieces = Pieces::of_len(old.stats.bytes);
     let mut sample = HashSet::new();
@@ -66,7 +66,7 @@ pub(super) fn rewritten_percent(zone: &Zone, old: &Task, new: &Task) -> Result<u
     Ok((sample.len() * 100 / all) as u64)
 }
 
-/// Samples the runs of 16 bytes in a stream by their content, wherever they lie.
+/// Samples the runs of 16 bytes in a stream by their content, at any offset.
 struct Pieces {
     last: u128,
     /// The runs with a hash up to this are in the sample.
@@ -101,7 +101,7 @@ fn each_stretch(zone: &Zone, task: &Task, mut tell: impl FnMut(&[u8])) -> Result
     Ok(())
 }
 
-/// Tells the sector, the start of the fingerprint, and the length of each stored extent. Returns the sum of the
+/// Reports the sector, the start of the fingerprint, and the length of each stored extent. Returns the sum of the
 /// lengths.
 fn each_chunk(zone: &Zone, task: &Task, mut tell: impl FnMut(u32, u64, u64)) -> Result<u64, ZoneError> {
     let opener = zone.opener();

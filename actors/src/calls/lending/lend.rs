@@ -1,9 +1,9 @@
-//! Lends the targets that this node has at hand to the other nodes. A borrower may be a stolen device, so lending must
-//! not give it a way to destroy backups.
+//! Lends this node's directly available targets to the other nodes. A borrower may be a stolen node, so lending must
+//! not let it destroy backups.
 //!
 //! A borrower may read and add, and only under this zone's aliases. It never deletes or replaces a recorded copy, and
 //! cannot open one under a lease that has ended. A journal is deleted for it only if this node finds that journal
-//! spent.
+//! obsolete.
 
 use std::sync::{Arc, Weak};
 
@@ -26,9 +26,9 @@ const THREADS_MAX: usize = 64;
 /// The first byte of a body. The target's id follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LendingPurpose {
-    /// Asks the target whether it is there. The answer is its capabilities, or empty.
+    /// Probes the target. The response is its capabilities, or empty.
     Look = 1,
-    /// The same, by this node's last look.
+    /// The same, from this node's last probe.
     Recall = 2,
     /// A call for the target follows.
     Call = 3,
@@ -68,7 +68,7 @@ impl RpcHandler for LendHandler {
                 if LendingPurpose::parse(&body)?.0 == LendingPurpose::Call { &self.calls } else { &self.looks };
             let place = places.clone().acquire_owned().await;
             let node = alive(&self.node)?;
-            // A disk may take its time: consensus and links do not wait for it.
+            // A disk may be slow, and must not block consensus or links.
             let done = tokio::task::spawn_blocking(move || {
                 let _place = place;
                 answer(&node, from, &body)
@@ -108,7 +108,7 @@ fn forbidden(state: &State, target: TargetId, call: &LenderCall<'_>) -> Option<&
             || state.copies.values().any(|c| c.target == target && c.alias == call.alias)
     };
     match call.ask {
-        // `target test` clears away its own unfinished file.
+        // `target test` removes its own unfinished file.
         LenderRequest::Discard { copy } if is_ours() && !state.copies.contains_key(&copy) => None,
         LenderRequest::Remove { .. }
         | LenderRequest::Discard { .. }
@@ -135,7 +135,7 @@ impl RunningNode {
         let gone = || CallRefusal::new(CallRetry::Later, "the target is no longer available");
         let view = self.cluster.view();
         let mut target = self.reached().remove(&id).ok_or_else(gone)?;
-        // The borrower keeps the limits up to here. From here to a server the bytes would go in bursts.
+        // The borrower enforces the limits only up to here. From here to a server the bytes would go in bursts.
         if let Some(parts) = &self.parts
             && view.targets.get(&id).is_some_and(|t| !t.is_disk())
         {
@@ -158,7 +158,7 @@ impl RunningNode {
         }
     }
 
-    /// Whether the call would delete a journal that this node does not know to be spent.
+    /// Whether the call would delete a journal that this node does not know to be obsolete.
     fn needs_journal(self: &Arc<Self>, target: TargetId, call: &LenderCall<'_>) -> bool {
         let LenderRequest::RemoveJournal { id } = call.ask else { return false };
         match self.zone(None) {

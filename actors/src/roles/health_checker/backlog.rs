@@ -1,8 +1,8 @@
 //! Measures the *backlog* of a source whose backup is overdue: how much new data has no backup yet.
 //!
-//! An old backup of a folder that never changes is harmless, and people should hear about the other kind. So one node
-//! scans the folder's names and times, and compares them with the last catalog. The result goes into the node's report,
-//! and not into the state.
+//! An old backup of a folder that never changes is harmless, but users should be notified of the other kind. So one
+//! node scans the folder's names and times, and compares them with the last catalog. The result goes into the node's
+//! report, and not into the state.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -22,10 +22,9 @@ use crate::node::RunningNode;
 pub const OVERDUE_MS: u64 = 24 * 3_600_000;
 /// The pause between two scans of an overdue source, ms. A scan reads all its names.
 const EVERY_MS: u64 = 6 * 3_600_000;
-/// A backlog of this many bytes is worth telling people.
+/// A backlog of this many bytes is worth reporting.
 pub const MUCH_LEN: u64 = 1 << 30;
 
-/// The unsaved changes of one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceBacklog {
     pub source: SourceId,
@@ -51,7 +50,7 @@ pub fn last_backup_ms(state: &State, source: &Source) -> Option<u64> {
 
 /// The source that this node should scan next: an overdue folder of its own, without a recent measurement in `known`.
 pub fn next(state: &State, me: NodeId, leads: bool, known: &[SourceBacklog], now_ms: u64) -> Option<SourceId> {
-    // While this device has a part in a checkpoint, its disks have enough to do.
+    // While this node takes part in a checkpoint, its disks are busy enough.
     if state.running_all().into_iter().any(|checkpoint| has_part_in(state, me, checkpoint)) {
         return None;
     }

@@ -1,10 +1,10 @@
-//! Decides when the zone prunes by itself. Forgotten checkpoints leave dead data in sectors that are still in use, and
-//! only a prune frees that space.
+//! Decides when the zone prunes automatically. Forgotten checkpoints leave dead data in sectors that are still in use,
+//! and only a prune frees that space.
 //!
 //! One node measures the dead data. It begins a prune if the policy calls for one, a schedule's window is open, and no
-//! device is reading stored data. It first adopts the offline backups that it can find, so that the prune spares their
+//! node is reading stored data. It first adopts the offline backups that it can find, so that the prune spares their
 //! data. No prune begins during an unfinished recovery. This prune carries no signature of the owner: it is the kind
-//! that any member may ask for.
+//! that any member may request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ use crate::roles::scheduler::try_propose;
 
 /// The pause after a measurement that failed, or a prune that could not begin.
 const REST: Duration = Duration::from_secs(600);
-/// The pause while a device reads stored data.
+/// The pause while a node reads stored data.
 const READ_REST: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ enum PruningStep {
     Begin,
 }
 
-/// The whole MiB of the newest catalogs that only this device writes.
+/// The size in whole MiB of the newest catalogs that only this node writes.
 fn own_catalogs_mib(state: &State, node: NodeId) -> u64 {
     let tasks = state.newest().into_iter().flat_map(|c| &c.tasks);
     let own = tasks.filter(|task| state.sources.get(&task.source).is_some_and(|source| source.is_only_on(node)));
@@ -61,9 +61,9 @@ fn is_better_placed(state: &State, one: NodeId, other: NodeId) -> bool {
     !lacks_a_target && own_catalogs_mib(state, one) > own_catalogs_mib(state, other)
 }
 
-/// True if this node is the one that measures and prunes: the leader if it is a candidate, or else the first candidate
-/// that is heard. A candidate has a target at hand and meets the conditions of scheduled work, and no such node that is
-/// heard is better placed.
+/// True if this node is the one that measures and prunes: the leader if it is a candidate, or else the first reachable
+/// candidate. A candidate has a target available and meets the conditions of scheduled work, and no such reachable node
+/// is better placed.
 fn is_mine(state: &State, node: &Arc<RunningNode>) -> bool {
     let me = node.id();
     let loads = node.last_heard();
@@ -95,7 +95,7 @@ fn is_free(state: &State, load: Option<&MachineLoad>) -> bool {
     load.is_some_and(|load| is_fit(&state.policy.conditions, load))
 }
 
-/// True if the moment is in the window of a schedule, or none has a window. Paused ones count only if all are.
+/// True if the time is in the window of a schedule, or none has a window. Paused ones count only if all are.
 fn is_in_window(policy: &Policy, now_ms: u64) -> bool {
     let of_backups = || policy.schedules.values().filter(|s| s.drill.is_none());
     let all_paused = of_backups().all(|s| s.paused);
@@ -116,7 +116,7 @@ fn has_running_work(state: &State, node: &RunningNode) -> bool {
         if checkpoint.rewrite.is_some() {
             return true;
         }
-        // The checkpoint of a device that is away may stay open for weeks.
+        // The checkpoint of an offline node may stay open for weeks.
         let is_being_packed = state.leases.values().any(|lease| lease.packs(checkpoint.id));
         let lacks_space = || waiting(state, node.no_room()).iter().any(|c| c.id == checkpoint.id);
         if is_being_packed && !lacks_space() {
@@ -151,12 +151,12 @@ fn next(state: &State, node: &Arc<RunningNode>) -> Option<PruningStep> {
     })
 }
 
-/// Whether this node has a step to make. Asks nobody.
+/// Whether this node has a step to run. Uses only cached reports.
 pub(super) fn is_due(state: &State, node: &Arc<RunningNode>) -> bool {
     next(state, node).is_some()
 }
 
-/// Makes that step. Returns false if there is none, or if it came to nothing.
+/// Runs that step. Returns false if there is none, or if it had no effect.
 pub(super) fn step(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let state = node.view();
     node.look_for_work();
@@ -226,7 +226,7 @@ fn begin(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     )
 }
 
-/// True if this work is part of a prune that another node began, and that node is heard, not deferred, and better
+/// True if this work is part of a prune that another node began, and that node is reachable, not deferred, and better
 /// placed.
 pub(crate) fn leaves_to_others(state: &State, node: &RunningNode, work: &Work) -> bool {
     let Work::Pack { checkpoint, .. } = work else { return false };

@@ -1,7 +1,7 @@
-//! A device normally turns its own journals of continuous changes into backups (a *fold*). This file does that for
-//! devices that are silent or gone, so that their last changes are not left in a journal for ever.
+//! A node normally turns its own journals of continuous changes into backups (*compaction*). This file does that for
+//! nodes that are unreachable or gone, so that their last changes are not left in a journal forever.
 //!
-//! One node is responsible. It records the journals that it finds on the targets, has them folded, and deletes them
+//! One node is responsible. It records the journals that it finds on the targets, has them compacted, and deletes them
 //! once the backup is published. Listing targets costs requests and wakes disks. So it searches when the
 //! [`SearchOccasion`] has changed, and otherwise only after long pauses.
 
@@ -23,36 +23,36 @@ use super::SEARCH_EVERY;
 use crate::node::RunningNode;
 use crate::roles::is_full_member;
 
-/// A device counts as silent after so long without a link. A restart takes less.
+/// A node counts as unreachable after this long without a link. A restart takes less.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
-/// A search that failed, or whose fold could not begin, is made again after this time.
+/// A search that failed, or whose compaction could not begin, is retried after this time.
 const AGAIN: Duration = Duration::from_secs(300);
-/// A fold that did not help is made again after this time.
+/// A compaction that did not help is retried after this time.
 const COMPACT_AGAIN: Duration = Duration::from_secs(24 * 3600);
 
 /// The facts whose change calls for a new search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SearchOccasion {
-    /// The devices that do not look after their journals now.
+    /// The nodes that do not maintain their journals now.
     writers: BTreeSet<NodeId>,
-    /// The sources whose journals another device has to fold.
+    /// The sources whose journals another node has to compact.
     orphans: BTreeSet<SourceId>,
-    /// The targets at hand, and whether each is being evacuated.
+    /// The available targets, and whether each is being evacuated.
     targets: BTreeMap<TargetId, bool>,
-    /// The numbers of their heads, while journals of those devices are still to be folded or deleted.
+    /// The numbers of their heads, while journals of those nodes are still to be compacted or deleted.
     heads: Vec<Option<u64>>,
 }
 
-/// The journals that wait, and the sources that a fold is to take from them.
+/// The pending journals, and the sources to compact from them.
 type CompactionWork = (Vec<JournalRecord>, BTreeSet<SourceId>);
 
 #[derive(Debug, Default)]
 pub(super) struct JournalMemory {
     silent_since: BTreeMap<NodeId, Instant>,
     searched: Option<(SearchOccasion, Instant)>,
-    /// When a search that failed, or whose fold could not begin, is retried.
+    /// When a search that failed, or whose compaction could not begin, is retried.
     again: Option<Instant>,
-    /// The last fold that was begun.
+    /// The last compaction that was begun.
     folded: Option<(CompactionWork, Instant)>,
     /// The journals on servers at the last search, and when they were last listed.
     listing: BTreeSet<(TargetId, CopyId, u64)>,
@@ -79,7 +79,7 @@ impl JournalMemory {
                 writers.insert(base.node);
             }
         }
-        // The devices whose journals are still to be folded or deleted.
+        // The nodes whose journals are still to be compacted or deleted.
         let mut open = BTreeSet::new();
         for (_, journal) in state.journals() {
             let has_orphan = state.waiting_in(journal).any(|source| orphans.contains(&source.id));
@@ -122,7 +122,7 @@ fn is_responsible(node: &RunningNode, state: &State) -> bool {
     responsible == Some(node.id())
 }
 
-/// The servers at hand. A disk is not woken to see whether an absent device has written on.
+/// The available servers. A disk is not woken to see whether an absent node has written more.
 fn servers(state: &State, occasion: &SearchOccasion) -> Vec<TargetId> {
     occasion.targets.keys().copied().filter(|id| state.targets.get(id).is_some_and(|t| !t.is_disk())).collect()
 }
@@ -140,12 +140,12 @@ pub(super) fn due(node: &RunningNode, state: &State, silent: &BTreeSet<NodeId>) 
     if occasion.writers.is_empty() || occasion.targets.is_empty() {
         return None;
     }
-    // A fold counts once a target shows it.
+    // A compaction counts once a target shows it.
     let awaits_head = !occasion.orphans.is_empty() && state.up_to_date().is_empty() && memory.searched.is_some();
     if awaits_head {
         return None;
     }
-    // A device that is silent here may still reach a server, and append to its journal there.
+    // A node that is unreachable from here may still reach a server, and append to its journal there.
     let may_write_on = occasion.writers.iter().any(|id| silent.contains(id)) && !servers(state, &occasion).is_empty();
     let is_listing_old = memory.listed.is_none_or(|at| at.elapsed() >= SEARCH_EVERY);
     if memory.is_new(&occasion) || (may_write_on && is_listing_old) { Some(occasion) } else { None }

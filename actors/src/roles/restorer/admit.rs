@@ -1,10 +1,9 @@
-//! Decides whether a requested restore may write where it asks to. The daemon often runs as root, and the request may
-//! come from another device.
+//! Decides whether a requested restore may write to its destination. The daemon often runs as root, and the request may
+//! come from another node.
 //!
-//! A restore to a folder must not land in a source. A restore in place writes only into folders that this device backs
-//! up. A request from another device also needs the consent of a person here, and that is checked before anything about
-//! local files is revealed. The checks run when a restore is asked for, and again when it begins, which may be days
-//! later.
+//! A restore to a folder must not land in a source. A restore in place writes only into folders that this node backs
+//! up. A request from another node also needs a local user's consent, and that is checked before anything about local
+//! files is revealed. The checks run when a restore is requested, and again when it begins, which may be days later.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
@@ -23,7 +22,6 @@ use zoneward_zone::util::paths::is_within;
 use super::{RestoreOrder, WAITING_MAX};
 use crate::node::RunningNode;
 
-/// Why a restore is not taken.
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreRefusal {
@@ -56,7 +54,7 @@ pub enum RestoreRefusal {
     Foreign,
 }
 
-/// Checks a restore that is asked for now. Returns the bytes of its whole checkpoint.
+/// Checks a newly requested restore. Returns the bytes of its whole checkpoint.
 pub fn check_new(node: &RunningNode, ask: &RestoreOrder) -> Result<u64, RestoreRefusal> {
     // Consent comes first: the other refusals would reveal which files exist.
     require_consent(node, ask)?;
@@ -71,12 +69,12 @@ pub fn check_new(node: &RunningNode, ask: &RestoreOrder) -> Result<u64, RestoreR
     }
 }
 
-/// Refuses a request from another device, unless a person on this one has allowed it.
+/// Refuses a request from another node, unless a user on this one has allowed it.
 fn require_consent(node: &RunningNode, ask: &RestoreOrder) -> Result<(), RestoreRefusal> {
     if !ask.is_foreign || may_write_for_others(node, ask) { Ok(()) } else { Err(RestoreRefusal::Foreign) }
 }
 
-/// A file of consent that cannot be read counts as a no.
+/// An unreadable consent file counts as a refusal.
 fn may_write_for_others(node: &RunningNode, ask: &RestoreOrder) -> bool {
     let Some(parts) = &node.parts else { return false };
     if !matches!(others_may_put_back(parts.home.dir()), Ok(true)) {
@@ -119,8 +117,8 @@ pub(super) fn check(node: &RunningNode, ask: &RestoreOrder) -> Result<u64, Resto
     Ok(held.tasks.iter().map(|t| t.stats.bytes).sum())
 }
 
-/// True if each path is in a folder that this device backs up, and that a person here has allowed. The zone's state
-/// alone does not decide that: any device can change it.
+/// True if each path is in a folder that this node backs up, and that a local user has allowed. The zone's state alone
+/// does not decide that: any node can change it.
 fn are_own(node: &RunningNode, state: &State, held: &[&Source], paths: &[Vec<u8>]) -> bool {
     let Some(parts) = &node.parts else { return false };
     let Ok(allowed) = parts.consent(state).paths() else { return false };

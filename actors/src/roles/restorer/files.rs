@@ -1,6 +1,6 @@
 //! Keeps the queue of restores across a restart: one JSON file for each restore, in the state directory.
 //!
-//! A failure here is logged and stops no restore, because people need their files most when a disk is with a problem.
+//! A failure here is logged and stops no restore, because users need their files most when a disk is failing.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
-//! The folder that a restore makes for itself (decision 0100).
+//! The folder that a restore creates for itself (decision 0100).
 //!
-//! It may lie where another user can write, who could exchange it for a link. So it is opened once, without following
-//! a link, and the restore reaches it through that descriptor only.
+//! It may be where another user can write, who could swap it for a link. So it is opened once, without following a
+//! link, and the restore reaches it through that descriptor only.
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -35,7 +35,7 @@ impl NewFolder {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         if is_made && rustix::process::geteuid().is_root() {
-            // A service runs as root, and the person must be able to open their files. Some disks have no owners.
+            // A service runs as root, and the user must be able to open their files. Some file systems have no owners.
             let around = folder.path().join("..").metadata()?;
             dropped("set the owner of a new folder", fchown(&folder.open, Some(around.uid()), Some(around.gid())));
         }

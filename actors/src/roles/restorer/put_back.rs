@@ -1,8 +1,8 @@
-//! Lets a person on one device put stored files back in their place on another (decision 0190).
+//! Lets a user on one node restore files in place on another (decision 0190).
 //!
-//! The request travels over the link between the nodes, and becomes a restore in the other device's queue. That device
-//! accepts it only from a node that is no witness, and only if a person has allowed it there. The caller can see only
-//! restores in place, and no others.
+//! The request travels over the link between the nodes, and becomes a restore in the other node's queue. That node
+//! accepts it only from a non-witness, and only if a user has allowed it there. The caller can see only in-place
+//! restores.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -24,13 +24,13 @@ use super::{PATHS_MAX, RestoreJob, RestoreOrder, RestoreRefusal, folder_around};
 use crate::handler::{alive, question};
 use crate::node::RunningNode;
 
-/// How long another device may take to answer. It looks at its disks first.
+/// How long another node may take to respond. It checks its disks first.
 const ANSWER: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum PutBackCall {
-    /// The same `id` again starts nothing. `paths` have no device before them.
+    /// The same `id` again starts nothing. `paths` have no node prefix.
     Start {
         id: RestoreId,
         checkpoint: CheckpointId,
@@ -44,21 +44,20 @@ pub enum PutBackCall {
 #[serde(rename_all = "snake_case")]
 pub enum PutBackReply {
     Job(Box<RestoreJob>),
-    /// The device puts nothing back for others.
+    /// The node does not restore in place for others.
     NotAllowed,
     Refused(Text),
     NoSuchJob,
 }
 
-/// The one device on which all these names have their place. `None` if they are on several, or in no source that is a
-/// folder.
+/// The one node to which all these names belong. `None` if they are on several, or in no folder source.
 pub fn device_of(state: &State, me: NodeId, names: &[Vec<u8>]) -> Option<NodeId> {
     let first = device_of_name(state, me, names.first()?)?;
     let is_one_device = names.iter().all(|name| device_of_name(state, me, name) == Some(first));
     if is_one_device { Some(first) } else { None }
 }
 
-/// The device of the innermost folder source around a name. This node is preferred if it reads that source.
+/// The node of the innermost folder source that contains a name. This node is preferred if it reads that source.
 fn device_of_name(state: &State, me: NodeId, name: &[u8]) -> Option<NodeId> {
     let around = state.sources_ever().filter(|s| s.path.starts_with(b"/") && is_within(name, &state.name_on(me, s)));
     let source = around.max_by_key(|s| s.path.len())?;
@@ -68,7 +67,7 @@ fn device_of_name(state: &State, me: NodeId, name: &[u8]) -> Option<NodeId> {
     source.nodes.iter().copied().find(|id| state.nodes.contains_key(id))
 }
 
-/// Makes a call to a device, which may be this one. The error says why no answer came. This waits for disks and links.
+/// Calls a node, which may be this one. The error says why no response came. This waits for disks and links.
 pub fn call(node: &RunningNode, device: NodeId, call: PutBackCall) -> Result<PutBackReply, Text> {
     if device == node.id() {
         return Ok(reply(node, call, false));

@@ -1,8 +1,8 @@
 //! Runs the oldest restore of the queue, and records its progress and its result.
 //!
 //! The restore may have waited across a reboot. So it first waits a while for its disk and its targets, and passes the
-//! checks of `admit` again. It never writes below an empty mount point. Each run counts as a crash until it ends in
-//! order, so a restore that crashes the daemon is abandoned after a few tries.
+//! checks of `admit` again. It never writes below an empty mount point. Each run counts as a crash until it ends
+//! cleanly, so a restore that crashes the daemon is abandoned after a few tries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use crate::node::running_steps::RunningStep;
 const BOOT_MS: u64 = 300_000;
 /// A restore is abandoned after so many crashes, because it may be their cause.
 const CRASHES_MAX: u32 = 5;
-/// How often the progress is written down, for the run after a crash.
+/// How often progress is saved, for the run after a crash.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 
 /// Does the restore that has waited longest. `false`: none can begin now.
@@ -68,7 +68,7 @@ pub(crate) fn run(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     let begin = |j: &mut RestoreJob| {
         j.running = Some(shown.running.clone());
         j.hindrance = None;
-        // An orderly end takes this back.
+        // A clean end reverts this.
         j.crashes += 1;
         j.has_folder = folder.is_some();
     };
@@ -80,7 +80,6 @@ pub(crate) fn run(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     Ok(true)
 }
 
-/// Makes the folder of a restore that asks for a new one, or opens it again.
 fn open_new_folder(node: &RunningNode, job: &RestoreJob) -> std::io::Result<Option<NewFolder>> {
     if job.ask.new_folder_for.is_none() {
         return Ok(None);
@@ -89,7 +88,6 @@ fn open_new_folder(node: &RunningNode, job: &RestoreJob) -> std::io::Result<Opti
     NewFolder::open(&job.ask.to, job.has_folder).map(Some)
 }
 
-/// The reason why a restore must not begin.
 fn obstacle(node: &RunningNode, job: &RestoreJob) -> Option<Text> {
     if job.crashes >= CRASHES_MAX {
         return Some(t!(
@@ -107,8 +105,8 @@ fn missing_disk(job: &RestoreJob) -> Option<Text> {
     Some(t!("the disk at {} is not mounted", job.disk.display()))
 }
 
-/// Names a target that the checkpoint needs and that may still come. A restore that was asked for since the start waits
-/// only until each target has been tried once.
+/// Names a target that the checkpoint needs and that may still become available. A restore requested since the start
+/// waits only until each target has been tried once.
 fn missing_target(node: &RunningNode, job: &RestoreJob) -> Option<Text> {
     let state = node.cluster.view();
     let away = node.away();
@@ -233,7 +231,7 @@ fn restore(
         request.to = Some(folder.path());
     }
     running.say(t!("restoring to {}", job.ask.to.display()));
-    // If a catalog cannot be read, the restore brings back what comes before it, and then reports the same error.
+    // If a catalog cannot be read, the restore writes what comes before it, and then reports the same error.
     let size = wanted_size(zone, &request, &running.stop).ok();
     let bytes = size.map_or(job.total_bytes, |s| s.bytes);
     let files = size.map(|s| s.files);
@@ -275,8 +273,8 @@ fn meter(
     }
 }
 
-/// Tells what a restore would do with each path, and changes nothing. Returns the folders in which an earlier restore
-/// that was interrupted has put files aside.
+/// Reports what a restore would do with each path, and changes nothing. Returns the folders in which an earlier,
+/// interrupted restore has moved files aside.
 pub fn predict(
     node: &Arc<RunningNode>,
     view: &ZoneAtTime,

@@ -1,8 +1,8 @@
-//! Keeps a device that is off, or has no target, from holding up the backups of all others.
+//! Keeps a node that is offline, or has no target, from blocking the backups of all others.
 //!
-//! The leader ends a checkpoint that waits only for an absent device, if other devices have a part in it. The sources
-//! that were deferred begin when their device is ready. The rules are in
-//! [`zoneward_model::planning::backup_queue`]; this file gives them the facts and proposes their commands.
+//! The leader ends a checkpoint that waits only for an absent node, if other nodes take part in it. The deferred
+//! sources begin when their node is ready. The rules are in [`zoneward_model::planning::backup_queue`]; this file gives
+//! them the facts and proposes their commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ use super::{calendar, heard, leads, try_propose};
 use crate::node::machine_load::MachineLoad;
 use crate::node::{NodeReport, RunningNode};
 
-/// The pause between two requests for the load of a device that is back.
+/// The pause between two requests for the load of a reconnected node.
 const RETURNED_EVERY: Duration = Duration::from_secs(5);
 
-/// Whether a device can back up now, judged by the nodes' reports.
+/// Whether a node can back up now, judged by the nodes' reports.
 pub fn fit_of(state: &State, reports: &BTreeMap<NodeId, NodeReport>, id: NodeId, off_ms: u64) -> DeviceFitness {
-    // The asking node's own report dates the round. A reader that was held up since then must not take everybody for
-    // off.
+    // The asking node's own report dates the round. A reader that was delayed since then must not consider all nodes
+    // offline.
     let asked_ms = reports.values().map(|r| r.at_ms).filter(|at_ms| *at_ms <= now_ms()).max().unwrap_or(0);
     let Some(report) = reports.get(&id) else { return DeviceFitness::Off };
     if asked_ms.saturating_sub(report.at_ms) >= off_ms {
         return DeviceFitness::Off;
     }
-    // A node that has just started has not tried its targets yet, and names none as away.
+    // A node that has just started has not tried its targets yet, and reports none as unreachable.
     let is_out_of_reach = |target| report.away.contains_key(&target) && !report.through.contains_key(&target);
     if state.usable_targets().all(|target| is_out_of_reach(target.id)) {
         DeviceFitness::NoTarget
@@ -42,7 +42,7 @@ pub fn fit_of(state: &State, reports: &BTreeMap<NodeId, NodeReport>, id: NodeId,
     }
 }
 
-/// Whether a device can back up now, judged by this leader's heartbeats. Asks nobody.
+/// Whether a node can back up now, judged by this leader's heartbeats. Makes no calls.
 pub(super) fn fit(node: &RunningNode, state: &State, id: NodeId, off_ms: u64) -> DeviceFitness {
     let off = Duration::from_millis(off_ms);
     let led = node.leading(|l| l.look(true)).unwrap_or_default();
@@ -57,7 +57,7 @@ pub(super) fn fit(node: &RunningNode, state: &State, id: NodeId, off_ms: u64) ->
     }
 }
 
-/// Those of these devices that could back something up now.
+/// Those of these nodes that could back something up now.
 pub(super) fn able(
     of: &BTreeMap<NodeId, MachineLoad>,
     seen: backup_queue::FitnessLookup<'_>,
@@ -77,7 +77,7 @@ fn let_go_any(node: &RunningNode, state: &State) -> Vec<Command> {
     Vec::new()
 }
 
-/// Whether there is something to do here. Asks nobody.
+/// Whether there is something to do here. Makes no calls.
 pub(super) fn is_due(node: &Arc<RunningNode>) -> bool {
     if !leads(node) {
         return false;
@@ -115,7 +115,7 @@ pub(super) fn step(node: &Arc<RunningNode>) -> Result<bool, ZoneError> {
     try_propose(node, Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty })
 }
 
-/// The postponed backup of devices that are back. No person waits for it, so the conditions of schedules apply.
+/// The postponed backup of reconnected nodes. No user waits for it, so the conditions of schedules apply.
 fn returned(
     node: &Arc<RunningNode>,
     state: &State,
@@ -131,8 +131,8 @@ fn returned(
     backup_queue::following(state, &fit, true)
 }
 
-/// True if these commands put off a device for lack of a target, and it says now that it has one. The leader learns of
-/// a new target or a disk that was plugged in some seconds later than the device.
+/// True if these commands defer a node for lack of a target, and it now reports one. The leader learns of a new target
+/// or a plugged-in disk some seconds later than the node.
 fn found_target(node: &Arc<RunningNode>, state: &State, commands: &[Command]) -> bool {
     let sources = commands.iter().filter_map(|command| match command {
         Command::RefuseTask { refused, .. } => state.sources.get(&refused.source),
@@ -147,7 +147,7 @@ fn found_target(node: &Arc<RunningNode>, state: &State, commands: &[Command]) ->
     lacking.into_iter().any(|id| fit_of(state, &reports, id, OFF_MS) == DeviceFitness::Able)
 }
 
-/// Begins backups of these sources, the first device's with `command`. The others begin too, or are deferred. Returns
+/// Begins backups of these sources, the first node's with `command`. The others begin too, or are deferred. Returns
 /// false if none began.
 pub(super) fn begin(
     node: &Arc<RunningNode>,
@@ -174,7 +174,6 @@ pub(super) fn begin(
     Ok(true)
 }
 
-/// The zone's answers to several commands.
 #[derive(Debug, Default)]
 pub struct ProposalResults {
     pub any_accepted: bool,
@@ -182,7 +181,7 @@ pub struct ProposalResults {
 }
 
 /// Proposes the commands in order. A refusal is no failure, because another node may have been faster. After one, no
-/// checkpoint is abandoned: a device that is back may have taken the refused task.
+/// checkpoint is abandoned: a reconnected node may have taken the refused task.
 pub fn propose_all<T>(
     commands: Vec<Command>,
     mut propose: impl FnMut(Command) -> Result<T, ZoneError>,

@@ -1,9 +1,9 @@
-//! Decides which schedules begin a backup or a drill now, and why the others wait. Devices sleep and travel, so a
+//! Decides which schedules begin a backup or a drill now, and why the others wait. Nodes sleep and travel, so a
 //! schedule cannot simply fire at its cron time.
 //!
-//! A source is due if a moment of its schedule has passed since it was last read. So a source that was away at night is
+//! A source is due if a scheduled time has passed since it was last read. So a source that was offline at night is
 //! backed up when it returns, and no list of missed work is needed. A date in the future comes from a wrong clock, and
-//! must never hold up a backup. The functions are pure: they use the state, a given time and the load of the nodes.
+//! must never block a backup. The functions are pure: they use the state, a given time and the load of the nodes.
 
 mod cron_times;
 
@@ -20,22 +20,21 @@ use zoneward_zone::util::clock::minute_of_day;
 use crate::node::machine_load::MachineLoad;
 pub use cron_times::{CronTimes, parse};
 
-/// A backup that a schedule asks for now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueBackup {
     pub name: String,
-    /// The moment of the schedule's last run.
+    /// The time of the schedule's last run.
     pub after_ms: u64,
-    /// The moment of this run: now, but always after the last run, which a wrong clock may have dated far ahead.
+    /// The time of this run: now, but always after the last run, which a wrong clock may have dated far ahead.
     pub due_ms: u64,
     pub sources: Vec<SourceId>,
 }
 
-/// How a schedule stands, for people.
+/// A schedule's status, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScheduleStatus {
     Paused,
-    /// The next moment, ms since 1970.
+    /// The next run, ms since 1970.
     Next(u64),
     /// It was due then, and waits for something.
     Waits(u64, ScheduleWait),
@@ -43,29 +42,26 @@ pub enum ScheduleStatus {
     Unreadable(Text),
 }
 
-/// The reason why a due schedule waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ScheduleWait {
     /// Another checkpoint is still being made.
     Running,
-    /// A node puts its sources back to an earlier state.
+    /// A node is rolling its sources back.
     Maintenance,
     Window,
-    /// Nobody has told the zone of a source.
+    /// No source is configured.
     Sources,
-    /// No node that can read the sources is there with a target, off battery and off a metered line.
+    /// No node that can read the sources is online with a target, off battery and off a metered connection.
     Nodes,
-    /// All transfers are paused.
     Pause,
     Idle,
 }
 
-/// Moments of a schedule that are compared with its window: each minute of two days, or each day of years.
+/// Scheduled times that are compared with the window: each minute of two days, or each day of years.
 const MOMENTS_MAX: usize = 2_880;
 
-/// True if any moment of a schedule is in its window. Otherwise each run would wait for the window, which nobody
-/// intends.
+/// True if any time of a schedule is in its window. Otherwise each run would wait for the window, which nobody intends.
 pub fn meets_window(schedule: &Schedule, now_ms: u64) -> bool {
     let time_zone = schedule.time_zone.as_deref();
     let Some(window) = schedule.window else { return true };
@@ -81,8 +77,8 @@ pub fn meets_window(schedule: &Schedule, now_ms: u64) -> bool {
     false
 }
 
-/// When this node first saw each checkpoint that is dated in the future. Its own date then tells nothing, and trusted
-/// time comes late, or not at all while other devices are away.
+/// When this node first saw each checkpoint that is dated in the future. Its own date is then useless, and trusted time
+/// comes late, or not at all while other nodes are offline.
 #[derive(Debug, Default)]
 pub struct FirstSeen(BTreeMap<CheckpointId, u64>);
 
@@ -103,7 +99,7 @@ impl FirstSeen {
     }
 }
 
-/// How each schedule stands at a moment. `nodes`: those that were heard of late and reach a target.
+/// The status of each schedule at a given time. `nodes`: those that responded recently and reach a target.
 pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> BTreeMap<String, ScheduleStatus> {
     let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, Asked::Shown));
     state.policy.schedules.iter().map(stand).collect()
@@ -159,14 +155,14 @@ fn first_due(
     None
 }
 
-/// Sources that are to be stored anew in part, and the sectors that call for it.
+/// Sources that are to be partly stored again, and the sectors that require it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairPlan {
     pub sources: Vec<SourceId>,
     pub gone: BTreeSet<SectorId>,
 }
 
-/// The newest system sector, if it or its base has no whole copy left and no newer one is to come.
+/// The newest system sector, if it or its base has no intact copy left and no newer one is to come.
 fn lost_system(state: &State) -> Option<SectorId> {
     let system = zoneward_model::planning::plan::newest_system(state)?;
     let is_whole = system.with_base().all(|part| state.copies.of(part).any(|c| c.is_stored()));
@@ -176,7 +172,7 @@ fn lost_system(state: &State) -> Option<SectorId> {
     if state.newest()?.id == system.checkpoint { Some(system.id) } else { None }
 }
 
-/// Plans a backup that replaces lost data: content of the newest checkpoint, or its system data, that has no intact
+/// Plans a backup that replaces lost data: content of the newest checkpoint, or its zone metadata, that has no intact
 /// copy left. Sectors in `tried` get no second try. A source without an active schedule is left alone.
 pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTreeSet<SectorId>) -> Option<RepairPlan> {
     if !state.usable_targets().any(|t| !t.reached_by.is_empty()) {
@@ -202,7 +198,7 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTre
     if let Some(system) = lost_system(state)
         && !tried.contains(&system)
     {
-        // Any checkpoint writes the system data anew, so the smallest source does.
+        // Any checkpoint rewrites the zone metadata, so the smallest source suffices.
         let candidates = state.sources.values().filter(|source| can_begin(source));
         if sources.is_empty()
             && let Some(smallest) = candidates.min_by_key(|source| source.last_entries)
@@ -217,19 +213,20 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTre
     Some(RepairPlan { sources, gone: all_gone })
 }
 
-/// The sources that a question about a schedule covers.
+/// The sources that a schedule query covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Asked {
-    /// All but the remote ones. Only their own device can tell whether those answer.
+    /// All but the remote ones. Only their own node knows whether those respond.
     Shown,
-    /// Only those of them that could begin. The last backup of a device in a drawer may lie far back in the history.
+    /// Only those of them that could begin. The last backup of a node that stays offline may be far back in the
+    /// history.
     Now,
     /// The same, as if no checkpoint or rollback were in the way.
     AsIfFree,
     Remote(SourceId),
 }
 
-/// A source that is due, with the first moment of its schedule that it has missed.
+/// A source that is due, with the first scheduled time that it has missed.
 type DueSource<'s> = (&'s Source, u64);
 
 fn earliest(due: &[DueSource<'_>]) -> Option<u64> {
@@ -329,7 +326,7 @@ fn stands(
 /// The running checkpoint or rollback that a source waits for.
 fn obstacle(state: &State, source: &Source, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<ScheduleWait> {
     let obstacle = state.obstacle(source.id)?;
-    // The source of an absent device waits for the device, not for its open checkpoint.
+    // The source of an absent node waits for the node, not for its open checkpoint.
     if !has_reader(state, source, nodes) {
         return None;
     }
@@ -339,7 +336,7 @@ fn obstacle(state: &State, source: &Source, nodes: &BTreeMap<NodeId, MachineLoad
     })
 }
 
-/// The load of each node that is there and could do a schedule's work for a source.
+/// The load of each online node that could do a schedule's work for a source.
 fn workers(
     state: &State,
     schedule: &Schedule,
@@ -352,20 +349,20 @@ fn workers(
     }
 }
 
-/// Keeps either the important sources or the minor ones. Minor ones go first only if they have missed an earlier
-/// moment, so they cannot starve.
+/// Keeps either the important sources or the minor ones. Minor ones go first only if they have missed an earlier run,
+/// so they cannot starve.
 fn keep_one_priority(ready: &mut Vec<DueSource<'_>>) {
     let Some(first_ms) = earliest(ready) else { return };
     let is_important_first = ready.iter().any(|(source, at)| *at == first_ms && source.is_important());
     ready.retain(|(source, _)| source.is_important() == is_important_first);
 }
 
-/// A moment that a wrong clock put into the future tells nothing.
+/// A time that a wrong clock put into the future is meaningless.
 fn past(ms: u64, now_ms: u64) -> u64 {
     if ms > now_ms { 0 } else { ms }
 }
 
-/// The first moment of a schedule since which a source was not read or drilled, if there is one.
+/// The first scheduled time since which a source was not read or drilled, if there is one.
 fn missed(
     state: &State,
     schedule: &Schedule,
@@ -391,7 +388,7 @@ fn missed(
     // A fast path: mostly the newest checkpoint shows that the source is not due.
     first_missed(state.newest().and_then(|c| read_ms(state, c, source, now_ms)))?;
     let at = first_missed(state.latest_ms(since_ms, |c| read_ms(state, c, source, now_ms)))?;
-    // Somebody who gave up the backup for this moment does not want it again before the next moment.
+    // Whoever cancelled the backup for this scheduled time does not want it again before the next one.
     let given_up_ms = |c: &Checkpoint| {
         let end_ms = c.finished_ms?;
         let is_given_up = c.state == CheckpointState::Abandoned && c.rewrite.is_none() && end_ms <= now_ms;
@@ -409,15 +406,15 @@ fn has_own_task(checkpoint: &Checkpoint, source: SourceId) -> bool {
     checkpoint.tasks.iter().any(|task| task.source == source && task.state != TaskState::Carried)
 }
 
-/// When a source was last read, as far as this checkpoint tells: by the checkpoint itself, or by an earlier one, which
-/// may have been forgotten.
+/// When a source was last read, according to this checkpoint: by the checkpoint itself, or by an earlier one, which may
+/// have been forgotten.
 fn read_ms(state: &State, checkpoint: &Checkpoint, source: &Source, now_ms: u64) -> Option<u64> {
     let tasks = || checkpoint.tasks.iter().filter(|task| task.source == source.id);
     let refusals = || checkpoint.refused.iter().filter(|refusal| refusal.source == source.id);
     if refusals().any(|refusal| refusal.was_asleep(source)) {
         return None;
     }
-    // A backup that was cut short does not count. A refusal does, or a refused login would be tried again and again.
+    // An interrupted backup does not count. A refusal does, or a refused login would be retried endlessly.
     if tasks().any(|task| task.stats.is_cut) && refusals().next().is_none() {
         return None;
     }
@@ -434,8 +431,8 @@ fn read_ms(state: &State, checkpoint: &Checkpoint, source: &Source, now_ms: u64)
     Some(begun_ms(state, checkpoint, now_ms))
 }
 
-/// True if a checkpoint has tried to read a source, or does so now. A refused source counts as tried, unless its
-/// devices were away. A synthetic checkpoint reads no source.
+/// True if a checkpoint has tried to read a source, or does so now. A refused source counts as tried, unless its nodes
+/// were offline. A synthetic checkpoint reads no source.
 fn was_read(checkpoint: &Checkpoint, source: SourceId) -> bool {
     if checkpoint.state == CheckpointState::Abandoned || checkpoint.rewrite.is_some() {
         return false;
@@ -447,7 +444,7 @@ fn has_reader(state: &State, source: &Source, nodes: &BTreeMap<NodeId, MachineLo
     readers(state, source, nodes).next().is_some()
 }
 
-/// Nodes that are there and can back a source up.
+/// Online nodes that can back a source up.
 fn readers<'a>(
     state: &'a State,
     source: &'a Source,
@@ -458,7 +455,7 @@ fn readers<'a>(
     nodes.iter().filter(move |(id, _)| has_target && member(id) && state.can_read(**id, source)).map(|(_, a)| a)
 }
 
-/// True if no pause, battery or metered line holds a node back.
+/// True if no pause, battery or metered connection restricts a node.
 pub(crate) fn is_fit(conditions: &Conditions, load: &MachineLoad) -> bool {
     load.restraints(conditions).is_free()
 }

@@ -1,7 +1,7 @@
-//! People must know how many copies the objects in the store have right now, and Garage does not tell. This file
+//! Users must know how many copies the objects in the store have right now, and Garage does not report it. This file
 //! computes that from the state and the nodes' reports, without any I/O.
 //!
-//! It is not known which devices share a partition of the objects. So each device that does not count may have held the
+//! It is not known which nodes share a partition of the objects. So each node that does not count may have held the
 //! same partition as every other one. The result is the fewest copies that any object can have, and must never be too
 //! high.
 
@@ -15,7 +15,7 @@ use zoneward_sectors::ids::NodeId;
 use super::{BucketUsage, ClusterView, EngineReport};
 use crate::node::NodeReport;
 
-/// When the check began by which a device's copy counts. `None` if its copy does not count under the `newest` layout.
+/// The start of the check that validates a node's copy. `None` if its copy does not count under the `newest` layout.
 fn valid_check_ms(engine: &StoreEngine, report: &EngineReport, newest: &ClusterView) -> Option<u64> {
     let own = report.cluster.as_ref()?;
     let id = engine.id()?;
@@ -31,12 +31,12 @@ pub struct StoreCensus<'a> {
     pub copies: u8,
     /// The objects that were stored before this time have those copies.
     pub checked_ms: Option<u64>,
-    /// The reports of the devices that are heard, and of those whose engine runs.
+    /// The reports of the reachable nodes, and of those whose engine runs.
     pub heard: BTreeMap<NodeId, &'a EngineReport>,
     pub running: BTreeMap<NodeId, &'a EngineReport>,
-    /// The devices whose copy counts.
+    /// The nodes whose copy counts.
     pub counted: BTreeSet<NodeId>,
-    /// The newest layout, as an engine sees it that reaches the most.
+    /// The newest layout, as seen by the engine that reaches the most others.
     pub cluster: Option<&'a ClusterView>,
     /// The layout is the one that the disks call for, and each of its copies counts.
     pub is_whole: bool,
@@ -44,7 +44,7 @@ pub struct StoreCensus<'a> {
     pub is_used_up: bool,
     pub full_disks: Vec<(NodeId, &'a str)>,
     pub buckets: BTreeMap<&'a str, BucketUsage>,
-    /// Some of the objects that no device has.
+    /// Some of the objects that no node has.
     pub lost: Vec<&'a str>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> StoreCensus<'a> {
             }
         }
 
-        // A device also fails to fetch a block if its own disk fails, or if the others are off.
+        // A node also fails to fetch a block if its own disk fails, or if the others are offline.
         let mut lost = BTreeSet::new();
         if running.len() == store.engines.len() {
             let unfetched = || running.values().copied().flat_map(|report| &report.unfetched);

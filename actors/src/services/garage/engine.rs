@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use zoneward_base::message::{Text, messages};
 use zoneward_zone::errors::{WorkloadError, ZoneError};
 
-/// Why a step on the store failed. No text has the name of an object.
+/// Why a step on the store failed. No message contains an object's name.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum GarageError {

@@ -3,7 +3,6 @@
 
 use std::time::{Duration, Instant};
 
-/// The shortest pause.
 pub(super) const TICK: Duration = Duration::from_millis(500);
 
 /// The pause after nothing has changed for `unchanged`.
@@ -11,7 +10,7 @@ pub(super) fn pause(unchanged: Duration, longest: Duration) -> Duration {
     (unchanged / 4).clamp(TICK, longest)
 }
 
-/// Says when to ask again. `T` holds the signs of a change that cost nothing.
+/// Decides when to poll again. `T` holds the signs of a change that are free to check.
 pub(super) struct PollPace<T> {
     longest: Duration,
     signs: Option<T>,

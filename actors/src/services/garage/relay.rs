@@ -1,7 +1,7 @@
-//! Garage answers a write before the object's record is on any disk, so a power cut of the house would lose the last
+//! Garage acknowledges a write before the object's record is on any disk, so a site-wide power cut would lose the last
 //! objects. This proxy serves the store's S3 port, and closes that gap.
 //!
-//! It passes each connection on to the engine, and delays any answer that may confirm a write until enough devices have
+//! It forwards each connection to the engine, and delays any response that may confirm a write until enough nodes have
 //! synced their records. It does not parse HTTP. Whatever is not clearly a read counts as a write.
 
 use std::io;
@@ -36,9 +36,9 @@ const CONNECTIONS_MAX: usize = 256;
 const PIECE_LEN: usize = 128 << 10;
 /// A new connection waits this long for an engine that is restarting.
 const RESTART: Duration = Duration::from_secs(20);
-/// The time that a device has for a sync.
+/// The timeout for a node's sync.
 const SYNC: Duration = Duration::from_secs(30);
-/// Once enough devices have synced, the others get this much more.
+/// Once enough nodes have synced, the others get this much more.
 const STRAGGLERS: Duration = Duration::from_millis(250);
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 
@@ -65,7 +65,7 @@ impl GarageRelay {
         self.runtime.handle().clone()
     }
 
-    /// Tells the backups and restores of this device where the store is.
+    /// Records the store's address for this node's backups and restores.
     pub fn note_address(&self, home: &Path) -> Result<(), GarageFault> {
         HomeFile::of(&files::STORE_API, home).store(&self.address).map_err(|e| GarageFault::Other(chain(&e)))
     }
@@ -91,10 +91,10 @@ async fn accept(node: Arc<RunningNode>, listener: TcpListener) {
 
 async fn serve(node: &Arc<RunningNode>, client: TcpStream) -> io::Result<()> {
     client.set_nodelay(true)?;
-    // A client that has vanished must not keep its place.
+    // A client that has vanished must not keep its slot.
     socket2::SockRef::from(&client).set_keepalive(true)?;
     let is_failing = || node.store.report().is_some_and(|report| report.fault.is_some());
-    // An engine that is new would refuse the right key until it has heard of it, and no client tries that again.
+    // A new engine would refuse the right key until it has received it, and no client retries that.
     let is_ready = || {
         let report = node.store.report()?;
         let run = node.store.run()?;
@@ -112,7 +112,7 @@ async fn serve(node: &Arc<RunningNode>, client: TcpStream) -> io::Result<()> {
     pass(client, engine, || sync_all(node)).await
 }
 
-/// Whether a piece from a client is a whole request that changes nothing.
+/// Whether a piece from a client is a complete, read-only request.
 fn only_reads(piece: &[u8]) -> bool {
     let Some(headers_len) = piece.windows(4).position(|four| four == b"\r\n\r\n") else { return false };
     let is_read = piece.starts_with(b"GET ") || piece.starts_with(b"HEAD ");
@@ -199,7 +199,7 @@ async fn sync_all(node: &Arc<RunningNode>) -> io::Result<()> {
     if needed > 0 {
         return Err(io::Error::other("too few devices have synced"));
     }
-    // An object that one device alone has would be missed for a moment after the power is back.
+    // An object that only one node has would be briefly missing after the power is back.
     let stragglers = async {
         while up > 0 {
             match syncs.join_next().await {

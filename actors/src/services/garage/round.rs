@@ -1,6 +1,6 @@
-//! Garage's own "healthy" counts servers, not data. A *round* proves that this device has its copy of every object.
+//! Garage's own "healthy" counts servers, not data. A *round* verifies that this node has its copy of every object.
 //!
-//! First all engines send each other the records that one of them lacks. Then this device looks for each block that its
+//! First all engines send each other the records that one of them lacks. Then this node looks for each block that its
 //! records name, and waits until the engine has fetched those that are missing. A round is abandoned if the layout or
 //! the set of reachable engines changes, because its result would no longer count.
 
@@ -31,7 +31,7 @@ type Result<T> = std::result::Result<T, GarageError>;
 const TABLES: [&str; 3] = ["object", "version", "block_ref"];
 /// The pauses after a failed round: doubled up to the second.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
-/// The last copy of a new block may be on its way for this long.
+/// The last copy of a new block may be in flight for this long.
 const ON_ITS_WAY: Duration = Duration::from_secs(3);
 /// The longest pause between two requests to fetch blocks that do not come.
 const FETCH_AGAIN: Duration = Duration::from_secs(6 * 3600);
@@ -103,7 +103,7 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// `None` while the records cannot be brought together, or the engine is about to start again.
+    /// `None` while the records cannot be synchronized, or the engine is about to restart.
     fn of(node: &'a std::sync::Arc<RunningNode>, run: &'a EngineRun) -> Option<Self> {
         let state = node.cluster.view();
         let cluster = node.store.cluster()?;
@@ -128,7 +128,7 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    /// Waits before the next look at a step that began at `step`.
+    /// Waits before the next poll of a step that began at `step`.
     fn wait(&self, step: Instant) -> Result<()> {
         let begun = Instant::now();
         let time = pause(step.elapsed() / 2, LOOK_AGAIN);
@@ -193,7 +193,7 @@ impl<'a> Round<'a> {
             if !worker.is("idle") {
                 began.insert((engine, worker.id));
             }
-            // Workers take turns. Until each has ended a turn, this one may not have heard of the request.
+            // Workers take turns. Until each has ended a turn, this one may not have received the request.
             let busy: BTreeSet<u64> = all.iter().filter(|other| other.is("busy")).map(|other| other.id).collect();
             let in_turn = always_busy.entry(engine).or_insert_with(|| busy.clone());
             in_turn.retain(|id| busy.contains(id));

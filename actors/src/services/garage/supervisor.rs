@@ -1,5 +1,5 @@
-//! Supervises this device's Garage process. It runs only while all its disks are mounted, and is restarted when its
-//! settings change, when it ends, or when it stops answering. A failed start is retried with backoff.
+//! Supervises this node's Garage process. It runs only while all its disks are mounted, and is restarted when its
+//! settings change, when it exits, or when it stops responding. A failed start is retried with backoff.
 //!
 //! While the engine runs, this thread polls it and posts its report. Three more threads check the copy (`round`), apply
 //! the state (`upkeep`), and connect to the other engines. A new layout is reported only once a synced copy of it
@@ -33,14 +33,14 @@ use crate::services::garage::engine::program::GarageProgram;
 use crate::services::garage::engine::{GarageError, disks};
 use crate::services::{ScopeGuard, Service, StopSignal};
 
-/// The longest pause between two full polls, and between two calls to an engine that is away.
+/// The longest pause between two full polls, and between two calls to an unreachable engine.
 const AT_REST: Duration = Duration::from_secs(30);
 /// The pauses after a failed start: doubled up to the second.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// After a power cut, SQLite first reads its log.
 const START_S: u64 = 600;
 
-/// Where this device serves the store.
+/// Where this node serves the store.
 #[derive(Clone, Copy, Debug)]
 pub struct GarageAddresses {
     /// For the other engines.
@@ -49,7 +49,6 @@ pub struct GarageAddresses {
     pub api: SocketAddr,
 }
 
-/// The service that runs Garage.
 pub struct Garage(pub GarageAddresses);
 
 impl Service for Garage {
@@ -64,13 +63,13 @@ impl Service for Garage {
     }
 }
 
-/// The settings that the state asks of this device's engine. `None` if it has no disk, or lacks the zone's newest
+/// The settings that the state requires of this node's engine. `None` if it has no disk, or lacks the zone's newest
 /// secret.
 pub(super) fn settings_of(node: &RunningNode, state: &State, listen: SocketAddr) -> Option<EngineSettings> {
     let store = state.bucket_store()?;
     let engine = state.engine_on(node.id())?;
     let zone = state.zone.as_ref()?;
-    // A device that is removed never gets the next secret, and so its engine is shut out too.
+    // A removed node never gets the next secret, and so its engine is shut out too.
     let secrets = node.parts.as_ref()?.keys.secrets();
     let secret = hkdf32(&secrets.get(zone.secret_epoch)?.secret.0, &zone.id.0, &[b"zoneward/3 store"]);
     // Garage needs a disk that it may write to. A layout without the engine brings it nothing.
@@ -278,7 +277,7 @@ impl Post<'_> {
         Ok(free)
     }
 
-    /// Calls the engines that this one does not reach. Their devices may have new addresses.
+    /// Calls the engines that this one does not reach. Their nodes may have new addresses.
     fn keep_connected(&self, run: &EngineRun) {
         let mut pace = PollPace::new(AT_REST);
         while !run.has_ended.load(Ordering::SeqCst) {
@@ -287,7 +286,7 @@ impl Post<'_> {
                 && pace.is_due(away.clone(), Instant::now())
                 && !away.is_empty()
             {
-                // The next look shows who has answered.
+                // The next poll shows who has responded.
                 let _ = run.admin.connect(&away);
             }
             std::thread::sleep(TICK);

@@ -29,7 +29,7 @@ use crate::services::garage::engine::disks::require_writable;
 
 type Result<T> = std::result::Result<T, GarageError>;
 
-/// The pause between two rounds while nothing changes. A store that is used up still takes objects for this long.
+/// The pause between two rounds while nothing changes. A full store still accepts objects for this long.
 const AT_REST: Duration = Duration::from_secs(10);
 /// An upload that has not ended after this long is aborted. Each engine looks for those once a day.
 const UPLOAD: Duration = Duration::from_secs(7 * 86_400);
@@ -117,7 +117,7 @@ impl Upkeep<'_> {
         Ok(())
     }
 
-    /// Changes the layout only while all engines are there and have the same one. So no two make the same number.
+    /// Changes the layout only while all engines are up and have the same one. So no two create the same version.
     fn arrange(&self, count: &StoreCensus<'_>) -> Result<()> {
         let admin = &self.run.admin;
         let cluster = &self.cluster;
@@ -134,7 +134,7 @@ impl Upkeep<'_> {
                 info!(layout = cluster.layout + 1, devices = wanted.len(), "the store has a new layout");
             }
         } else if cluster.is_draining && cluster.dead > 0 && self.is_newest()? {
-            // The state no longer has those engines, so a person has given them up.
+            // The state no longer has those engines, so a user has abandoned them.
             let spare = self.store.copies - self.store.write_quorum();
             admin.skip_dead(cluster.layout, cluster.dead > usize::from(spare))?;
         } else if cluster.is_draining {
@@ -158,7 +158,7 @@ impl Upkeep<'_> {
                 None => None,
             };
             let Some((id, info)) = found else {
-                // An engine that is new may not have heard of a bucket yet.
+                // A new engine may not know of a bucket yet.
                 if let Some(count) = count
                     && (id.is_none() || count.is_whole)
                 {

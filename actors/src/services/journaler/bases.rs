@@ -1,6 +1,6 @@
-//! A moment records only the changes since a backup, its *base*. After the loss of the device it is useless unless a
-//! target leads to that base. So this file chooses the newest published backup of a source. On a trip that is an
-//! offline backup, until the zone has a later reading.
+//! A recovery point records only the changes since a backup, its *base*. After the loss of the node it is useless
+//! unless a target leads to that base. So this file chooses the newest published backup of a source. Without a quorum
+//! that is an offline backup, until the zone has a later backup.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -72,7 +72,7 @@ pub(super) fn choose(
     base_of(state, source, published(state, source)?, None)
 }
 
-/// The base that a task offers, if the device that read it still backs the source up.
+/// The base that a task offers, if the node that read it still backs the source up.
 fn base_of(state: &State, source: &Source, task: &Task, aside: Option<Arc<State>>) -> Option<JournalBase> {
     let base = *task.base.as_deref()?;
     if !state.follows(base.node, source) {
@@ -95,7 +95,7 @@ fn offline_task<'s>(private: &'s State, source: &Source, newest: Option<&Task>) 
     Some(task)
 }
 
-/// True if the zone has a reading of a source from after this device's departure.
+/// True if the zone has a backup of a source from after this node's departure.
 fn is_overtaken(zone_read_ms: Option<u64>, departure_ms: Option<u64>) -> bool {
     match (zone_read_ms, departure_ms) {
         (None, _) => false,

@@ -1,7 +1,7 @@
-//! Journals must not grow for ever. This thread begins the backups that take over their changes (*folds*), and then
-//! deletes the journals that are spent.
+//! Journals must not grow forever. This thread begins the backups that take over their changes (*compactions*), and
+//! then deletes the obsolete journals.
 //!
-//! A source with changes is folded each hour. It is folded sooner if it lacks a base, or if its journal is long,
+//! A source with changes is compacted each hour. It is compacted sooner if it lacks a base, or if its journal is long,
 //! damaged or stranded. Journals are deleted only while the newest checkpoint is published with its copies.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,28 +24,28 @@ use super::TICK;
 use crate::node::RunningNode;
 use crate::services::StopSignal;
 
-/// A source with changes is folded when its last reading is this old.
+/// A source with changes is compacted when its last backup is this old.
 const COMPACT_EVERY: Duration = Duration::from_secs(3600);
-/// A fold that could not begin is tried again after this time.
+/// A compaction that could not begin is retried after this time.
 const AGAIN: Duration = Duration::from_secs(60);
-/// A source that needs a backup gets one after this time, unless a person has made one.
+/// A source that needs a backup gets one after this time, unless a user has made one.
 const URGENT_WAIT: Duration = Duration::from_secs(15);
-/// The journals are tidied once more after this time, when the followers have taken the new base.
+/// The journals are cleaned up once more after this time, when the followers have taken the new base.
 const TIDY_AGAIN: Duration = Duration::from_secs(30);
 
 struct Compaction<'a> {
     node: &'a Arc<RunningNode>,
     spool: &'a JournalSpool,
     not_before: Instant,
-    /// When a fold of each source began, and its last reading then. A source that it refuses waits for another hour.
+    /// The start of each source's compaction, and its last read then. A source that it refuses waits another hour.
     begun: BTreeMap<SourceId, (Instant, u64)>,
     /// For each source that needs a backup: when it gets one, and the wait after that, in case it does not help.
     urgent: BTreeMap<SourceId, (Instant, Duration)>,
     /// The sources that closed journals wait for.
     waiting: BTreeSet<SourceId>,
-    /// The revision and the targets at hand when the state was last checked for being settled.
+    /// The revision and the available targets when the state was last checked for being settled.
     looked: Option<(u64, BTreeSet<TargetId>)>,
-    /// The heads of the targets at the last tidying.
+    /// The heads of the targets at the last cleanup.
     tidied: Option<BTreeMap<TargetId, Option<u64>>>,
     tidy_again: Option<Instant>,
     /// The damaged and stranded journals, and the sources that wait for a backup because of them.
@@ -86,7 +86,7 @@ fn read_ms(state: &State, source: SourceId) -> u64 {
 }
 
 impl Compaction<'_> {
-    /// A record behind a wrong one cannot be read. So a new journal begins, and a backup takes over the old one.
+    /// A record after a damaged one cannot be read. So a new journal begins, and a backup takes over the old one.
     fn leave_damaged(&mut self) {
         let state = self.node.view();
         self.given_up.retain(|id| state.journal(*id).is_some());
@@ -99,7 +99,7 @@ impl Compaction<'_> {
         }
     }
 
-    /// A power cut can take a journal from the state directory. Only a backup then moves it off a target that is being
+    /// A power cut can lose a journal from the state directory. Only a backup then moves it off a target that is being
     /// evacuated.
     fn compact_stranded(&mut self) {
         let state = self.node.view();
@@ -140,12 +140,11 @@ impl Compaction<'_> {
         Ok(())
     }
 
-    /// The sources to back up now.
     fn due(&mut self) -> BTreeSet<SourceId> {
         let now = Instant::now();
         let state = self.node.view();
         let mut wishes = BTreeMap::new();
-        // The sources that have recorded a moment.
+        // The sources that have recorded a recovery point.
         let mut recorded = Vec::new();
         for (id, (following, wish)) in self.node.journaler.sources.lock().iter() {
             wishes.insert(*id, *wish);
@@ -177,7 +176,7 @@ impl Compaction<'_> {
         }
         self.exposed.retain(|id| wishes.contains_key(id));
         due.extend(&self.exposed);
-        // Sources share their journal, so all are folded together.
+        // Sources share their journal, so all are compacted together.
         if !due.is_empty() || self.spool.open_len() >= COMPACT_LEN {
             due.extend(recorded);
             due.extend(&self.waiting);

@@ -1,8 +1,8 @@
-//! The thread that follows one continuous source. At each turn it chooses the source's base, has the follower of its
-//! kind record the changes as a moment, and posts the result for the node's report.
+//! The thread that follows one continuous source. Each turn it chooses the base, has the kind's follower record the
+//! changes as a recovery point, and posts the result for the node's report.
 //!
-//! Only the device that read the base records moments, and none while it rolls its files back. A failure is retried
-//! with backoff. If the base is lost, the thread asks for a new backup, because its moments could not be restored.
+//! Only the node that read the base records them, and none during a rollback of its files. A failure is retried with
+//! backoff. If the base is lost, the thread requests a new backup, because its recovery points could not be restored.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ pub(super) fn run(node: &Arc<RunningNode>, spool: &Arc<JournalSpool>, source: So
 }
 
 impl Thread<'_> {
-    /// `None` if another device follows the source.
+    /// `None` if another node follows the source.
     fn turn(&mut self) -> Option<BackupNeed> {
         let state = self.node.view();
         let me = self.node.id();
@@ -183,7 +183,7 @@ impl Thread<'_> {
             zone = zone.showing(private);
         }
         if self.kept != layers && !zone.targets().is_empty() {
-            // Another device may have written these layers, and the targets may be gone in a minute.
+            // Another node may have written these layers, and the targets may be gone in a minute.
             dropped("save the catalog of a base backup", zone.catalogs(&zone.opener()).keep(&layers));
             self.kept.clone_from(&layers);
         }
@@ -191,7 +191,7 @@ impl Thread<'_> {
             Some(at_work) => at_work,
             None => {
                 self.told.trouble = None;
-                // An empty board closes the journals, also during a slow first look.
+                // An empty board closes the journals, also during a slow first scan.
                 self.node
                     .journaler
                     .sources
@@ -213,8 +213,8 @@ impl Thread<'_> {
         Ok(if footing == BaseAvailability::Lacking { BackupNeed::Backup } else { wish })
     }
 
-    /// Whether the targets at hand have the base. Without any target it counts as whole: the state directory keeps the
-    /// moments until a target with their base is back.
+    /// Whether the available targets have the base. Without any target it counts as complete: the state directory keeps
+    /// the recovery points until a target with their base is back.
     fn footing(&mut self, zone: &Zone, base: &[LayerId]) -> BaseAvailability {
         let seen = (zone.state().revision, zone.absent());
         if zone.targets().is_empty() {

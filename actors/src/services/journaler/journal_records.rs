@@ -1,4 +1,4 @@
-//! If this device is lost, another one must know which journals it left, and on which targets. This thread keeps that
+//! If this node is lost, another one must know which journals it left, and on which targets. This thread keeps that
 //! recorded in the zone's state, and audits the journals' copies once a day.
 //!
 //! Changes are batched, because each command wakes the disk of every node.
@@ -17,9 +17,9 @@ use crate::node::RunningNode;
 use crate::services::StopSignal;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Changes wait this long, so that a fold's old and new journals share one entry.
+/// Changes wait this long, so that a compaction's old and new journals share one entry.
 const GATHER: Duration = Duration::from_secs(40);
-/// They wait less while a person waits for a target to be empty.
+/// They wait less while a user waits for a target to be empty.
 const GATHER_WHILE_MOVING: Duration = Duration::from_secs(4);
 /// The pause between two audits of the journals that no backup has taken over.
 const AUDIT_EVERY: Duration = Duration::from_secs(24 * 3600);

@@ -1,8 +1,8 @@
-//! A journal protects nothing while it lies only in the state directory. This thread sends the new records to one
-//! target, so a slow target holds up no other.
+//! A journal protects nothing while it is only in the state directory. This thread sends the new records to one target,
+//! so a slow target blocks no other.
 //!
-//! A failure is retried with backoff, and its reason goes into the node's report. Journals wait for a pause and a
-//! metered network, but not for mains power.
+//! A failure is retried with backoff, and its reason goes into the node's report. Journals wait during a pause and on a
+//! metered network, but not on battery.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -31,7 +31,7 @@ struct Note {
     lines: BTreeMap<String, String>,
 }
 
-/// Why a target did not take this node's line.
+/// Why a target did not accept this node's line.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoteError {
@@ -76,7 +76,7 @@ impl NoteVisit<'_> {
             return Ok(None);
         }
         let Some(key) = self.key(self.keys.epoch()) else { return Ok(None) };
-        // An unknown line may be of a member that this node has not heard of. It stays while there is space.
+        // An unknown line may belong to a member that this node does not know yet. It stays while there is space.
         if lines.len() >= MEMBERS_MAX {
             let known: Vec<_> = self.others.iter().map(|id| self.label(*id)).collect();
             lines.retain(|label, _| known.contains(label));

@@ -17,7 +17,6 @@ use super::address_note::{NodeAddresses, NoteVisit};
 use crate::node::RunningNode;
 use crate::services::TICK;
 
-/// The visits of one node.
 #[derive(Default)]
 pub(super) struct Visits {
     pace: AddressPollPace,
@@ -34,8 +33,8 @@ struct Visited {
 }
 
 impl Visits {
-    /// Takes in the visits that have ended, and begins those that are due. It never waits. Returns the time
-    /// after which it should be called again.
+    /// Collects finished visits, and begins those that are due. It never waits. Returns the time after which it should
+    /// be called again.
     pub fn look(&mut self, node: &RunningNode) -> Duration {
         let Some(parts) = &node.parts else { return Duration::MAX };
         let view = node.cluster.view();

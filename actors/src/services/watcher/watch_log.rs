@@ -1,5 +1,5 @@
-//! Some events that explain a failure are in no entry of raft's log: a node falls silent, the leader is lost, the clock
-//! jumps. This file notices them and logs each change once, with a rate limit.
+//! Some events that explain a failure are in no entry of raft's log: a node stops responding, the leader is lost, the
+//! clock jumps. This file detects them and logs each change once, with a rate limit.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,19 +18,18 @@ use crate::node::RunningNode;
 
 /// A node logs the loss of its leader after this time.
 const LEADER_LOST: Duration = Duration::from_secs(5);
-/// The leader logs a silent node after this time. `status` uses the same limit.
+/// The leader logs an unresponsive node after this time. `status` uses the same limit.
 const SILENT: Duration = Duration::from_millis(SILENT_MS);
-/// The wall clock may drift from the steady clock by this much between two checks, ms.
+/// The wall clock may drift from the monotonic clock by this much between two checks, ms.
 const JUMP_MS: i64 = 60_000;
 
 fn name(state: &State, node: NodeId) -> &str {
     state.nodes.get(&node).map_or("unknown", |n| &n.name)
 }
 
-/// Watches a node's clock, its leader, and the other nodes while it leads.
 pub(crate) struct LogWatch {
     clocks: LocalClocks,
-    /// When a leader was last heard.
+    /// The last contact with a leader.
     heard: Instant,
     lost: bool,
     leader: Option<NodeId>,
@@ -39,7 +38,7 @@ pub(crate) struct LogWatch {
 }
 
 struct Follower {
-    /// Its last answer, or the moment when this node began to lead it.
+    /// Its last response, or when this node began to lead it.
     heard: Instant,
     silent: bool,
 }
@@ -119,7 +118,7 @@ impl LogWatch {
     }
 }
 
-/// The drift of the wall clock from the steady clock, if it is large.
+/// The drift of the wall clock from the monotonic clock, if it is large.
 fn jump(before: LocalClocks, now: LocalClocks) -> Option<i64> {
     let passed = |from: u64, to: u64| i64::try_from(i128::from(to) - i128::from(from)).unwrap_or(i64::MAX);
     let by = passed(before.wall_ms, now.wall_ms).saturating_sub(passed(before.steady_ms, now.steady_ms));

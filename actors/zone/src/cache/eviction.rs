@@ -1,8 +1,8 @@
 //! Deletes cached catalogs: those of deleted backups, and old ones beyond the budget.
 //!
-//! A cached part may be the only one that this device can read, as for a write-only source. So a part is evicted only
-//! if this device can fetch it again now, and if no next backup builds on it. Listing the folder gets slower as the
-//! zone ages, so the ledger decides when that is worth it.
+//! A cached part may be the only one that this node can read, as for a write-only source. So a part is evicted only if
+//! this node can fetch it again now, and if no next backup builds on it. Listing the folder gets slower as the zone
+//! ages, so the ledger decides when that is worth it.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -26,7 +26,6 @@ const LIST_EVERY_MS: u64 = 7 * 24 * 3_600_000;
 /// Shorter files are evicted last: each costs a request to a target, and frees little.
 const SHORT_LEN: u64 = 64 << 10;
 
-/// How hard [`trim`] tries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimEffort {
     /// Does nothing unless enough has changed since the last listing.
@@ -149,7 +148,7 @@ fn write_only(state: &State) -> BTreeSet<SourceId> {
     state.sources.values().filter(|source| source.write_only).map(|source| source.id).collect()
 }
 
-/// The layers that this device's next backups and its mirrors build on.
+/// The layers that this node's next backups and its mirrors build on.
 fn bases(state: &State, me: NodeId) -> BTreeSet<LayerId> {
     let running = state.running_all();
     let mut layers = BTreeSet::new();
@@ -179,12 +178,11 @@ enum Verdict {
     Pinned,
 }
 
-/// Gives each file of `catalogs/` its verdict.
 struct Judge<'a> {
     home: &'a StateDir,
     state: &'a State,
     me: NodeId,
-    /// The targets that this device can read now.
+    /// The targets that this node can read now.
     targets: &'a BTreeSet<TargetId>,
     bases: BTreeSet<LayerId>,
     /// False while the state directory has offline backups, whose layers the state may lack.
@@ -221,7 +219,7 @@ impl Judge<'_> {
         !may_be_unsealed
     }
 
-    /// Whether this device can download and decrypt a part now.
+    /// Whether this node can download and decrypt a part now.
     fn can_fetch(&self, layer: &Layer, part: &LayerPart) -> bool {
         if is_write_only(self.state, layer, part) {
             return false;
@@ -270,7 +268,7 @@ fn is_stale_index(home: &StateDir, state: &State, path: &Path) -> bool {
     }
 }
 
-/// True for the names of another device's write-only source. A restore or a mount fetched them while it was readable.
+/// True for the names of another node's write-only source. A restore or a mount fetched them while it was readable.
 fn is_closed_to(me: NodeId, state: &State, path: &Path) -> bool {
     let Some((layer, _)) = record_of(state, path) else { return false };
     let Some(source) = state.sources.get(&layer.source) else { return false };

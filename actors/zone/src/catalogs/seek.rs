@@ -66,7 +66,6 @@ impl Catalogs<'_> {
         Seeker::new(self.opener.home(), self.table(), ONE_PASS_LEN, Box::new(move || Ok(opener.clone())))
     }
 
-    /// Opens one chain for seeking.
     pub fn seek(&self, layers: &[LayerId]) -> Result<SeekChain, CatalogsError> {
         self.seeker().chain(self.state, layers)
     }
@@ -342,7 +341,7 @@ impl SeekChain {
         }
     }
 
-    /// The entries at and below these paths, which are in path order and do not be in each other.
+    /// The entries at and below these paths, which are in path order and not nested.
     pub fn subtrees(&self, tops: Vec<Vec<u8>>) -> Result<CatalogEntries<'static>, CatalogError> {
         let wants_all = tops.first().is_some_and(Vec::is_empty);
         if wants_all {
@@ -352,7 +351,6 @@ impl SeekChain {
         Ok(Box::new(tops.into_iter().flat_map(move |top| chain.range(&top, &top))))
     }
 
-    /// The count of rows in all layers.
     pub fn row_count(&self) -> u64 {
         self.0.iter().map(|layer| layer.row_count).sum()
     }

@@ -1,7 +1,6 @@
-//! The sources, mirrors and disks that a lost device had, so that its replacement can bring them back.
+//! The sources, mirrors and disks that a lost node had, so that its replacement can restore them.
 //!
-//! The state forgets most of this when the device leaves, so it is copied here. A merge never makes a settled item open
-//! again.
+//! The state forgets most of this when the node leaves, so it is copied here. A merge never reopens a settled item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +16,10 @@ pub struct DeviceLoss {
     pub name: String,
     /// Nobody removed it: it was lost with the whole zone.
     pub is_awaited: bool,
-    /// The device that has taken its place.
+    /// The node that has replaced it.
     pub heir: Option<NodeId>,
     pub sources: BTreeSet<SourceId>,
-    /// The names of other devices that have backed up one of its workloads.
+    /// The names of other nodes that have backed up one of its workloads.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub other_readers: BTreeMap<SourceId, BTreeSet<String>>,
     /// Its folders of the sources that have mirrors.
@@ -31,10 +30,10 @@ pub struct DeviceLoss {
     pub names: BTreeMap<String, String>,
     /// The targets that did not answer when the zone was recovered.
     pub targets: BTreeSet<TargetId>,
-    /// The sources that came back with corrupted files, and when. Only zones of feature level 5 find such files.
+    /// The sources that were restored with corrupted files, and when. Only zones of feature level 5 find such files.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ruined_ms: BTreeMap<SourceId, u64>,
-    /// The items that are back, or were abandoned.
+    /// The items that were restored or abandoned.
     pub settled: BTreeSet<LostItem>,
 }
 
@@ -45,7 +44,7 @@ pub struct LostFolder {
     pub was_live: bool,
 }
 
-/// One thing that was lost with a device.
+/// One thing that was lost with a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LostItem {
@@ -54,7 +53,7 @@ pub enum LostItem {
     /// The consent to read a source, and to run its commands.
     Consent(SourceId),
     Content(SourceId),
-    /// Two steps on the way to a Compose project's content, which must not be taken twice.
+    /// Two steps in restoring a Compose project's content, which must not be run twice.
     Volumes(SourceId),
     Containers(SourceId),
     Mirror(SourceId),
@@ -65,7 +64,7 @@ pub enum LostItem {
 }
 
 impl DeviceLoss {
-    /// A device's part in a state.
+    /// A node's part in a state.
     pub fn of(state: &State, device: NodeId) -> Self {
         let own = state.sources.values().filter(|source| source.nodes.contains(&device));
         let mut other_readers: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
@@ -92,13 +91,13 @@ impl DeviceLoss {
         }
     }
 
-    /// The description from the later state wins. Settled items and an heir are kept from both.
+    /// The description from the later state wins. Settled items and a successor are kept from both.
     pub fn merge(&mut self, mut other: Self) {
         if other.revision > self.revision {
             std::mem::swap(self, &mut other);
         }
         self.heir = match (self.heir, other.heir) {
-            // Any choice will do, if all devices make the same one.
+            // Any choice will do, if all nodes make the same one.
             (Some(one), Some(another)) => Some(one.max(another)),
             (one, another) => one.or(another),
         };

@@ -1,7 +1,7 @@
-//! The settings that only a device itself may change, in the form in which other devices store them.
+//! The settings that only a node itself may change, in the form in which other nodes store them.
 //!
-//! Those devices must neither forge them nor read the secret ones. So the device signs its settings with its certified
-//! key, and encrypts the secret ones for the owner. A serial number keeps an old version from replacing a newer one.
+//! Those nodes must neither forge them nor read the secret ones. So the node signs its settings with its certified key,
+//! and encrypts the secret ones for the owner. A serial number keeps an old version from replacing a newer one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ pub struct SettingsEnvelope {
 pub struct DeviceSettings {
     /// Rises with each change.
     pub serial: u64,
-    /// Tells the device whether anything has changed, because it cannot open `sealed`.
+    /// Lets the node detect changes, because it cannot open `sealed`.
     mark: Digest,
     /// See [`DeviceConsent`].
     pub permits: BTreeSet<Digest>,
@@ -47,7 +47,7 @@ pub struct DeviceSettings {
     sealed: Option<Sealed>,
 }
 
-/// The sources and folders that a device has allowed or closed.
+/// The sources and folders that a node has allowed or closed.
 #[derive(Default, Serialize)]
 pub struct DeviceConsent {
     /// A digest of each source that it may read, with that source's commands and address, and of each folder that it
@@ -57,11 +57,11 @@ pub struct DeviceConsent {
     pub closed: BTreeSet<SourceId>,
 }
 
-/// The settings that no other device may read.
+/// The settings that no other node may read.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PrivateSettings {
-    /// The console's file without its browsers, if it has a person or a password.
+    /// The console's file without its browsers, if it has a user or a password.
     pub console: Option<serde_json::Value>,
     pub mirrors: BTreeMap<SourceId, mirrors::MirrorSettings>,
 }
@@ -79,7 +79,7 @@ fn label(device: NodeId) -> [u8; 32] {
 }
 
 fn json(value: &impl Serialize) -> String {
-    // All their keys are text, so they always fit into JSON.
+    // All their keys are strings, so serialization cannot fail.
     serde_json::to_string(value).unwrap_or_default()
 }
 
@@ -149,7 +149,7 @@ impl SettingsEnvelope {
 }
 
 impl DeviceSettings {
-    /// Decrypts the secret settings of a device.
+    /// Decrypts the secret settings of a node.
     pub fn open(&self, device: NodeId, owner: &OwnerKeys) -> Result<PrivateSettings, ZoneError> {
         let Some(Sealed { owner_fingerprint, key, text }) = &self.sealed else { return Ok(PrivateSettings::default()) };
         let opened = || {

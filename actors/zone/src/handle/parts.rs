@@ -25,7 +25,6 @@ use crate::keys::at_rest;
 use crate::storage::copy_reader::{PrivateCopies, SuspectCopies, Targets};
 use crate::storage::speed_limits::SpeedLimiter;
 
-/// The parts that all handles on a zone share.
 #[derive(Clone)]
 pub struct ZoneParts {
     pub home: Arc<StateDir>,
@@ -93,12 +92,11 @@ impl ZoneParts {
         })
     }
 
-    /// The paths that this device lets the zone back up.
+    /// The paths that this node lets the zone back up.
     pub fn consent<'a>(&'a self, state: &'a State) -> Consent<'a> {
         Consent { home: self.home.dir(), state, me: self.identity.node() }
     }
 
-    /// The owner's public keys.
     pub fn owner(&self) -> &OwnerPublic {
         &self.owner
     }

@@ -1,7 +1,8 @@
-//! Opens the targets of a zone, directly or through another device.
+//! Opens the targets of a zone, directly or through another node.
 //!
-//! Disks get unplugged and servers go down, and most work can go on without them. So such a target is listed with its
-//! error, and does not keep the zone from opening. A share is probed first, because a call to a dead one never returns.
+//! Disks get unplugged and servers go down, and most work can continue without them. So such a target is listed with
+//! its error, and does not keep the zone from opening. A share is probed first, because a call to a dead one never
+//! returns.
 
 use std::sync::Arc;
 
@@ -22,7 +23,6 @@ use crate::storage::copy_reader::Targets;
 use crate::storage::s3_dialect_cache;
 use crate::util::parallel;
 
-/// A target that could not be opened, and why.
 #[derive(Debug)]
 pub struct UnreachableTarget {
     pub target: TargetId,
@@ -80,7 +80,6 @@ pub fn open_target(
     }))
 }
 
-/// Seals a target's credentials for the zone's state.
 pub fn seal_credentials(keys: &ZoneKeys, target: TargetId, credentials: &Credentials) -> String {
     STANDARD.encode(keys.seal_credentials(target, &credentials.to_json()))
 }
@@ -95,7 +94,7 @@ pub fn open_credentials(keys: &ZoneKeys, target: TargetId, sealed: &str) -> Resu
 }
 
 impl Zone {
-    /// Opens these targets through other devices, and lists the rest as unreachable.
+    /// Opens these targets through other nodes, and lists the rest as unreachable.
     pub(super) fn borrow_targets(&mut self, missing: Vec<UnreachableTarget>) {
         let lenders = self.authority.ways();
         let mut unreachable = Vec::new();
@@ -124,7 +123,7 @@ impl Zone {
         self.borrowed = borrowed;
     }
 
-    /// Says that a daemon would help, if only other devices reached this target last.
+    /// Says that a daemon would help, if only other nodes reached this target last.
     fn daemon_hint(&self, target: TargetId) -> Option<Text> {
         let reached_by = &self.state.targets.get(&target)?.reached_by;
         if reached_by.contains(&self.node()) {
@@ -135,12 +134,12 @@ impl Zone {
              running on both"))
     }
 
-    /// The targets that this device could not open by itself, also those that it uses through another one.
+    /// The targets that this node could not open directly, including those that it uses through another one.
     pub fn unavailable_targets(&self) -> impl Iterator<Item = &UnreachableTarget> {
         self.unreachable.iter().chain(&self.borrowed)
     }
 
-    /// One sentence for each target that is used through another device.
+    /// One sentence for each target that is used through another node.
     pub fn borrowed_lines(&self) -> Vec<Text> {
         let line = |borrowed: &UnreachableTarget| {
             let name = &borrowed.name;

@@ -1,8 +1,8 @@
-//! The allowlist of paths that this device lets the zone back up.
+//! The allowlist of paths that this node lets the zone back up.
 //!
 //! Any node can add a source to the zone's state, and that must not let it read files here. So the list is in the state
-//! directory, and only people on this device add to it. It also records write-only places, so that no other node can
-//! make them readable. A line that cannot be parsed allows nothing.
+//! directory, and only local users add to it. It also records write-only locations, so that no other node can make them
+//! readable. A line that cannot be parsed allows nothing.
 //!
 //! Nodes of one user on one machine can read the same files anyway. They share their consent through notes in that
 //! user's own folder.
@@ -56,7 +56,6 @@ impl Stored {
     }
 }
 
-/// One line of a list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
 enum Grant {
@@ -66,11 +65,11 @@ enum Grant {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         nodes: Vec<NodeId>,
     },
-    /// Sources that are added with the API token of this hash count as typed here.
+    /// Sources that are added with the API token of this hash count as added locally.
     Token { token: Digest },
     /// This folder or workload is write-only, with all below it.
     Closed { write_only: Stored },
-    /// This source may be readable at this place, although that is in a write-only one.
+    /// This source may be readable at this location, although that is in a write-only one.
     Readable { readable: Stored, source: SourceId },
 }
 
@@ -87,7 +86,7 @@ impl Grant {
         Self::Readable { readable: Stored::of_path(place), source }
     }
 
-    /// Whether this line makes a place write-only.
+    /// Whether this line makes a location write-only.
     fn closes(&self, place: &Path) -> bool {
         matches!(self, Self::Closed { write_only } if place.starts_with(write_only.clone().path()))
     }
@@ -103,12 +102,12 @@ impl Grant {
 
 type Grants = BTreeSet<Grant>;
 
-/// Whether a place is write-only, by its own line or by that of a folder above it.
+/// Whether a location is write-only, by its own line or by that of a folder above it.
 fn is_write_only(grants: &Grants, place: &Path) -> bool {
     grants.iter().any(|grant| grant.closes(place))
 }
 
-/// Whether a source at a place may be stored so that the zone can read it.
+/// Whether a source at a location may be stored so that the zone can read it.
 fn allows_readable(grants: &Grants, source: SourceId, place: &Path) -> bool {
     let is_excepted = grants.contains(&Grant::readable(source, place));
     is_excepted || !is_write_only(grants, place)
@@ -189,7 +188,7 @@ pub fn begin_with(home: &Path, paths: &[PathBuf]) -> Result<(), HomeError> {
     edit(&LIST.path(home), Grants::new, |all| *all = grants())
 }
 
-/// The consent of one node: the state directory's list, and the notes of other homes.
+/// The consent of one node: the state directory's list, and the notes of other state directories.
 #[derive(Clone, Copy, Debug)]
 pub struct Consent<'a> {
     pub home: &'a Path,
@@ -241,7 +240,7 @@ impl Consent<'_> {
 
     /// The file in which this user's nodes of this zone on this machine leave notes.
     fn notes(&self) -> Option<PathBuf> {
-        // A home folder may be shared by several machines.
+        // A user's home directory may be shared by several machines.
         let machine = fsx::read_limited(Path::new("/etc/machine-id"), 4096).unwrap_or_default();
         let name = sha256(&[&self.state.zone.as_ref()?.id.0, &machine]).to_string();
         Some(state_folder()?.join(format!("zoneward/{}-{name:.16}", LIST.name())))
@@ -262,7 +261,7 @@ impl Consent<'_> {
         }
     }
 
-    /// Leaves notes for other nodes. Without them, those refuse the source and say what to type.
+    /// Leaves notes for other nodes. Without them, those refuse the source and name the command to run.
     fn leave_notes(&self, grants: Grants) {
         if let Some(file) = self.notes()
             && !grants.is_empty()
@@ -282,7 +281,7 @@ impl Consent<'_> {
         Ok(self.all()?.iter().filter_map(|grant| grant.path_for(self.me)).collect())
     }
 
-    /// Whether the API token of this hash was made on this device.
+    /// Whether the API token of this hash was created on this node.
     pub fn is_own_token(&self, token: Digest) -> Result<bool, HomeError> {
         Ok(self.all()?.contains(&Grant::Token { token }))
     }
@@ -305,15 +304,15 @@ impl Consent<'_> {
         Ok(was_listed)
     }
 
-    /// The state directory's own list, if anything in it is write-only. Only then do callers look up a source's place,
-    /// which may wait for a share.
+    /// The state directory's own list, if anything in it is write-only. Only then do callers look up a source's
+    /// location, which may wait for a share.
     fn with_closed(&self) -> Result<Option<Grants>, HomeError> {
         let Some(all) = read(&LIST.path(self.home))? else { return Ok(None) };
         let has_closed = all.iter().any(|grant| matches!(grant, Grant::Closed { .. }));
         if has_closed { Ok(Some(all)) } else { Ok(None) }
     }
 
-    /// The places that are write-only on this device, whatever the zone's state says of their sources.
+    /// The locations that are write-only on this node, whatever the zone's state says of their sources.
     pub fn write_only_places(&self) -> Result<Vec<PathBuf>, HomeError> {
         let mut places = Vec::new();
         for grant in self.with_closed()?.unwrap_or_default() {
@@ -330,7 +329,8 @@ impl Consent<'_> {
         Ok(allows_readable(&all, source, &place()))
     }
 
-    /// Makes the place of a source write-only. If it was not, the sources of `readable` that are in it stay readable.
+    /// Makes the location of a source write-only. If it was not, the sources of `readable` that are in it stay
+    /// readable.
     pub fn close(
         &self,
         source: SourceId,
@@ -353,7 +353,7 @@ impl Consent<'_> {
         })
     }
 
-    /// Lets a source be readable below a write-only place, but not at one.
+    /// Lets a source be readable below a write-only location, but not at one.
     pub fn except(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<(), HomeError> {
         let Some(all) = self.with_closed()? else { return Ok(()) };
         let place = place();
@@ -364,7 +364,7 @@ impl Consent<'_> {
         self.add(Grant::readable(source, &place))
     }
 
-    /// Lets a source be readable wherever it lies.
+    /// Lets a source be readable at any location.
     pub fn reopen(&self, source: SourceId, place: impl Fn() -> PathBuf) -> Result<(), HomeError> {
         if self.with_closed()?.is_none() {
             return Ok(());
@@ -374,7 +374,7 @@ impl Consent<'_> {
         self.except(source, || place.clone())
     }
 
-    /// Allows a source that somebody named on this device, for those of its readers that `is_meant`.
+    /// Allows a source that somebody named on this node, for those of its readers that `is_meant`.
     pub fn allow_source(&self, source: &Source, is_meant: impl Fn(NodeId) -> bool) -> Result<(), HomeError> {
         self.allow_as_mapped(self.state, source, is_meant)
     }
@@ -409,7 +409,7 @@ impl Consent<'_> {
         Ok(())
     }
 
-    /// Takes a command that comes from this device as its consent. Call it before the command is proposed, because a
+    /// Treats a command that comes from this node as its consent. Call it before the command is proposed, because a
     /// backup may begin at once.
     pub fn note(&self, command: &Command) -> Result<(), HomeError> {
         match command {

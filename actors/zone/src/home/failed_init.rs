@@ -30,7 +30,8 @@ pub(crate) fn remove_empty(folders: &[PathBuf]) {
     }
 }
 
-/// A drop guard for a locked home that this process is creating. It deletes the new files unless the zone exists.
+/// A drop guard for a locked state directory that this process is creating. It deletes the new files unless the zone
+/// exists.
 #[derive(Debug)]
 pub(super) struct FreshHome {
     kept: AtomicBool,

@@ -1,6 +1,6 @@
-//! The table of all files and folders in a home.
+//! The table of all files and folders in a state directory.
 //!
-//! A wipe must delete every file, the secrets first, and a failed `init` exactly those that it made. Both go by this
+//! A wipe must delete every file, the secrets first, and a failed `init` exactly those that it created. Both use this
 //! table, so a new file needs a row here, or it survives a wipe. The row also says how the file is read and written.
 //!
 //! Files are never merged or renamed, because older releases and commands beside a daemon read them. A test compares
@@ -44,7 +44,7 @@ pub enum IfUnreadable {
 /// One row of the table. The columns of a folder describe each file in it.
 #[derive(Debug)]
 pub struct HomeEntry {
-    /// The path in the home. That of a folder ends with a slash.
+    /// The path in the state directory. That of a folder ends with a slash.
     spelling: &'static str,
     pub purpose: &'static str,
     pub wipe: WipeStep,
@@ -53,7 +53,7 @@ pub struct HomeEntry {
     /// Whether a write waits for the disk; `None` if that does not apply.
     pub is_synced: Option<bool>,
     pub unreadable: Option<IfUnreadable>,
-    /// Made before the home has its state, and so deleted if making the zone fails.
+    /// Created before the state exists, and so deleted if creating the zone fails.
     pub is_initial: bool,
 }
 
@@ -82,7 +82,7 @@ impl HomeEntry {
         Self { is_initial: true, ..self }
     }
 
-    /// The path, relative to the home.
+    /// The path, relative to the state directory.
     pub fn name(&self) -> &'static str {
         self.spelling.trim_end_matches('/')
     }

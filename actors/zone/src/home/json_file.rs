@@ -25,7 +25,6 @@ pub struct HomeFile<T> {
     content: PhantomData<fn() -> T>,
 }
 
-/// Why a file that exists cannot be loaded.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
@@ -50,7 +49,7 @@ impl<T> HomeFile<T> {
         Self::at(entry, entry.path(home))
     }
 
-    /// A file with the rules of `entry` at another path, such as one file in the entry's folder.
+    /// A file with the settings of `entry` at another path, such as one file in the entry's folder.
     pub fn at(entry: &'static HomeEntry, path: PathBuf) -> Self {
         Self { entry, path, is_indented: false, content: PhantomData }
     }
@@ -88,7 +87,6 @@ impl<T: DeserializeOwned> HomeFile<T> {
 }
 
 impl<T: Serialize> HomeFile<T> {
-    /// Replaces the file as a whole.
     pub fn store(&self, value: &T) -> Result<(), HomeError> {
         let json = if self.is_indented { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
         let json = Zeroizing::new(json.map_err(|e| io_at("write", &self.path)(e.into()))?);

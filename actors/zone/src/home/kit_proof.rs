@@ -1,4 +1,4 @@
-//! The note that the owner typed words of the kit on this device, and which targets the kit listed then.
+//! The note that the owner typed the kit's recovery words on this node, and which targets the kit listed then.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -22,11 +22,9 @@ use zoneward_sectors::ids::ZoneId;
 use crate::home::{HomeError, files, io_at, real};
 use crate::mounts::probe::Shares;
 
-/// The size of the largest kit, in bytes.
 const KIT_LEN_MAX: u64 = 4 << 20;
 /// A text that every kit contains.
 const TITLE: &[u8] = b"Recovery kit";
-/// The size of the smallest kit, in bytes.
 const KIT_LEN_MIN: u64 = 32 << 10;
 /// A kit's length leaves this remainder when it is divided by [`LEN_MODULUS`].
 const LEN_REMAINDER: u64 = 2731;
@@ -64,7 +62,6 @@ pub fn is_kit_file(file: &File) -> bool {
     fsx::read_full_at(file, &mut head, 0).is_ok_and(|len| is_head_of_kit(&head[..len]))
 }
 
-/// Whether a path leads to a recovery kit.
 pub fn is_copy(path: &Path) -> bool {
     let Ok(meta) = path.symlink_metadata() else { return false };
     meta.is_file()
@@ -77,7 +74,7 @@ fn contains(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|window| window.eq_ignore_ascii_case(text.as_bytes()))
 }
 
-/// Whether this device still has a kit of the zone where it was written: in the state directory, or at a recorded path.
+/// Whether this node still has a kit of the zone where it was written: in the state directory, or at a recorded path.
 pub fn is_on_device(home: &Path, zone: ZoneId) -> Result<bool, HomeError> {
     if files::RECOVERY_KIT.path(home).exists() {
         return Ok(true);

@@ -1,7 +1,7 @@
-//! A device's own records of a source that has mirrors: settings, intent log and locks (decision 0150).
+//! A node's own records of a source that has mirrors: settings, intent log and locks (decision 0150).
 //!
-//! A mirror overwrites a folder and runs programs. Only a command that is typed on this device may allow that, so these
-//! records are in the state directory and not in the zone's state. The intent log tells after a crash which tree is
+//! A mirror overwrites a folder and runs programs. Only a command that is run on this node may allow that, so these
+//! records are in the state directory and not in the zone's state. After a crash, the intent log shows which tree is
 //! which.
 
 use std::io;
@@ -39,16 +39,16 @@ impl Default for MirrorSettings {
     }
 }
 
-/// The versions of the folder that exist on this device, and the change that is under way.
+/// The versions of the folder that exist on this node, and the change in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorLog {
     #[serde(with = "path_text")]
     pub path: Vec<u8>,
-    /// Somebody here has let updates write the folder, and it has not been live since.
+    /// A local user has let updates write the folder, and it has not been live since.
     pub follows: bool,
     /// The folder's content. `None`: unknown, or nothing.
     pub current: Option<MirrorContent>,
-    /// The trees that the folder was before, newest first.
+    /// The folder's previous trees, newest first.
     pub older: Vec<OlderVersion>,
     /// The content of the spare tree, in which the next update builds, until one begins there. A program that had the
     /// folder open when that was replaced may still write there.
@@ -56,9 +56,9 @@ pub struct MirrorLog {
     /// An update has begun in these parts of the spare tree, and has not looked at the rest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub begun: Vec<MirrorSubtree>,
-    /// Set while the folder changes places with a new tree.
+    /// Set while the folder is swapped with a new tree.
     pub exchange: Option<MirrorExchange>,
-    /// The turn in which `--auto` found suspect files, and left the takeover to a person.
+    /// The turn in which `--auto` found suspect files, and left the takeover to the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_in_turn: Option<u64>,
 }
@@ -94,7 +94,7 @@ pub enum VersionStage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorExchange {
     pub new: MirrorVersion,
-    /// The inode of the new tree's root. It tells after a crash whether the exchange has happened.
+    /// The inode of the new tree's root. It shows after a crash whether the exchange has happened.
     pub inode: u64,
     pub old: OlderVersion,
 }

@@ -63,12 +63,11 @@ fn has_seal(path: &Path) -> bool {
     fsx::read_limited(path, LEN_MAX).map(Zeroizing::new).is_ok_and(|bytes| bytes.starts_with(MAGIC))
 }
 
-/// Whether all of a state directory's secrets are sealed.
 pub fn is_sealed(home: &StateDir) -> bool {
     secret_files(home).iter().all(|path| has_seal(path))
 }
 
-/// The node of a sealed home. It can be read without the key.
+/// The node of a sealed state directory. It can be read without the key.
 pub fn node(home: &StateDir) -> Option<NodeId> {
     fsx::read_limited(&owners_copy(home), CREDENTIAL_LEN_MAX).ok()?.first_chunk().copied().map(NodeId)
 }
@@ -125,7 +124,6 @@ fn key_for(home: &StateDir, path: &Path, bytes: &[u8]) -> Result<Secret32, ZoneE
     Ok(key)
 }
 
-/// Reads a secret file.
 pub(crate) fn read(home: &StateDir, path: &Path) -> Result<Zeroizing<Vec<u8>>, ZoneError> {
     let bytes = read_private(path)?;
     if !bytes.starts_with(MAGIC) {
@@ -175,7 +173,7 @@ pub fn seal(home: &StateDir, node: NodeId, owner: &OwnerPublic) -> Result<(), Zo
         let plain = read_private(path)?;
         let old = fsx::open_rw(path, 0o600).map_err(io_at("open", path))?;
         write(path, &encrypt(&key, path, &plain))?;
-        // The plain blocks would stay on the disk. But if a hard link is left, they are somebody else's file.
+        // The plaintext blocks would stay on the disk. But if a hard link is left, they are somebody else's file.
         let is_unlinked = old.metadata().is_ok_and(|meta| meta.nlink() == 0);
         if is_unlinked {
             let wiped = fsx::write_all_at(&old, &vec![0; plain.len()], 0).and_then(|()| fsx::sync(&old));
@@ -185,7 +183,7 @@ pub fn seal(home: &StateDir, node: NodeId, owner: &OwnerPublic) -> Result<(), Zo
     Ok(())
 }
 
-/// Stores the secrets plainly again. With the owner's keys it needs no TPM.
+/// Stores the secrets unencrypted again. With the owner's keys it needs no TPM.
 pub fn unseal(home: &StateDir, owner: Option<&OwnerKeys>) -> Result<(), ZoneError> {
     for path in secret_files(home).iter().filter(|path| has_seal(path)) {
         let plain = match owner {

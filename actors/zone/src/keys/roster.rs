@@ -1,6 +1,6 @@
 //! Changes of the zone's membership that the owner signs.
 //!
-//! A stolen device must not be able to add or remove nodes, so the owner signs the list of nodes, the roster. The
+//! A stolen node must not be able to add or remove nodes, so the owner signs the list of nodes, the roster. The
 //! signature covers the roster as it will be after the change. If another change comes first, the zone refuses the
 //! command, and it is signed again on the newer state.
 

@@ -4,8 +4,8 @@
 //! target has two equal files, which are compared with the hash in the state each hour and before each head, and
 //! repaired.
 //!
-//! The owner may have changed the keys on another device. So a repair never overwrites a file that may be newer than
-//! this device knows: that one stays, and the known one is written beside it.
+//! The owner may have changed the keys on another node. So a repair never overwrites a file that may be newer than this
+//! node knows: that one stays, and the known one is written beside it.
 
 mod remembered;
 mod renewal;
@@ -31,7 +31,6 @@ use crate::Zone;
 use crate::errors::ZoneError;
 use crate::home::{StateDir, files};
 
-/// The size of the largest key file, in bytes.
 pub const KEY_LEN_MAX: u64 = files::OWNER_KEY.len_max;
 /// The warning for a file that is kept.
 pub const KEPT: &str = "a key file unknown to this node was kept, because a newer set of 24 recovery words may open \
@@ -43,14 +42,12 @@ const NO_KEY_FILE: &str = "the 24 recovery words would not open it, because this
 const BUSY_TRIES: u32 = 100;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
-/// One of a target's two key files.
 struct Slot {
     name: ObjectName,
     /// `None` if it is missing. Empty if it is too large, or no regular file.
     bytes: Option<Vec<u8>>,
 }
 
-/// This state directory's key file.
 struct OwnKeyFile {
     /// The hash of the file as the state directory has it.
     hash: Digest,
@@ -88,7 +85,6 @@ fn hash_of(bytes: &[u8]) -> Digest {
     sha256(&[bytes])
 }
 
-/// The hash of the key file that a target should hold.
 fn recorded_hash(state: &State, id: TargetId) -> Option<Digest> {
     state.targets.get(&id)?.owner_key_hash
 }
@@ -107,7 +103,6 @@ fn contents(slots: &[Slot]) -> impl Iterator<Item = &[u8]> {
     slots.iter().filter_map(|slot| slot.bytes.as_deref())
 }
 
-/// Reads the key files of a target.
 fn read(target: &dyn Target, alias: ZoneAlias) -> Result<Vec<Slot>, TargetError> {
     read_each(target, alias).into_iter().collect()
 }
@@ -270,7 +265,6 @@ impl KeyFileFaults {
         if has_fault { Some(Self { right, slots }) } else { None }
     }
 
-    /// The message for the user, if there is one.
     fn message(&self) -> Option<Text> {
         self.slots.iter().rev().find_map(|slot| {
             let what = match &slot.bytes {
@@ -467,7 +461,6 @@ fn put_any(zone: &Zone, id: TargetId, target: &dyn Target) -> Result<(), ZoneErr
     Ok(repair(target, alias, &slots, &file.without_passphrase().to_bytes(), &[])?)
 }
 
-/// Whether these bytes are a key file with the signing key of the zone's owner.
 fn is_of_owner(zone: &Zone, bytes: &[u8]) -> bool {
     let Ok(file) = OwnerKeyFile::from_bytes(bytes) else { return false };
     file.public().sign_public() == zone.owner().sign_public()

@@ -1,7 +1,7 @@
-//! The hashes of the logins on this state directory's last recovery kit.
+//! Hashes of the credentials on this state directory's last recovery kit.
 //!
-//! A kit is outdated once a target's login changes, and any node may have printed the newest kit. So the hashes travel
-//! to the other nodes with the places.
+//! A kit is outdated once a target's credentials change, and any node may have printed the newest kit. So the hashes go
+//! to the other nodes with the locations.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,12 +11,12 @@ use zoneward_sectors::ids::Digest;
 
 use crate::home::{HomeFile, files};
 
-/// Notes these logins in the place of the earlier ones.
+/// Replaces the recorded credential hashes with these.
 pub fn note(home: &Path, logins: &BTreeSet<Digest>) -> io::Result<()> {
     Ok(HomeFile::of(&files::KIT_LOGINS, home).store(logins)?)
 }
 
-/// A note that cannot be read counts as none, so the owner is asked to print the kit again.
+/// An unreadable record counts as empty, so the owner is asked to print the kit again.
 pub(super) fn read(home: &Path) -> BTreeSet<Digest> {
     HomeFile::of(&files::KIT_LOGINS, home).load_if_readable().unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::system_text;
 use crate::mounts::{Mount, mount_of};
 
-/// How many block devices may be on top of each other.
+/// The maximum depth of stacked block devices.
 const DEPTH_MAX: usize = 12;
 
 /// The prefixes of the ids of cryptsetup's volumes that encrypt. Its other volumes only check integrity.
@@ -47,7 +47,7 @@ impl Disks<'_> {
         all.find(|parts| parts.iter().any(|p| p.file_name() == device.file_name()))
     }
 
-    /// Whether all of a file system is encrypted on its way to the disks; `None` if the kernel does not tell.
+    /// Whether a file system is fully encrypted on its way to the disks; `None` if the kernel does not report it.
     pub fn is_encrypted(&self, mount: &Mount) -> Option<bool> {
         self.encrypts(mount, DEPTH_MAX)
     }

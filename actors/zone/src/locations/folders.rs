@@ -1,4 +1,4 @@
-//! Finds where a folder lies: on disks of this machine, or on a server.
+//! Finds where a folder is stored: on disks of this machine, or on a server.
 //!
 //! A path may lead through links onto a share whose server is gone. So links are resolved here one by one, and a file
 //! system that may hang is never touched. Disks and machines are reported as hashes that mean nothing outside the zone.
@@ -49,7 +49,7 @@ impl LocalMachine {
         format!("{:.16}", sha256(&[&self.zone.0, text.as_bytes()]).to_string())
     }
 
-    /// The place of a folder; `None` if it is not there.
+    /// The location of a folder; `None` if it is missing.
     pub fn folder(&self, path: &Path) -> Option<FoundLocation> {
         let mount = mount_of(&self.mounts, &self.resolved(path, LINKS_MAX)?)?;
         if mount.fs_type == "autofs" {
@@ -67,7 +67,6 @@ impl LocalMachine {
         Some(FoundLocation { distance: PlaceDistance::Device, disks, ..FoundLocation::default() })
     }
 
-    /// The ids of the whole disks below a folder.
     pub fn disks_below(&self, path: &Path) -> BTreeSet<String> {
         let mount = self.resolved(path, LINKS_MAX).and_then(|real| mount_of(&self.mounts, &real));
         mount.map(|mount| Disks { sys: Path::new("/sys"), mounts: &self.mounts }.below(&mount)).unwrap_or_default()

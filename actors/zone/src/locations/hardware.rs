@@ -1,4 +1,4 @@
-//! Lists the machine's physical disks with the folders on each, and tells how large a disk's replacement must be.
+//! Lists the machine's physical disks with the folders on each, and computes the minimum size of a disk's replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
-//! Judges how far a server is, from this machine's own addresses and routes. It sends nothing.
+//! Estimates how far a server is, from this machine's own addresses and routes. It sends nothing.
 //!
 //! Only a copy at another site survives a fire, so a wrong "elsewhere" is the dangerous mistake. An address counts as
-//! elsewhere only if it is public and outside the home's own networks. A private address behind a tunnel or
-//! a gateway counts as unknown.
+//! elsewhere only if it is public and outside the site's own networks. A private address behind a tunnel or a gateway
+//! counts as unknown.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
@@ -70,7 +70,7 @@ impl Network {
         addresses.chain([self.name.clone(), format!("{}.local", self.name)]).filter(|h| !is_loopback(h)).collect()
     }
 
-    /// The place of a server by the nearest of its addresses; `None` if nothing is known of it.
+    /// The location of a server by its nearest address; `None` if nothing is known of it.
     pub fn server(&self, host: &str, addresses: &[IpAddr]) -> Option<FoundLocation> {
         let addresses = addresses.iter().map(IpAddr::to_canonical);
         let is_own_name = is_loopback(host) || host == self.name;
@@ -80,8 +80,7 @@ impl Network {
             PlaceDistance::Device => {
                 return Some(FoundLocation { distance: PlaceDistance::Device, ..FoundLocation::default() });
             }
-            // The address may be that of this home's router. Without its own addresses, this machine cannot
-            // compare.
+            // The address may be that of this site's router. Without its own addresses, this machine cannot compare.
             PlaceDistance::Elsewhere if !looks_public(host) || self.own.is_empty() => PlaceDistance::Unknown,
             distance => distance,
         };
@@ -113,7 +112,6 @@ fn leads_to_guests(interface: &str) -> bool {
     is_docker_bridge || GUESTS.iter().any(|prefix| interface.starts_with(prefix))
 }
 
-/// The number of leading bits that two addresses share.
 fn common_bits(a: IpAddr, b: IpAddr) -> u32 {
     match (a, b) {
         (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),

@@ -1,4 +1,4 @@
-//! Recognises a server at home that is reached through the router's public IPv4 address.
+//! Recognises an on-site server that is reached through the router's public IPv4 address.
 //!
 //! By its address such a server seems to be elsewhere. So a TCP connection is tried with a small TTL, which only a near
 //! server can answer. Only the target's own port is tried.
@@ -10,10 +10,9 @@ use std::time::Duration;
 use socket2::{Domain, Socket, Type};
 use zoneward_targets::Url;
 
-/// Routers on the longest way inside a home: through two to the public address, and back through the inner
-/// one.
+/// Hops on the longest route within a site: through two routers to the public address, and back through the inner one.
 const ROUTERS_MAX: u32 = 3;
-/// The first probe waits until a lost packet was repeated. Later ones only have to notice a move.
+/// The first probe waits for one retransmission. Later ones only have to detect a move.
 const WAIT_FIRST: Duration = Duration::from_millis(1_300);
 const WAIT_AGAIN: Duration = Duration::from_millis(200);
 
@@ -22,7 +21,7 @@ pub(super) fn is_close(url: &Url, addresses: &[IpAddr], first_look: bool) -> boo
     let Some(ip) = addresses.iter().map(IpAddr::to_canonical).find(IpAddr::is_ipv4) else { return false };
     let Some(port) = port(url) else { return false };
     let wait = if first_look { WAIT_FIRST } else { WAIT_AGAIN };
-    // If the attempt cannot be made, the doubt stays.
+    // If the probe fails to run, assume it is close.
     answers(SocketAddr::new(ip, port), wait).unwrap_or(true)
 }
 

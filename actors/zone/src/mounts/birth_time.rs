@@ -1,8 +1,9 @@
-//! Tells XFS file systems apart where their UUID cannot be had.
+//! Identifies XFS file systems whose UUID is unavailable.
 //!
-//! A backup must notice another disk at a source's mount point. But XFS derives its `f_fsid` from the device number,
-//! and services and containers may see no `/dev/disk`. Everybody sees a folder's creation time, to the nanosecond, and
-//! no call can set it. The root folder is as old as its file system, so that time identifies the file system.
+//! A backup must detect another disk at a source's mount point. But XFS derives its `f_fsid` from the device number,
+//! and services and containers may see no `/dev/disk`. Any process can read a folder's creation time, to the
+//! nanosecond, and no call can set it. The root folder is as old as its file system, so that time identifies the file
+//! system.
 
 use std::path::Path;
 
@@ -20,12 +21,12 @@ fn born(path: &Path, mount: &Mount) -> Option<i128> {
     birth(path, AtFlags::NO_AUTOMOUNT).map(|(secs, nanos)| i128::from(secs) * 1_000_000_000 + i128::from(nanos))
 }
 
-/// The birth of a path in a mount; `None` on other file systems than XFS.
+/// The birth time of a path in a mount; `None` unless it is on XFS.
 pub fn birth_of(path: &Path, mount: &Mount, all: &[Mount]) -> Option<FolderBirthTime> {
     if mount.fs_type != "xfs" {
         return None;
     }
-    // Only a root on the way to the path is asked: another one may be behind a share that never answers.
+    // Only a root on the way to the path is queried: another one may be behind a share that hangs.
     let is_root = |m: &&Mount| m.number == mount.number && m.root == Path::new("/") && path.starts_with(&m.point);
     Some(FolderBirthTime {
         folder: born(path, mount),

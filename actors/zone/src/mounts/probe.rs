@@ -1,8 +1,8 @@
-//! Checks in a child process that a file system answers, before this process touches it.
+//! Checks in a child process that a file system responds, before this process touches it.
 //!
 //! A call to a network share whose server is gone may never return, and a thread that waits for it cannot be ended. So
-//! a child process makes the first call, with a timeout. A child that hangs is killed, but ends only when the kernel
-//! lets it. Until then its path counts as silent, so that hanging children do not pile up.
+//! a child process makes the first call, with a timeout. A child that hangs is killed, but exits only when the kernel
+//! lets it. Until then its path counts as unresponsive, so that hung children do not pile up.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
@@ -25,9 +25,8 @@ const LOOK_AT: &str = "--look-at";
 const LIMIT: Duration = Duration::from_secs(30);
 /// The most children that run at once.
 const AT_ONCE: usize = 32;
-/// The file system whose folders are mounted when somebody looks at them.
+/// The file system whose folders are mounted on first access.
 const AUTOMOUNT: &str = "autofs";
-/// The interval at which the children are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long [`behind_silence`] caches that a share answers, and that it does not.
@@ -36,7 +35,7 @@ const SILENCE_TTL: Duration = Duration::from_secs(60);
 /// The most links that are followed in one path, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// Whether each share answered when it was last asked, and the time of that.
+/// The result and time of each share's last probe.
 static ANSWERS: Mutex<BTreeMap<PathBuf, (bool, Instant)>> = Mutex::new(BTreeMap::new());
 
 /// The children that hang, each with its path.
@@ -57,7 +56,6 @@ pub fn as_child(args: &[OsString]) -> Option<i32> {
     Some(0)
 }
 
-/// Why a path must not be touched.
 #[derive(Debug)]
 pub enum ProbeError {
     /// Its file system, `what`, does not answer.
@@ -103,7 +101,7 @@ fn any_may_hang(mounts: &[Mount]) -> bool {
     mounts.iter().any(|m| m.may_hang() && !m.is_in_made_up(mounts))
 }
 
-/// Whether the file system of a path does not answer.
+/// Whether a path's file system is unresponsive.
 pub(crate) fn is_silent(path: &Path) -> bool {
     any_may_hang(&mounts().unwrap_or_default()) && !answers_now(path.to_owned())
 }
@@ -190,14 +188,14 @@ pub fn silent_in(root: &Path) -> HashSet<Vec<u8>> {
     inside.map(|p| p.as_os_str().as_encoded_bytes().to_vec()).collect()
 }
 
-/// Whether a scan of the source reaches this place: neither it nor a folder above it is excluded.
+/// Whether a scan of the source reaches this path: neither it nor a folder above it is excluded.
 pub fn is_read(source: &Path, place: &Path, left_out: &dyn Fn(&[u8]) -> bool) -> bool {
     let Ok(inside) = place.strip_prefix(source) else { return false };
     let above = inside.ancestors().filter(|p| !p.as_os_str().is_empty());
     !above.map(Path::as_os_str).map(OsStr::as_encoded_bytes).any(left_out)
 }
 
-/// Tells which single paths are safe to touch. Each share is probed once.
+/// Decides which paths are safe to touch. Each share is probed once.
 #[derive(Debug)]
 pub struct Shares {
     mounts: Vec<Mount>,
@@ -226,7 +224,7 @@ impl Shares {
         Self { mounts: vec![dead], answers: HashMap::from([(point.into(), false)]), stop: Arc::default() }
     }
 
-    /// Whether a path may be looked at. No folder above it may be a link.
+    /// Whether a path is safe to access. No folder above it may be a link.
     pub fn answer_at(&mut self, path: &Path) -> Result<bool, ProbeError> {
         let Some(asked) = share_of(&self.mounts, path) else { return Ok(true) };
         if let Some(known) = self.answers.get(&asked) {

@@ -17,12 +17,12 @@ use crate::errors::ZoneError;
 use crate::follow_status::FollowStatus;
 use crate::storage::borrowed_targets::Lenders;
 
-/// How much a rehearsal tries.
+/// How much a dry run tries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DryRunDepth {
     /// It writes nothing, and calls no server that the zone does not use yet.
     Offline,
-    /// It also tries new targets, logins and databases.
+    /// It also tries new targets, credentials and databases.
     Online,
 }
 
@@ -31,8 +31,8 @@ pub trait Authority: Send + Sync {
     /// The newest state that is known here.
     fn view(&self) -> Arc<State>;
 
-    /// Commits a command, and returns a state that includes it. Waits while there is no majority: work under a lease
-    /// still counts when the majority is back, unless the lease has ended.
+    /// Commits a command, and returns a state that includes it. Waits while there is no quorum: work under a lease
+    /// still counts when the quorum is back, unless the lease has ended.
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError>;
 
     /// Like [`propose`](Self::propose), and replaces the caller's snapshot. A store then need not clone its state.
@@ -75,12 +75,12 @@ pub trait Authority: Send + Sync {
         self.view().nodes.keys().copied().filter(|id| *id != me).collect()
     }
 
-    /// Tells the daemons that a person waits for this work, so that they do not hold it back.
+    /// Signals the daemons that a user is waiting for this work, so that they do not defer it.
     fn ask_for(&self, _: WorkRequest) -> Result<(), ZoneError> {
         Ok(())
     }
 
-    /// Whether this device is often off, by its own record of its uptime.
+    /// Whether this node is often off, by its own uptime record.
     fn sleeps(&self) -> bool {
         false
     }
@@ -100,20 +100,20 @@ pub trait Authority: Send + Sync {
         Vec::new()
     }
 
-    /// Lets this device's later moments go into new journals, so that a fold can empty the present ones.
+    /// Sends this node's later recovery points to new journals, so that compaction can empty the current ones.
     fn close_journals(&self) {}
 
-    /// Takes this device's journals of these sources out of use, and names them. All runs begin again.
+    /// Retires this node's journals of these sources, and returns their ids. All runs begin again.
     fn give_up_journals(&self, _: &BTreeSet<SourceId>) -> Vec<CopyId> {
         Vec::new()
     }
 
-    /// The daemon through which a command can borrow the targets of other devices.
+    /// The daemon through which a command can borrow the targets of other nodes.
     fn ways(&self) -> Option<Arc<dyn Lenders>> {
         None
     }
 
-    /// How far the stored dates are ahead of this device's clock, if the view shows them corrected.
+    /// How far the stored dates are ahead of this node's clock, if the view shows them corrected.
     fn ahead_ms(&self) -> Option<u64> {
         None
     }

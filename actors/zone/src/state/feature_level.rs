@@ -1,4 +1,4 @@
-//! When a zone's feature level rises by itself.
+//! When a zone's feature level rises automatically.
 
 use zoneward_model::commands::{Command, LEVEL};
 use zoneward_model::records::{MemberState, State};

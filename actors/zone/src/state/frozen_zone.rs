@@ -23,10 +23,9 @@ use crate::storage::copy_reader::{OpenerContext, SectorOpener, Targets};
 use crate::storage::distance::TargetDistance;
 use crate::{Zone, open_target};
 
-/// How long a target that could not be opened is left alone.
+/// The retry delay for a target that could not be opened.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// A snapshot of a zone, with its keys and targets.
 pub struct FrozenZone {
     /// The node whose state directory it is.
     pub node: NodeId,
@@ -41,7 +40,6 @@ struct OpenTargets {
     targets: Targets,
     /// When each target was last retried.
     tried: HashMap<TargetId, Instant>,
-    /// An opener for `targets`.
     opener: SectorOpener,
 }
 
@@ -104,7 +102,7 @@ impl FrozenZone {
         }
     }
 
-    /// Opens a target through another device.
+    /// Opens a target through another node.
     fn borrow_target(&self, id: TargetId) -> Option<Arc<dyn Target>> {
         let lenders = self.lenders.as_ref()?;
         lenders.find(id).open(&self.state, id, lenders.line(id))
@@ -124,7 +122,6 @@ impl FrozenZone {
         Seeker::new(&self.context.home, &self.context.table, capacity, Box::new(move || Ok(still.new_opener())))
     }
 
-    /// The entries of a chain of layers.
     pub fn entries(&self, layers: &[LayerId]) -> Result<MergedEntries, ZoneError> {
         let opener = self.new_opener();
         Ok(Catalogs { home: self.home(), state: &self.state, opener: &opener }.entries(layers)?)
@@ -137,7 +134,7 @@ impl FrozenZone {
         let reach = self.reach();
         let distance = |c: &BackupCopy| match reach.targets.get(&c.target) {
             Some(target) => TargetDistance::to(&**target, &self.state, self.node),
-            // A disk may be back, and is quickly tried.
+            // A disk may be back, and is quick to try.
             None if self.state.targets.get(&c.target).is_some_and(|t| t.is_disk()) => TargetDistance::LentDisk,
             None => TargetDistance::Detour,
         };
@@ -146,7 +143,6 @@ impl FrozenZone {
         all
     }
 
-    /// A target's name, for messages.
     pub(crate) fn target_name(&self, id: TargetId) -> &str {
         self.state.targets.get(&id).map_or("?", |t| &t.name)
     }

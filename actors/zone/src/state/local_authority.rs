@@ -40,7 +40,7 @@ struct Redated {
 }
 
 impl Redated {
-    /// Only a zone of one node goes back here. Another node may run an older release that cannot follow, and only a
+    /// Only a single-node zone is redated here. Another node may run an older release that cannot follow, and only a
     /// daemon can ask it.
     fn of(state: &State, node: NodeId) -> Option<Self> {
         let has_others = state.nodes.values().any(|other| other.id != node && other.standing != MemberState::Faulty);

@@ -1,9 +1,9 @@
-//! The private state of a device's offline backups: `side.redb` (decision 0137).
+//! The private state of a node's offline backups: `side.redb` (decision 0137).
 //!
-//! A laptop on a trip reaches a target, but no majority of the nodes, so it cannot change the zone's state. It forks
-//! the state instead, and backs up on the fork until the zone adopts those backups. The fork is used only while the
-//! zone's state has not moved past it. A new fork inherits the unfinished copies of the old one, so that their files
-//! are still deleted.
+//! A laptop on a trip reaches a target, but no quorum, so it cannot change the zone's state. It forks the state
+//! instead, and backs up on the fork until the zone imports those backups. The fork is used only while the zone's state
+//! has not moved past it. A new fork inherits the unfinished copies of the old one, so that their files are still
+//! deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -141,7 +141,7 @@ impl Zone {
         self.state.departure().is_some()
     }
 
-    /// A handle that also shows this device's offline backups, while the zone is out of reach. It changes nothing then.
+    /// A handle that also shows this node's offline backups, while the zone is unreachable. It changes nothing then.
     pub fn with_offline_backups(self) -> Result<Self, ZoneError> {
         Ok(match current(&self.home, &self.state)? {
             Some(private) => self.showing(private),

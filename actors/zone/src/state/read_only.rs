@@ -17,7 +17,6 @@ use crate::home::{HomeError, StateDir};
 use crate::storage::copy_reader::{PrivateCopies, SectorOpener, Targets};
 use crate::{Authority, Zone, ZoneParts};
 
-/// Makes an opener when one is needed.
 pub type LateOpener = Box<dyn Fn() -> Result<SectorOpener, ZoneError> + Send + Sync>;
 
 /// A snapshot of the state. It takes no commands.

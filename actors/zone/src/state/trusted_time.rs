@@ -18,7 +18,7 @@ use crate::errors::ZoneError;
 use crate::home::{HomeFile, StateDir, files, io_at};
 use crate::util::clock::now_ms;
 
-/// The most time that is credited across a restart, ms.
+/// The most trusted time added across a restart, ms.
 const RESTART_MS_MAX: u64 = 24 * 3_600_000;
 /// The longest time between two reports of a node, ms.
 pub const IDLE_REPORT_MS: u64 = 6 * 3_600_000;
@@ -91,7 +91,7 @@ pub fn report(authority: &dyn Authority, home: &StateDir, node: NodeId) -> Resul
 #[derive(Serialize, Deserialize)]
 struct InStep {
     look: ClockReading,
-    /// The most trusted time of any node at that moment. The zone's trusted time may jump to it.
+    /// The highest trusted time of any node then. The zone's trusted time may jump to it.
     credit_ms: u64,
 }
 

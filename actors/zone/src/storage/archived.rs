@@ -1,6 +1,6 @@
 //! Copies that a provider has moved to cold storage, from which nothing can be read at once.
 //!
-//! The state records them as lost, with the cause. So no level and no new backup relies on them, and they are rebuilt
+//! The state records them as lost, with the cause. So no rating and no new backup relies on them, and they are rebuilt
 //! from other copies. Their files and keys stay: readers still try them, and `check` lets thawed ones count again.
 
 use std::collections::BTreeSet;
@@ -34,7 +34,6 @@ pub fn is_all_harm(state: &State) -> bool {
     state.copies.unsettled().all(|c| c.is_stored() || c.is_open() || is_marked(c))
 }
 
-/// Records in the state that a copy is archived.
 pub fn mark(zone: &mut Zone, copy: CopyId) -> Result<(), ZoneError> {
     match zone.propose(Command::Audited { results: vec![AuditedCopy { copy, found: found() }] }) {
         // The copy has left the zone, or an audit has claimed it and will find the same.

@@ -1,5 +1,5 @@
-//! A disk is attached to one device, and the others need it too. They borrow it: a daemon finds a device that has the
-//! target open, and carries the calls there. This module is the interface to that daemon.
+//! A disk is attached to one node, and the others need it too. They borrow it: a daemon finds a node that has the
+//! target open, and forwards the calls there. This module is the interface to that daemon.
 
 use std::sync::Arc;
 
@@ -10,23 +10,22 @@ use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::adapters::lent::{LenderConnection, LentTarget};
 use zoneward_targets::{Capabilities, Target};
 
-/// The result of looking for a device that lends a target. A daemon sends it to commands of any release.
+/// The result of looking for a node that lends a target. A daemon sends it to commands of any release.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LenderSearch {
     #[serde(rename = "through")]
     Found { node: NodeId, can: Capabilities },
-    /// Nobody lends it. The hint names a device that had it, and says why it cannot lend it now.
+    /// No node lends it. The hint names a node that had it, and says why it cannot lend it now.
     Closed { hint: Option<Text> },
 }
 
-/// A daemon that carries calls to the targets of other devices.
+/// A daemon that forwards calls to the targets of other nodes.
 pub trait Lenders: Send + Sync {
     fn find(&self, target: TargetId) -> LenderSearch;
     fn line(&self, target: TargetId) -> Arc<dyn LenderConnection>;
 }
 
-/// A node's name, for messages.
 pub fn device_name(state: &State, node: NodeId) -> String {
     match state.nodes.get(&node) {
         Some(known) => known.name.clone(),

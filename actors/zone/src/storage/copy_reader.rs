@@ -1,8 +1,8 @@
 //! Reads a sector from whichever of its copies is reachable and intact.
 //!
-//! Any copy may be damaged, or lie on a target that is down, and a restore must go on all the same. [`SectorOpener`]
-//! tries the nearest copy first, takes a bad segment from another copy, and caches open sectors. It decrypts with the
-//! zone's key, or with the owner's where the zone has none. It changes no state: damaged copies are only noted as
+//! Any copy may be damaged, or be on a target that is down, and a restore must still continue. [`SectorOpener`] tries
+//! the nearest copy first, takes a bad segment from another copy, and caches open sectors. It decrypts with the zone's
+//! key, or with the owner's where the zone has none. It changes no state: damaged copies are only noted as
 //! [`SuspectCopies`].
 
 use std::collections::HashMap;
@@ -66,7 +66,6 @@ pub fn to_io(e: TargetError) -> io::Error {
     io::Error::new(kind, e)
 }
 
-/// Whether the target answered that it has moved the file to its archive.
 fn says_archived(e: &io::Error) -> bool {
     matches!(e.get_ref().and_then(|e| e.downcast_ref()), Some(TargetError::Archived { .. }))
 }
@@ -100,10 +99,10 @@ pub fn staged(home: &StateDir, copy: CopyId) -> Option<StagedFile> {
     fsx::open_read(&home.staged(copy)).ok().map(StagedFile)
 }
 
-/// Copies in temporary files, which hold the moment of a continuous source while it is read.
+/// Copies in temporary files, which hold a continuous source's recovery point while it is read.
 pub(crate) type PrivateCopies = Arc<HashMap<CopyId, Arc<StagedFile>>>;
 
-/// A file of this device with stored bytes.
+/// A local file with stored bytes.
 pub struct StagedFile(pub std::fs::File);
 
 impl SectorOut for StagedFile {
@@ -130,7 +129,7 @@ pub(crate) struct OpenerContext {
     pub home: Arc<StateDir>,
     pub keys: Arc<ZoneKeys>,
     pub owner_sign_public: [u8; 32],
-    /// The owner's keys, if they are at hand: they open what the zone cannot.
+    /// The owner's keys, if available: they decrypt what the zone cannot.
     pub owner: Option<Arc<OwnerKeys>>,
     pub table: SectorTable,
     pub private: PrivateCopies,
@@ -199,7 +198,7 @@ impl SectorOpener {
         self.0.copies.context.owner.is_some()
     }
 
-    /// False if a sector has copies, but only the owner's key opens them, and that is not at hand.
+    /// False if a sector has copies, but only the owner's key opens them, and that is unavailable.
     pub fn has_key(&self, sector: SectorId) -> bool {
         let all = self.0.copies.of(sector);
         let zone_has_key = all.iter().any(|copy| !copy.is_keyless());
@@ -227,7 +226,7 @@ impl SectorOpener {
         self.0.table.id(number).ok_or_else(unknown)
     }
 
-    /// A reader for a raw sector: each segment comes from the first copy that has it right.
+    /// A reader for a raw sector: each segment comes from the first copy that has it intact.
     pub fn sector(&self, number: u32) -> Result<Arc<SectorReader>, NoReadableCopy> {
         // Threads that want the same sector wait for each other. Other sectors are opened meanwhile.
         let turn = self.0.opening.lock().entry(number).or_default().clone();
@@ -254,8 +253,8 @@ impl SectorOpener {
         self.0.copies.wrong(sector)
     }
 
-    /// Returns a stricter reader, if there is one, after `reader` failed or gave wrong content. All copies were asked
-    /// already, but one may hold other bytes under a right tag: leaf hashes show that.
+    /// Returns a stricter reader, if there is one, after `reader` failed or gave wrong content. All copies were tried
+    /// already, but one may hold other bytes under a valid tag: leaf hashes detect that.
     pub fn next_copy(
         &self,
         number: u32,

@@ -12,12 +12,12 @@ use zoneward_targets::Target;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TargetDistance {
     OwnDisk,
-    /// A device of the same house lends it.
+    /// A node at the same site lends it.
     LentDisk,
-    /// A server in the same house, judged by its failure domain, or without one by its address.
+    /// A server at the same site, judged by its failure domain, or without one by its address.
     HouseServer,
     Server,
-    /// Through a device of another house, or through a device and then over a network.
+    /// Through a node at another site, or through a node and then over a network.
     Detour,
 }
 
@@ -31,7 +31,7 @@ impl TargetDistance {
         if known.is_disk() && is_in_house { Self::LentDisk } else { Self::Detour }
     }
 
-    /// `house` is `None` on the zone's site.
+    /// `house` is `None` at the main site.
     fn direct(target: &records::TargetRecord, house: Option<&str>) -> Self {
         if target.is_disk() {
             return Self::OwnDisk;

@@ -1,7 +1,7 @@
 //! Caches the dialect of each bucket in the state directory (decision 0118).
 //!
 //! S3 providers differ, and the adapter learns a bucket's dialect from refused requests. With the cache, only this
-//! device's first request is refused, instead of the first one of each process.
+//! node's first request is refused, instead of the first one of each process.
 
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::TargetId;

@@ -27,7 +27,7 @@ struct Settings {
     limits: Vec<WorkLimit>,
     rates: TransferRates,
     updated: Instant,
-    /// The daemon that serves the state directory, if this process is its guest. `None` also while it is being asked.
+    /// The daemon that serves the state directory, if this process is its client. `None` also while it is being polled.
     daemon: Option<Weak<dyn Authority>>,
     /// Set when the process ends: no transfer is slowed down any more.
     is_lifted: bool,
@@ -101,7 +101,6 @@ fn ask_daemon(daemon: Weak<dyn Authority>, settings: &Mutex<Settings>) {
 }
 
 impl SpeedLimiter {
-    /// Applies the zone's settings.
     pub fn set(&self, policy: &Policy) {
         self.settings.lock().set(policy);
     }

@@ -1,7 +1,7 @@
 //! The marker file in each folder of the zone's own store.
 //!
-//! Any device can name any folder as a disk in the state, and that alone must not let the store write there. So a
-//! folder counts only with its marker, which only a command on the folder's own device writes.
+//! Any node can name any folder as a disk in the state, and that alone must not let the store write there. So a folder
+//! counts only with its marker, which only a command on the folder's own node writes.
 
 use std::path::Path;
 

@@ -8,7 +8,7 @@ use rustix::time::{ClockId, clock_gettime};
 use zoneward_model::records::policy::DAY_MIN;
 use zoneward_model::records::time::LocalClocks;
 
-/// Milliseconds since 1970; 0 if the clock stands before that.
+/// Milliseconds since 1970; 0 if the clock is set earlier.
 pub fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64)
 }
@@ -18,7 +18,7 @@ pub fn here() -> LocalClocks {
     LocalClocks { wall_ms: now_ms(), steady_ms: steady_ms() }
 }
 
-/// Milliseconds since the machine started, sleep included: nobody sets this clock.
+/// Milliseconds since boot, sleep included. This clock cannot be set.
 pub fn steady_ms() -> u64 {
     let uptime = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(uptime.tv_sec).unwrap_or(0);

@@ -3,10 +3,9 @@
 /// The prefix of a rollback's folders. They are in no backup.
 pub const FOLDER_PREFIX: &str = ".zoneward-rollback-";
 
-/// The prefix of imported files that are not in their place yet. They are in no backup.
+/// The prefix of imported files not yet moved into place. They are in no backup.
 pub const STAGED_PREFIX: &str = ".zoneward-import-";
 
-/// An entry's absolute path.
 pub fn absolute(top: &[u8], path: &[u8]) -> Vec<u8> {
     match (top, path.is_empty()) {
         (_, true) => top.to_vec(),
@@ -25,7 +24,6 @@ pub fn typed(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Whether `path` is `top` or is below it.
 pub fn is_within(path: &[u8], top: &[u8]) -> bool {
     if path == top || top == b"/" {
         return true;

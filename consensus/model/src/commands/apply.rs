@@ -38,14 +38,12 @@ use crate::limits::{CREDENTIALS_LEN_MAX, NAME_LEN_MAX};
 use crate::records::State;
 use crate::records::system_data::changes;
 
-/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandOutcome {
     Done,
     Refused(Refusal),
 }
 
-/// Why a command was refused.
 #[messages]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {

@@ -84,8 +84,8 @@ pub fn of_audits(audits: &AuditPolicy) -> Digest {
     if pinned.is_empty() { older } else { digest(&(older, pinned)) }
 }
 
-/// The rules of retention, the grace period, and who prunes. Older nodes must get the same hash of the settings that
-/// they know.
+/// The retention policy, the grace period, and who prunes. Older nodes must get the same hash of the settings that they
+/// know.
 pub fn of_retention(policy: &Policy) -> Digest {
     let label = if policy.auto_prune { "retention_auto" } else { "retention" };
     let older = digest(&(label, &policy.retention, policy.grace_s));

@@ -22,7 +22,6 @@ pub struct CommandEntry {
     pub body: Box<serde_json::value::RawValue>,
 }
 
-/// Why an entry cannot be applied by this release.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {

@@ -1,4 +1,4 @@
-//! A proposer may never hear the outcome of its command, for instance when the leader changes. Not every command is
+//! A proposer may never learn its command's outcome, for instance when the leader changes. Not every command is
 //! idempotent, so it cannot simply retry.
 //!
 //! This module looks for the command's effect in the state. Proposers choose ids at random, so a record under such an

@@ -7,13 +7,13 @@ use super::Command;
 use crate::planted::{Bug, planted};
 use crate::records::State;
 
-/// The highest feature level that this release speaks. Each entry carries the level that its command needs.
+/// The highest feature level this release supports. Each entry carries the level that its command needs.
 pub const LEVEL: u32 = 6;
 /// The level of the release before. A zone stays there until all its nodes are updated. Lower ones are migrated.
 pub const PREVIOUS_LEVEL: u32 = 5;
 
 impl State {
-    /// The command that raises the zone to `level`. It is refused if a further device joins first.
+    /// The command that raises the zone to `level`. It is refused if another node joins first.
     pub fn upgrade(&self, level: u32) -> Command {
         Command::Upgrade { level, devices: u32::try_from(self.nodes.len()).unwrap_or(u32::MAX) }
     }

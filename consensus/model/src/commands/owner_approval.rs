@@ -27,11 +27,11 @@ pub struct OwnerApproval {
 pub enum OwnerAction<'a> {
     /// Forgets these checkpoints; with `now`, without a grace period.
     Forget { checkpoints: &'a [CheckpointId], now: bool },
-    /// Sets the grace period in which a forgotten checkpoint can be taken back.
+    /// Sets the grace period in which a forgotten checkpoint can be undeleted.
     Grace { grace_s: u32 },
     /// Drops content, however much of it is dead.
     Prune { checkpoint: CheckpointId },
-    /// Says that the changes of a source, in the backups up to this number, were the owner's own.
+    /// Confirms that a source's changes, in the backups up to this number, were the owner's own.
     Alarm { source: SourceId, until_seq: u64 },
     /// Ends the wait of shorter policy, by [`crate::retention::previous_policy::ConfirmedChanges::digest`].
     KeepLess { digest: Digest },
@@ -54,7 +54,7 @@ enum Done {
     Unreferenced { digest: Digest },
 }
 
-/// A word that was used, with all that is needed to check it again.
+/// A used approval, with all that is needed to verify it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UsedApproval {
@@ -89,7 +89,7 @@ impl UsedApproval {
         }
     }
 
-    /// True if the owner signed it as the last word that this zone used.
+    /// True if the owner signed it as this zone's last used approval.
     pub(crate) fn is_last_of(&self, zone: &ZoneRecord) -> bool {
         let Some(number) = zone.owner_words.checked_sub(1) else { return false };
         let message = numbered(zone.id, self.generation, number, self.act(), self.word.expires_ms);

@@ -1,7 +1,7 @@
 //! Programs must tell refusals apart without reading their messages. So a refusal has a code, which travels between
 //! nodes, and from a daemon to its command line.
 //!
-//! Other releases compare these words, so they never change, and an unknown one is passed on as it is.
+//! Other releases compare these codes, so they never change, and an unknown one is passed on as it is.
 
 use std::fmt;
 
@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 /// Declares the enum and both directions of its text from one list.
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// The kind of a refusal. It travels as one word that other releases compare, so the words never change.
+        /// The kind of a refusal. It is sent as a string that other releases compare, so the strings never change.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(from = "String", into = "String")]
         pub enum RefusalCode {
             $($(#[$doc])* $name,)*
-            /// A word that this release does not know. It is passed on unchanged.
+            /// A code that this release does not know. It is passed on unchanged.
             Other(String),
         }
 
@@ -41,17 +41,13 @@ macro_rules! codes {
 }
 
 codes! {
-    /// There is no zone yet.
     NoZone = "no_zone",
-    /// There is a zone already.
     ZoneExists = "zone_exists",
     /// The command names a record that does not exist.
     Unknown = "unknown",
-    /// The record exists already.
     Exists = "exists",
     /// The record is in the wrong state for the command.
     State = "state",
-    /// A value is out of range.
     Range = "range",
     /// A value differs from the recorded one.
     Differs = "differs",
@@ -59,7 +55,6 @@ codes! {
     SameTarget = "same_target",
     /// Another node holds the work.
     Held = "held",
-    /// The lease has ended.
     Lease = "lease",
     /// The signature is not the owner's.
     Signature = "signature",
@@ -75,13 +70,11 @@ codes! {
     Members = "members",
     /// The daemon found no leader.
     NoLeader = "no_leader",
-    /// The majority was lost while the command was under way.
+    /// The quorum was lost while the command was in flight.
     MajorityLost = "majority_lost",
     /// The daemon's history is not the one of the zone's leader.
     Forked = "forked",
-    /// The daemon is stopping.
     Stopping = "stopping",
-    /// The daemon cannot use the request.
     BadRequest = "bad_request",
     /// Nothing in the daemon waits for what was sent.
     Nobody = "nobody",

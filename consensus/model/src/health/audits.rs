@@ -2,12 +2,12 @@
 //! copies. This module decides when a copy is audited next, and how much of it is read.
 //!
 //! An audit opens a copy (header, signature chain, commitment, trailer, index, leaf table) and reads random segments,
-//! each checked by its tag and its leaf hash. Now and then it reads the whole copy. A target in the house is audited in
-//! rounds, so that its disk sleeps in between (`rounds`). A distant one is audited within a [`budget`] of bytes.
+//! each checked by its tag and its leaf hash. Now and then it reads the whole copy. An on-site target is audited in
+//! rounds, so that its disk sleeps in between (`rounds`). A remote one is audited within a [`budget`] of bytes.
 //!
 //! The node reports the result under the audit's lease ([`crate::commands::Command::Audited`]). Wrong bytes count at
-//! once. A timeout is no proof: a silent copy counts as lost only after its third silence, [`AuditPolicy::silence_s`]
-//! after the first.
+//! once. A timeout is no proof: an unresponsive copy counts as lost only after its third timeout,
+//! [`AuditPolicy::silence_s`] after the first.
 
 pub mod budget;
 pub mod ledger;
@@ -24,7 +24,6 @@ use crate::planning::plan::TargetShares;
 use crate::planning::work::Work;
 use crate::records::{Copy, CopyFault, State, TargetRecord};
 
-/// How often stored copies are audited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditPolicy {
     /// Seconds in which each copy is audited once.
@@ -56,9 +55,8 @@ impl PinnedPeriods {
 /// Segments in one sample.
 pub const SAMPLES: u64 = 16;
 
-/// Seconds of a day.
 const DAY_S: u32 = 24 * 3600;
-/// Silences after which a copy may count as lost.
+/// Failed tries until a copy may count as lost.
 pub const SILENT_MAX: u8 = 3;
 /// Up to this length, a copy's commands cost more than reading it. Such copies are audited together.
 const SMALL_LEN: u64 = 4 << 20;
@@ -99,7 +97,7 @@ impl AuditPolicy {
         if period.ms == 0 { None } else { Some(period) }
     }
 
-    /// When a silent copy is asked again.
+    /// When an unresponsive copy is retried.
     fn retry_ms(&self, copy: &Copy) -> Option<u64> {
         let silent = copy.silent?;
         let interval_ms = u64::from(self.silence_s) * 1000 / u64::from(SILENT_MAX - 1);
@@ -118,7 +116,6 @@ impl AuditPolicy {
     }
 }
 
-/// The result of auditing a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case", deny_unknown_fields)]
 pub enum AuditResult {
@@ -134,7 +131,6 @@ pub enum AuditResult {
     Silent { why: Text },
 }
 
-/// A copy and its audit's result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditedCopy {
@@ -181,7 +177,7 @@ fn is_paid(target: &TargetRecord) -> bool {
     target.url.starts_with("s3")
 }
 
-/// True if the target may be away for any time, like a disk in a drawer. Its silence says nothing about its copies.
+/// True if the target may stay offline for any time, like a detached disk. That says nothing about its copies.
 pub fn may_be_away(target: &TargetRecord) -> bool {
     target.is_disk() || target.paused
 }
@@ -232,10 +228,10 @@ pub fn due(state: &State, now_ms: u64) -> Vec<(Work, AuditDepth)> {
     by_turn.into_values().flatten().collect()
 }
 
-/// How one target is audited: the periods that really hold, and what they cost.
+/// How one target is audited: the effective periods, and their cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuditPace {
-    /// Bytes for a month. A target in the house has no budget.
+    /// Bytes for a month. An on-site target has no budget.
     pub budget_bytes: Option<u64>,
     /// A period that a person has set wins over this budget.
     pub is_overruled: bool,

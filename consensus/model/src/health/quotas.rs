@@ -1,8 +1,8 @@
-//! Backups stop when a target fills up or its subscription ends, and a person should hear of that in advance.
+//! Backups stop when a target fills up or its subscription ends, and the user should be warned in advance.
 //!
 //! A target's *terms* are its price, its quota and the end of its payment, as a person entered them or the target
 //! reports them. From these and the stored copies, [`outlook`] computes the monthly cost, the growth, and when the
-//! target will be full. All arithmetic is in whole numbers.
+//! target will be full. All arithmetic uses integers.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,6 @@ pub const GROWTH_DAYS_MIN: u64 = 3;
 const FIRST_MS: u64 = DAY_MS;
 /// Something that ends in fewer days than these needs attention.
 pub const SOON_DAYS: u64 = 30;
-/// Bytes of a TiB.
 const TIB_LEN: u128 = 1 << 40;
 
 /// The unit that a price is for.
@@ -34,7 +33,6 @@ pub enum PriceUnit {
     TibMonth,
 }
 
-/// The price of a target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Price {
@@ -46,7 +44,6 @@ pub struct Price {
 }
 
 impl Price {
-    /// True if the fields are valid.
     pub fn is_valid(&self) -> bool {
         let letters = self.currency.len() == 3 && self.currency.bytes().all(|b| b.is_ascii_uppercase());
         letters && self.micros <= PRICE_MICROS_MAX
@@ -105,18 +102,16 @@ pub struct TargetTerms {
 #[serde(deny_unknown_fields)]
 pub struct ReciprocalAccount {
     pub account: String,
-    /// The device with that server, and its folder there.
+    /// The node with that server, and its folder there.
     pub node: zoneward_base::ids::NodeId,
     pub data: String,
 }
 
 impl TargetTerms {
-    /// True if nothing was entered.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// True if the fields are valid.
     pub fn are_valid(&self) -> bool {
         if let Some(price) = &self.price
             && !price.is_valid()
@@ -161,7 +156,6 @@ pub struct ReportedTerms {
 /// The space, cost and remaining time of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetOutlook {
-    /// Number of stored copies.
     pub copies: u64,
     pub used_bytes: u64,
     pub quota_bytes: Option<u64>,
@@ -223,7 +217,7 @@ pub fn outlook(state: &State, target: &TargetRecord, reported: Option<&ReportedT
     }
 }
 
-/// Whole days from now to a moment. A moment that has just passed was a day ago.
+/// Whole days from now to a time. A time that has just passed counts as a day ago.
 fn days_until(at_ms: u64, now_ms: u64) -> i64 {
     let days = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     match at_ms.checked_sub(now_ms) {

@@ -21,10 +21,10 @@ use crate::records::{Checkpoint, Head, State, TargetRecord, Task};
 pub struct RestorableBackups {
     /// The number of the head's checkpoint. 0 if the head is not known to lead to a checkpoint of this state.
     pub seq: u64,
-    /// The sources for which the target awaits sectors, each with the number of its newest whole backup there, or 0.
+    /// The sources for which the target awaits sectors, each with the number of its newest complete backup there, or 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub behind: BTreeMap<SourceId, u64>,
-    /// The sources that are not whole there for another reason, such as having their copies elsewhere.
+    /// The sources that are incomplete there for another reason, such as having their copies elsewhere.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete: BTreeSet<SourceId>,
     /// The target has no space for its backlog. Nothing is kept for its sake, or forgetting could never free it.
@@ -64,13 +64,12 @@ impl RestorableBackups {
         self.behind.get(&source).copied().unwrap_or(self.seq)
     }
 
-    /// True if the target works off a backlog.
     pub fn is_catching_up(&self) -> bool {
         !self.behind.is_empty() && !self.is_full
     }
 }
 
-/// A task's layers, and those of the folded moments that a recovery applies on top.
+/// A task's layers, and those of the compactions that a recovery applies on top.
 pub(crate) fn with_compactions(state: &State, checkpoint: &Checkpoint, task: &Task) -> Vec<LayerId> {
     let mut layers = task.layers.clone();
     let Some(base) = &task.base else { return layers };

@@ -1,10 +1,10 @@
-//! A person cannot tell from lists of copies and nodes whether their data is safe. The levels condense that into two
+//! A person cannot tell from lists of copies and nodes whether their data is safe. The ratings condense that into two
 //! numbers from 1 (best) to 7: *reliability*, how much a failure would lose, and *availability*, what the zone can do
 //! now.
 //!
-//! Both are computed from the state, the observations of this moment ([`Observations`]), and the time
-//! (`docs/dev/levels.md`). The result is data, with a [`RatingCause`] and advice, which `nodes` turns into words.
-//! `docs/troubles.md` lists the causes of each level and what to do about them, and must match this code.
+//! Both are computed from the state, the current observations ([`Observations`]), and the time (`docs/dev/levels.md`).
+//! The result is data, with a [`RatingCause`] and advice, which `nodes` turns into text. `docs/troubles.md` lists the
+//! causes of each rating and what to do about them, and must match this code.
 
 mod availability;
 mod content;
@@ -33,20 +33,20 @@ pub const MISSING_MS: u64 = 30 * DAY_MS;
 /// Sources from this priority up are important. Others can be obtained again elsewhere.
 pub const IMPORTANT: i32 = 0;
 
-/// Observations of this moment, which the state does not have.
+/// Current observations, which the state does not have.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Observations {
     /// The node that asks.
     pub me: NodeId,
     /// The view of this node's daemon; `None` if no daemon runs here.
     pub cluster: Option<ClusterObservation>,
-    /// How targets answer the nodes that take part. Targets that are not listed are away.
+    /// How targets respond to the participating nodes. Unlisted targets are unreachable.
     pub targets: BTreeMap<TargetId, TargetAnswer>,
     /// Bytes of a source that no checkpoint holds, where that is known.
     pub unsaved: BTreeMap<SourceId, u64>,
     /// Where the nodes found targets and sources.
     pub places: AllFindings,
-    /// The copies in the zone's own store that were checked, on devices that answer.
+    /// The verified copies in the zone's own store, on nodes that respond.
     pub store_copies: u8,
 }
 
@@ -55,11 +55,10 @@ pub struct Observations {
 pub struct ClusterObservation {
     pub leader: Option<NodeId>,
     pub voters: BTreeSet<NodeId>,
-    /// When each node was last heard, by the clock that `now_ms` comes from.
+    /// When each node was last seen, by the clock that `now_ms` comes from.
     pub heard_ms: BTreeMap<NodeId, u64>,
 }
 
-/// How a target answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetAnswer {
     Yes,
@@ -69,24 +68,23 @@ pub enum TargetAnswer {
     Wrong,
 }
 
-/// Both levels of a zone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SafetyRatings {
     pub reliability: Level,
     pub availability: Level,
 }
 
-/// A level, and why it is not better.
+/// A rating, and why it is not better.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Level {
     /// 1 (best) to 7.
     pub number: u8,
     pub reason: RatingCause,
-    /// Other findings, the worst first. Each has the level that it would cause alone.
+    /// Other findings, the worst first. Each has the rating it would cause alone.
     pub also: Vec<RatingFinding>,
 }
 
-/// One cause, and the level that it would cause alone; 1 for mere information.
+/// One cause, and the rating it would cause alone; 1 for mere information.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RatingFinding {
     pub number: u8,
@@ -110,7 +108,7 @@ pub enum SpareTarget {
     Choice,
 }
 
-/// Why a level is as it is. Times are in milliseconds.
+/// The reason for a rating. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RatingCause {
     /// Reliability: even the loss of the whole site loses nothing older than a day.
@@ -121,7 +119,7 @@ pub enum RatingCause {
     NeverStored {
         source: AffectedSources,
     },
-    /// Part of the source's newest content has no whole copy: its copies are damaged or lost.
+    /// Part of the source's newest content has no intact copy: its copies are damaged or lost.
     StoredInPart {
         source: AffectedSources,
     },
@@ -147,7 +145,7 @@ pub enum RatingCause {
         target: String,
         spare: Option<SpareTarget>,
     },
-    /// The source and this target are in one device, and the level would be better if they were on different disks.
+    /// The source and this target are in one device, and the rating would be better if they were on different disks.
     DiskUnknown {
         source: AffectedSources,
         target: String,
@@ -164,12 +162,12 @@ pub enum RatingCause {
         device: String,
         spare: Option<SpareTarget>,
     },
-    /// No place outside the site has the whole source.
+    /// No off-site location has the whole source.
     OneSite {
         source: AffectedSources,
         spare: Option<SpareTarget>,
     },
-    /// Every target outside the site needs a login, and no recovery kit has one of them.
+    /// Every off-site target needs credentials, and no recovery kit has any of them.
     LoginUnprinted {
         target: String,
     },
@@ -224,14 +222,14 @@ pub enum RatingCause {
     WrongTarget {
         target: String,
     },
-    /// The target does not answer, and has not since a recovery, the loss of its device, or a month. Its copies do not
+    /// The target has been unreachable since a recovery, since the loss of its node, or for a month. Its copies do not
     /// count.
     TargetMissing {
         target: String,
     },
     /// Availability: everything works, and would continue if a node failed.
     AllWorks,
-    /// The zone has only one device.
+    /// The zone has only one node.
     OneNode,
     /// Only this node opens the targets that answer.
     OneWay {
@@ -335,7 +333,7 @@ pub enum NextStep {
         target: String,
     },
     Backup,
-    /// The daemon makes copies by itself. Without a daemon, a backup does.
+    /// The daemon makes copies automatically. Without one, a backup does.
     MakeCopies,
     /// Content without any copy is read from its source again, by a backup or by the daemons.
     StoreAgain,
@@ -352,7 +350,7 @@ pub enum NextStep {
         path: Vec<u8>,
     },
     NameDamage,
-    /// The daemon audits copies by itself. Without a daemon, a check does.
+    /// The daemon audits copies automatically. Without one, a check does.
     LookAtCopies,
     Restore {
         path: Vec<u8>,
@@ -367,7 +365,7 @@ pub enum NextStep {
     StartNode {
         node: String,
     },
-    /// Too few voters are heard: start one, or let the owner continue without them.
+    /// Too few voters respond: start one, or let the owner continue without them.
     StartVoter {
         node: String,
     },
@@ -383,14 +381,13 @@ pub enum NextStep {
     ChangeReader {
         path: Vec<u8>,
     },
-    /// The source's device has left the zone, and a new one takes its place.
+    /// The source's node has left the zone, and a new one takes its place.
     InviteHeir {
         node: String,
     },
 }
 
 impl RatingCause {
-    /// The advice for this cause.
     pub fn next(&self) -> NextStep {
         let down = |node: &String, standing: MemberState| match standing {
             MemberState::Faulty | MemberState::Standby => NextStep::ReplaceNode { node: node.clone() },
@@ -487,12 +484,12 @@ impl RatingCause {
     }
 }
 
-/// Computes both levels. `now_ms` is the time of the asking node. The zone's own time may be ahead of it.
+/// Computes both ratings. `now_ms` is the time of the asking node. The zone's own time may be ahead of it.
 pub fn levels(state: &State, seen: &Observations, now_ms: u64) -> SafetyRatings {
     let content = content::ZoneContent::of(state);
     SafetyRatings {
         reliability: reliability::level(state, seen, &content, &by_weight(state), now_ms.max(state.last_time_ms)),
-        // The times at which nodes were heard come from this node's clock, so only that clock counts here.
+        // The times at which nodes were last seen come from this node's clock, so only that clock counts here.
         availability: availability::level(state, seen, &content, now_ms),
     }
 }
@@ -513,7 +510,7 @@ pub fn store_outlasts_a_machine(state: &State, seen: &Observations) -> bool {
     most_lost < usize::from(seen.store_copies)
 }
 
-/// The level that these findings cause together. `fine` is the reason if nothing is worse than level 1.
+/// The rating that these findings cause together. `fine` is the reason if nothing is worse than 1.
 fn worst(mut found: Vec<RatingFinding>, fine: RatingCause) -> Level {
     found.sort_by_key(|finding| std::cmp::Reverse(finding.number));
     let mut merged = merge_alike(found);
@@ -522,7 +519,7 @@ fn worst(mut found: Vec<RatingFinding>, fine: RatingCause) -> Level {
     Level { number, reason, also: merged }
 }
 
-/// Keeps the first of the findings that have the same level and kind of cause, and counts the other sources in it.
+/// Keeps the first of the findings with the same rating and kind of cause, and counts the other sources in it.
 fn merge_alike(found: Vec<RatingFinding>) -> Vec<RatingFinding> {
     let mut merged: Vec<RatingFinding> = Vec::new();
     for finding in found {

@@ -27,7 +27,6 @@ pub struct CopyStripes {
     pub answers: String,
 }
 
-/// A new set for a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StripeSet {
@@ -48,7 +47,6 @@ impl CopyStripes {
         self.first.saturating_add(ROUNDS).saturating_sub(self.next)
     }
 
-    /// The answer to key number `j`, if the set has it.
     pub fn answer(&self, j: u32) -> Option<StripeAnswer> {
         let bytes = STANDARD.decode(&self.answers).ok()?;
         let at = j.checked_sub(self.first)? as usize * ANSWER_LEN;

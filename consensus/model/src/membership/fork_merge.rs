@@ -1,8 +1,8 @@
 //! A zone can fork into two histories that both go on. Only the owner can say which state replaces the others (decision
 //! 0138).
 //!
-//! A reunion is that signed statement. It overrules a state only if it is newer than the last one known there, so an
-//! old one cannot be replayed. This module also finds the devices that the other history has removed.
+//! A fork merge is that signed statement. It overrules a state only if it is newer than the last one known there, so an
+//! old one cannot be replayed. This module also finds the nodes that the other history has removed.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ impl ForkMerge {
         Self { generation, node, signature: STANDARD.encode(owner.sign(&message(zone, generation, node))) }
     }
 
-    /// True if the owner signed it after the last reunion that this zone knows.
+    /// True if the owner signed it after the last merge that this zone knows.
     pub fn overrules(&self, zone: &ZoneRecord) -> bool {
         if let Some(known) = &zone.reunion
             && known.generation >= self.generation
@@ -44,9 +44,9 @@ impl ForkMerge {
     }
 }
 
-/// The devices of `kept` that were removed in the `other` history: it has known them, and lacks them.
+/// The nodes of `kept` that were removed in the `other` history: it has known them, and lacks them.
 pub fn removed_in(other: &State, kept: &State) -> BTreeSet<NodeId> {
-    // Both may have adopted an offline backup after they parted.
+    // Both may have imported an offline backup after the fork.
     let is_own = |c: &&Checkpoint| c.tasks.iter().all(|t| t.side.is_none());
     let shared = kept.checkpoints.values().filter(is_own).filter(|c| other.checkpoints.contains_key(&c.id));
     let together_ms = shared.map(|c| c.started_ms).max().unwrap_or(0);

@@ -85,7 +85,6 @@ pub fn behind(state: &State, mandates: &[Mandate], mut signers: BTreeSet<NodeId>
     signers
 }
 
-/// Records the sender's mandate.
 pub(crate) fn give(change: &mut StateChange<'_>, mandate: &Mandate) -> ApplyResult {
     let zone = change.state.zone.as_mut().ok_or(Refusal::NoZone)?;
     let roster = zone.roster.as_ref().ok_or(Refusal::Unknown("the node list"))?;

@@ -33,7 +33,6 @@ pub enum RosterRole {
     Wipe = 3,
 }
 
-/// One node on the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RosterEntry {
@@ -248,7 +247,7 @@ fn fits_role(node: &Node, claimed: RosterRole, signed: RosterRole) -> bool {
     match (claimed, signed) {
         // Any member may ask for a wipe, before the owner signs it.
         (RosterRole::Wipe, RosterRole::Wipe | RosterRole::Full) => true,
-        // That must make no member of a witness, so a witness has to be marked as broken.
+        // That must not turn a witness into a member, so a witness has to be marked as broken.
         (RosterRole::Wipe, RosterRole::Witness) => node.standing == MemberState::Faulty,
         _ => claimed == signed && node.wipe.is_none(),
     }

@@ -10,7 +10,6 @@ use zoneward_base::ids::{Digest, NodeId};
 
 use crate::records::{MemberState, NextSecret, State};
 
-/// The next step of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecretStep {
     Nothing,

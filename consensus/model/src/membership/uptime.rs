@@ -1,24 +1,23 @@
-//! A voter that sleeps every night would often cost the zone its quorum, so votes should go to devices that stay on.
+//! A voter that sleeps every night would often cost the zone its quorum, so votes should go to nodes that stay on.
 //!
-//! Each device keeps the absences of its last week, and derives its [`UptimeClass`] from their share of the time. The
+//! Each node records its downtime of the last week, and derives its [`UptimeClass`] from that share of the time. The
 //! caller measures the time. A gap between the two thresholds (hysteresis) keeps votes from moving to and fro.
 
 use serde::{Deserialize, Serialize};
 
 /// Milliseconds of a day. Tests use shorter days.
 pub const DAY_MS: u64 = 24 * 3_600_000;
-/// Days that a device remembers.
+/// Days of history that a node keeps.
 const DAYS: u64 = 7;
-/// A steady device is away for at most this share of the time.
+/// A steady node is offline for at most this share of the time.
 const STEADY_PERCENT: u64 = 5;
-/// A device that sleeps is away for more than this share.
+/// A sleeping node is offline for more than this share.
 const SLEEPS_PERCENT: u64 = 15;
 
-/// How much a device is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UptimeClass {
-    /// It remembers too little to tell.
+    /// Too little history to tell.
     New,
     Steady,
     /// It is neither steady nor does it sleep.
@@ -26,7 +25,7 @@ pub enum UptimeClass {
     Sleeps,
 }
 
-/// A device's last week.
+/// A node's last week.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UptimeWeek {
     /// All time that was counted.
@@ -36,8 +35,8 @@ pub struct UptimeWeek {
 }
 
 impl UptimeWeek {
-    /// Counts the time since the last call. A running device calls this often, so an hour or more is
-    /// an absence. One absence counts half a day at most: a holiday or a wrong clock is no habit.
+    /// Counts the time since the last call. A running node calls this often, so an hour or more is an absence. One
+    /// absence counts half a day at most: a holiday or a wrong clock is no pattern.
     pub fn pass(&mut self, ms: u64, day_ms: u64) {
         let from = self.age_ms;
         self.age_ms = from.saturating_add(ms.min(day_ms / 2));
@@ -52,7 +51,7 @@ impl UptimeWeek {
         self.age_ms.saturating_sub(DAYS * day_ms)
     }
 
-    /// The device's habit. It is new for half a day, with a `battery` for a whole one.
+    /// The uptime class. It is new for half a day, with a `battery` for a whole one.
     pub fn habit(&self, day_ms: u64, battery: bool) -> UptimeClass {
         let first = self.first_ms(day_ms);
         let away = self.absences.iter().map(|(from, to)| to.saturating_sub(first.max(*from)));

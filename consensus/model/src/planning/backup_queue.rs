@@ -1,9 +1,9 @@
-//! A backup request may name the sources of several devices, and some of them may be off. One absent laptop must not
-//! keep the whole checkpoint open, and its source must not be forgotten either.
+//! A backup request may name the sources of several nodes, and some of them may be off. One absent laptop must not keep
+//! the whole checkpoint open, and its source must not be forgotten either.
 //!
-//! So a checkpoint *puts off* the sources that no device can read now, by refusing them with `AWAY`. These refusals are
-//! the only queue. A source that was deferred and not read since is begun as soon as a device can read it, whichever
-//! node leads by then. Releases up to 0.5.0 also put sources off with `NEXT`, if their device was on.
+//! So a checkpoint *defers* the sources that no node can read now, by refusing them with `AWAY`. These refusals are the
+//! only queue. A source that was deferred and not read since is begun as soon as a node can read it, whichever node
+//! leads by then. Releases up to 0.5.0 also deferred sources with `NEXT`, if their node was on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,25 +21,25 @@ use crate::records::{
     TaskState,
 };
 
-/// A device counts as off after this much silence, ms.
+/// A node counts as off after this much silence, ms.
 pub const OFF_MS: u64 = crate::health::safety_rating::SILENT_MS;
-/// A device counts as off after this much silence, ms, if it has already stored something for the checkpoint. Without
-/// the device, that work would be lost.
+/// A node counts as off after this much silence, ms, if it has already stored something for the checkpoint. Without the
+/// node, that work would be lost.
 pub const OFF_AT_WORK_MS: u64 = 20_000;
 /// The same if it is still writing its first sector. With more than [`OFF_MS`], one missed answer is not enough.
 const OFF_WRITING_MS: u64 = OFF_MS + 1_000;
 
-/// Whether a device can back up sources now.
+/// Whether a node can back up sources now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeviceFitness {
     Able,
     Off,
     NoTarget,
-    /// The device cannot be asked from here.
+    /// The node cannot be queried from here.
     Unasked,
 }
 
-/// Tells how each device is doing, as the asking node sees it.
+/// Returns each node's fitness, as the asking node sees it.
 pub type FitnessLookup<'a> = &'a dyn Fn(NodeId) -> DeviceFitness;
 
 impl State {
@@ -49,7 +49,7 @@ impl State {
     }
 }
 
-/// Why nobody can read a source now. Of several devices' reasons, the first in this order is reported.
+/// Why no node can read a source now. Of several nodes' reasons, the first in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitReason {
     Off,
@@ -58,15 +58,15 @@ pub enum WaitReason {
     Draining,
     Standby,
     Faulty,
-    /// No device of the zone can read it, because the one that did has left.
+    /// No node of the zone can read it, because the one that did has left.
     Nobody,
-    /// The device is still making a backup that began earlier.
+    /// The node is still making a backup that began earlier.
     Busy,
     RollingBack,
 }
 
 impl WaitReason {
-    /// One word for programs.
+    /// A machine-readable name.
     pub fn word(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -81,7 +81,7 @@ impl WaitReason {
         }
     }
 
-    /// The reason as text, for the device with this name.
+    /// The reason as text, for the node with this name.
     pub fn text(self, device: &str) -> Text {
         match self {
             Self::Off => t!("{device} is offline"),
@@ -97,7 +97,7 @@ impl WaitReason {
     }
 }
 
-/// The device that a source waits for, and why. `None` if a device can read the source now.
+/// The node that a source waits for, and why. `None` if a node can read the source now.
 pub fn hindrance(state: &State, source: &Source, seen: FitnessLookup<'_>) -> Option<(Option<NodeId>, WaitReason)> {
     let mut awaited = None;
     let mut reason = WaitReason::Nobody;
@@ -120,7 +120,7 @@ pub fn hindrance(state: &State, source: &Source, seen: FitnessLookup<'_>) -> Opt
     Some((awaited, reason))
 }
 
-/// A refusal that names the device for which a source waits.
+/// A refusal that names the node for which a source waits.
 pub(crate) fn away(state: &State, source: SourceId, seen: FitnessLookup<'_>) -> RefusedSource {
     let found = state.sources.get(&source).and_then(|s| hindrance(state, s, seen));
     let (node, how) = found.unwrap_or((None, WaitReason::Nobody));
@@ -128,10 +128,9 @@ pub(crate) fn away(state: &State, source: SourceId, seen: FitnessLookup<'_>) -> 
     RefusedSource { source, code: RefusedSource::AWAY, why: how.text(name) }
 }
 
-/// How to begin a checkpoint whose sources belong to several devices.
+/// How to begin a checkpoint whose sources belong to several nodes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CheckpointOpening {
-    /// The sources to open it with.
     pub sources: Vec<SourceId>,
     /// The sources to refuse as soon as the checkpoint is open.
     pub put_off: Vec<RefusedSource>,
@@ -145,8 +144,8 @@ impl CheckpointOpening {
         Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources: self.sources.clone(), allow_empty }
     }
 
-    /// The commands to send after opening the checkpoint. It is no error if the zone refuses one: a device that was
-    /// thought to be away took the source.
+    /// The commands to send after opening the checkpoint. It is no error if the zone refuses one: a node that was
+    /// thought to be offline took the source.
     pub fn commands(self, checkpoint: CheckpointId) -> Vec<Command> {
         let refuse = |refused| Command::RefuseTask { checkpoint, refused };
         let mut out: Vec<Command> = self.put_off.into_iter().map(refuse).collect();
@@ -157,8 +156,8 @@ impl CheckpointOpening {
     }
 }
 
-/// True if other devices may begin this source. The device that asked goes first, so that it can put off the rest
-/// before another device takes it.
+/// True if other nodes may begin this source. The node that asked goes first, so that it can defer the rest before
+/// another node takes it.
 pub fn is_turn(state: &State, checkpoint: &Checkpoint, source: &Source) -> bool {
     let caller = checkpoint.node;
     if !state.takes_work(caller) || state.can_read(caller, source) {
@@ -175,7 +174,7 @@ fn open(checkpoint: &Checkpoint) -> impl Iterator<Item = &Task> {
     tasks.iter().filter(|task| task.state == TaskState::Running)
 }
 
-/// Milliseconds of silence after which a running checkpoint no longer waits for a device.
+/// Milliseconds of silence after which a running checkpoint no longer waits for a node.
 pub fn timeout_ms(state: &State, checkpoint: &Checkpoint) -> u64 {
     let has_stored = state.sectors.of(checkpoint.id).any(|sector| sector.is_sealed());
     if has_stored {
@@ -199,8 +198,8 @@ pub fn outlasts_silence(state: &State, lease: &Lease) -> bool {
     state.sectors.unsettled().any(|sector| sector.lease == Some(lease.epoch) && sector.state == SectorState::Open)
 }
 
-/// The commands that end the waiting of a running checkpoint, if only devices that cannot work are left to continue it.
-/// There are none if its waiting holds up nobody.
+/// The commands that end a running checkpoint's wait, if only nodes that cannot work are left to continue it. There are
+/// none if its wait blocks nothing.
 pub fn let_go(state: &State, checkpoint: &Checkpoint, seen: FitnessLookup<'_>) -> Vec<Command> {
     if parallel::may_stay_open(state, checkpoint) && !planted(Bug::SleeperGivenUp) {
         Vec::new()
@@ -209,22 +208,22 @@ pub fn let_go(state: &State, checkpoint: &Checkpoint, seen: FitnessLookup<'_>) -
     }
 }
 
-/// True if only devices that cannot work are left to continue a running checkpoint.
+/// True if only nodes that cannot work are left to continue a running checkpoint.
 pub fn is_stalled(state: &State, checkpoint: &Checkpoint, seen: FitnessLookup<'_>) -> bool {
     !without_absent(state, checkpoint, seen).is_empty()
 }
 
-/// The commands that end the leases of sleeping devices, and refuse the sources whose turn it is. There are none while
-/// a device works on the checkpoint, or could begin to.
+/// The commands that end the leases of sleeping nodes, and refuse the sources whose turn it is. There are none while a
+/// node works on the checkpoint, or could begin to.
 fn without_absent(state: &State, checkpoint: &Checkpoint, seen: FitnessLookup<'_>) -> Vec<Command> {
     let mut due: Vec<&Task> = Vec::new();
     for task in open(checkpoint) {
-        // Any device may take a source that was removed, and then refuses it.
+        // Any node may take a source that was removed, and then refuses it.
         let Some(source) = state.sources.get(&task.source) else { return Vec::new() };
         if !is_turn(state, checkpoint, source) {
             continue;
         }
-        // A device that could not read the source leaves it to the others.
+        // A node that could not read the source leaves it to the others.
         let seen_for_task =
             |node: NodeId| if task.passed.contains_key(&node) { DeviceFitness::Off } else { seen(node) };
         if hindrance(state, source, &seen_for_task).is_none() {
@@ -264,7 +263,7 @@ pub fn forsaken(state: &State, checkpoint: &Checkpoint) -> Vec<Command> {
     if tasks.is_empty() { Vec::new() } else { give_up(state, checkpoint, &tasks, &|_| DeviceFitness::Able) }
 }
 
-/// Like [`let_go`], for all sources that this device cannot read, if it works on the checkpoint alone.
+/// Like [`let_go`], for all sources that this node cannot read, if it works on the checkpoint alone.
 pub fn let_go_of_others(state: &State, checkpoint: &Checkpoint, me: NodeId, seen: FitnessLookup<'_>) -> Vec<Command> {
     let is_of_another = |task: &&Task| {
         let Some(source) = state.sources.get(&task.source) else { return false };
@@ -290,7 +289,7 @@ fn give_up(state: &State, checkpoint: &Checkpoint, tasks: &[&Task], seen: Fitnes
     commands
 }
 
-/// Sources that were asked for, put off, and not read since, each with the checkpoint that put it off.
+/// Sources that were requested, deferred, and not read since, each with the deferring checkpoint.
 pub fn put_off(state: &State) -> BTreeMap<SourceId, (&Checkpoint, u16)> {
     let present = state.known_deferred().into_iter().filter(|(source, _)| state.sources.contains_key(source));
     present.filter_map(|(source, (id, code))| Some((source, (state.checkpoints.get(&id)?, code)))).collect()
@@ -308,7 +307,7 @@ pub(crate) fn find_deferred(checkpoints: &RecordTable<CheckpointId, Checkpoint>)
     sources.into_iter().filter_map(|id| Some((id, deferred_by(&all, id)?))).collect()
 }
 
-/// The checkpoint that put a source off, and the code of its refusal, if the source was not read since.
+/// The checkpoint that deferred a source, and the code of its refusal, if the source was not read since.
 fn deferred_by(newest_first: &[&Checkpoint], source: SourceId) -> Option<(CheckpointId, u16)> {
     // When the source was last read, according to checkpoints that took it over. The one that read it may have been
     // forgotten.
@@ -337,8 +336,8 @@ pub struct FollowUpCheckpoint {
     pub allow_empty: bool,
 }
 
-/// The checkpoint that can begin next: the sources of the device that has waited longest and can work.
-/// With `returned`, also sources that were deferred because their device was away.
+/// The checkpoint that can begin next: the sources of the node that has waited longest and can work. With `returned`,
+/// also sources that were deferred because their node was offline.
 pub fn following(state: &State, seen: FitnessLookup<'_>, returned: bool) -> Option<FollowUpCheckpoint> {
     let mut waiting = put_off(state);
     waiting.retain(|_, (_, code)| returned || *code == RefusedSource::NEXT);
@@ -357,7 +356,7 @@ pub fn following(state: &State, seen: FitnessLookup<'_>, returned: bool) -> Opti
     let of_kind = waiting.iter().filter(|(_, (c, _))| c.kind == kind).filter_map(|(id, _)| state.sources.get(id));
     let readable = of_kind.filter(|source| state.can_read(device, source));
     let sources = parallel::groups(state, readable, device).into_iter().next()?;
-    // Consent to an empty source does not outlast its device's absence: now its disk may just not be mounted.
+    // Consent to an empty source does not outlast its node's absence: now its disk may just not be mounted.
     let may_be_empty = |id: &SourceId| {
         let Some((checkpoint, code)) = waiting.get(id) else { return false };
         *code == RefusedSource::NEXT && checkpoint.allow_empty

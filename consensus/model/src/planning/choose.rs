@@ -19,7 +19,6 @@ use crate::records::{MemberState, State};
 /// Kinds of work that nodes claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WorkKind {
-    /// Packing sources into sectors.
     Pack,
     /// Making further copies.
     Upload,
@@ -29,7 +28,6 @@ pub enum WorkKind {
     Rebuild,
     /// Writing system data and heads, and deleting leftovers.
     Publish,
-    /// Auditing stored copies.
     Audit,
 }
 
@@ -37,14 +35,13 @@ impl WorkKind {
     pub const ALL: [Self; 6] = [Self::Pack, Self::Upload, Self::Stage, Self::Rebuild, Self::Publish, Self::Audit];
 }
 
-/// The node that chooses.
 pub struct ChoosingNode<'a> {
     pub id: NodeId,
     /// True if the node can use this target now.
     pub reaches: &'a dyn Fn(TargetId) -> bool,
     /// True if this work, or other work for its target, failed on this node recently. All other work comes first.
     pub rests: &'a dyn Fn(&Work) -> bool,
-    /// True if the node is to report that this target answers nobody: it leads, and may audit the target now.
+    /// True if the node is to report that no node reaches this target: it leads, and may audit the target now.
     pub reports_silence: &'a dyn Fn(TargetId) -> bool,
 }
 
@@ -74,8 +71,8 @@ pub fn choose_of(kind: WorkKind, state: &State, me: &ChoosingNode<'_>, now_ms: u
     }
 }
 
-/// Copies that this node should audit. If a server answers no node, the leader reports that. The silence of a disk that
-/// may be away says nothing.
+/// Copies that this node should audit. If no node reaches a server, the leader reports that. An unreachable removable
+/// disk proves nothing.
 fn audits(state: &State, me: &ChoosingNode<'_>, now_ms: u64) -> Vec<Work> {
     let must_report_silence = |id: TargetId| {
         let Some(target) = state.targets.get(&id) else { return false };
@@ -184,9 +181,9 @@ fn stages(state: &State, me: &ChoosingNode<'_>, open: impl Iterator<Item = Work>
     open.filter(is_for_me).min_by_key(me.rests).into_iter().collect()
 }
 
-/// After writing system data, the node rests for this many times the time that writing took.
+/// After writing system data, the node pauses for this multiple of the time that writing took.
 const REST: u64 = 3;
-/// Longest rest, ms: people wait for the head.
+/// Longest pause, ms: users wait for the head.
 const REST_MS_MAX: u64 = 5_000;
 
 /// True if system data was written so recently that heads on all targets come first.
@@ -195,7 +192,7 @@ fn is_fresh(state: &State, now_ms: u64) -> bool {
     let stored = state.copies.of(system.id).filter(|copy| copy.is_stored());
     let Some(written_ms) = stored.map(|copy| copy.stored_ms).min() else { return false };
     let rest_ms = written_ms.saturating_sub(system.created_ms).saturating_mul(REST).min(REST_MS_MAX);
-    // If this clock is behind that of the writer, there is no rest.
+    // If this clock is behind the writer's, there is no pause.
     (written_ms..written_ms.saturating_add(rest_ms)).contains(&now_ms)
 }
 
@@ -215,7 +212,7 @@ fn publishes(state: &State, me: &ChoosingNode<'_>, open: impl Iterator<Item = Wo
     if let Some(first) = others.into_iter().min_by_key(me.rests) {
         return vec![first];
     }
-    // Leftovers of one target only, so that problem with one target does not keep others from freeing space.
+    // Leftovers of one target only, so that a problem with one target does not keep others from freeing space.
     let target = leftovers.iter().min_by_key(|work| (me.rests)(work)).and_then(Work::target);
     leftovers.retain(|work| work.target() == target);
     leftovers.truncate(CLAIM_MAX);

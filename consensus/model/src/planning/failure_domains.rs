@@ -1,8 +1,8 @@
-//! Two copies protect little if they are in one machine or one house. The planner needs to guess how far apart targets
-//! are, and every node must make the same guess.
+//! Two copies protect little if they are in one machine or at one site. The planner needs to guess how far apart
+//! targets are, and every node must make the same guess.
 //!
-//! So this module judges a target by the replicated records alone: its URL, its failure domain, and the devices that
-//! open it. It resolves no names. The [levels](crate::health::safety_rating) also use what the nodes have measured.
+//! So this module judges a target by the replicated records alone: its URL, its failure domain, and the nodes that open
+//! it. It resolves no names. The [ratings](crate::health::safety_rating) also use what the nodes have measured.
 
 use std::net::IpAddr;
 
@@ -82,7 +82,7 @@ pub fn looks_public(host: &str) -> bool {
     host.contains('.') && !HOME_NAMES.split(' ').any(is_in_domain)
 }
 
-/// The place that two targets seem to share, from the least shared to the most.
+/// The location that two targets seem to share, from the least shared to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SharedPlace {
     Nothing,
@@ -90,7 +90,7 @@ pub(crate) enum SharedPlace {
     Device,
 }
 
-/// A guess that is good enough to order targets. The levels do not rely on it.
+/// A guess that is good enough to order targets. The ratings do not rely on it.
 pub(crate) fn shared(state: &State, a: &TargetRecord, b: &TargetRecord) -> SharedPlace {
     if is_declared_off_site(a) || is_declared_off_site(b) || house_of(state, a) != house_of(state, b) {
         return SharedPlace::Nothing;

@@ -1,10 +1,10 @@
 //! Backups must not use up a laptop's battery or a metered connection, and a person may pause all transfers. Yet a
 //! backup that a person has just asked for must run.
 //!
-//! The [`WorkGate`] compares the [`WorkCost`] of each piece of work with the device's [`DeviceRestrictions`]. Held work
-//! is not claimed, so it stays free for any other device. Requested work passes, unless the pause came after the
-//! request, or the work can be left to a device without restraints. Heads and deletions always pass: they are a few
-//! small requests.
+//! The [`WorkGate`] compares the [`WorkCost`] of each piece of work with the node's [`DeviceRestrictions`]. Deferred
+//! work is not claimed, so it stays free for any other node. Requested work passes, unless the pause came after the
+//! request, or the work can be left to an unrestricted node. Heads and deletions always pass: they are a few small
+//! requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,6 @@ use zoneward_base::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
 use crate::planning::work::Work;
 use crate::records::{Checkpoint, CheckpointState, CopyState, State};
 
-/// The reason why work is deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldReason {
@@ -23,7 +22,6 @@ pub enum HoldReason {
     Battery,
 }
 
-/// The resources that a piece of work uses.
 #[derive(Clone, Copy, Debug)]
 pub struct WorkCost {
     /// It uses the network connection.
@@ -33,11 +31,11 @@ pub struct WorkCost {
 }
 
 impl WorkCost {
-    /// Work that every restraint holds back.
+    /// Work that every restriction defers.
     pub const TRANSFER: Self = Self { uses_line: true, is_heavy: true };
 }
 
-/// The restraints on one device, without those that the zone's conditions waive.
+/// The restrictions on one node, without those that the zone's conditions waive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeviceRestrictions {
     pub is_paused: bool,
@@ -69,36 +67,36 @@ impl DeviceRestrictions {
 pub enum AwaitedWork {
     /// A backup or a prune, with its copies and its system data.
     Checkpoint(CheckpointId),
-    /// The backups of a source and the update of its mirror on one device.
+    /// The backups of a source and the update of its mirror on one node.
     Move { source: SourceId, to: NodeId },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkRequest {
     pub wanted: AwaitedWork,
-    /// The device on which the person asked, and the state's revision then.
+    /// The node on which the user asked, and the state's revision then.
     pub on: NodeId,
     pub revision: u64,
 }
 
-/// One device's gate at one moment.
+/// One node's gate at one point in time.
 pub struct WorkGate<'a> {
     pub state: &'a State,
     pub me: NodeId,
     pub own: DeviceRestrictions,
-    /// The other devices that are on.
+    /// The other nodes that are on.
     pub others: BTreeMap<NodeId, DeviceRestrictions>,
     pub requests: Vec<WorkRequest>,
 }
 
 impl WorkGate<'_> {
-    /// Why this device must not do the work now.
+    /// Why this node must not do the work now.
     pub fn hold(&self, work: &Work) -> Option<HoldReason> {
         let cost = self.cost(work)?;
         let is_metered = self.own.is_metered || self.needs_metered_peer(work);
         let hold = DeviceRestrictions { is_metered, ..self.own }.hold(cost)?;
         for request in self.requests_despite(hold).filter(|request| self.serves(request.wanted, work)) {
-            // A backup that is typed on the NAS must not put a laptop on a hotspot to work without need.
+            // A manual backup on the NAS must not put a laptop on a hotspot to work without need.
             let is_own = request.on == self.me && !matches!(work, Work::Copy { .. } | Work::Stage { .. });
             if is_own || !self.is_for_free_device(work) {
                 return None;
@@ -111,7 +109,7 @@ impl WorkGate<'_> {
         self.own.hold(WorkCost { uses_line: !self.is_own_disk(target), is_heavy: true })
     }
 
-    /// Why this device must not update its mirror now. One that may have to take over is never deferred.
+    /// Why this node must not update its mirror now. One that may have to take over is never deferred.
     pub fn hold_mirror(&self, source: SourceId) -> Option<HoldReason> {
         let hold = self.own.hold(WorkCost::TRANSFER)?;
         let is_asked = self.requests.iter().any(|request| request.wanted == AwaitedWork::Move { source, to: self.me });
@@ -158,7 +156,7 @@ impl WorkGate<'_> {
         }
     }
 
-    /// True if the bytes would pass the metered connection of the device that has the disk.
+    /// True if the bytes would pass the metered connection of the node that has the disk.
     fn needs_metered_peer(&self, work: &Work) -> bool {
         if !self.others.values().any(|other| other.is_metered) {
             return false;
@@ -213,7 +211,7 @@ impl WorkGate<'_> {
         maker.seq <= asked.seq && shares_source
     }
 
-    /// True if a device without restraints can do the work instead.
+    /// True if an unrestricted node can do the work instead.
     fn is_for_free_device(&self, work: &Work) -> bool {
         let state = self.state;
         let is_free = |id: &NodeId| {

@@ -1,6 +1,6 @@
 //! Some steps need a view of the whole zone, so the leader takes them. This module says which ones are due.
 //!
-//! It ends the leases of silent nodes, closes finished checkpoints, gives up tasks that nobody can read, has keys of
+//! It ends the leases of silent nodes, closes finished checkpoints, abandons tasks that no node can read, has keys of
 //! write-only sectors deleted, and changes the voters. It is a pure function of the state and of the leader's
 //! observations. Those may be stale, so it only proposes: `apply` checks each command again.
 
@@ -23,7 +23,6 @@ use crate::retention::redundancy;
 const LAG_MAX: u64 = 100;
 const LEASE: Duration = Duration::from_millis(LEASE_MS);
 
-/// The leader's observations.
 #[derive(Clone, Debug)]
 pub struct LeaderFacts {
     pub me: NodeId,
@@ -43,7 +42,6 @@ pub struct LeaderFacts {
     pub spool_space: BTreeMap<NodeId, u64>,
 }
 
-/// Something for the leader to do.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::large_enum_variant)] // A few at a time, each used at once.
 pub enum LeaderAction {
@@ -115,7 +113,6 @@ impl LeaderFacts {
     }
 }
 
-/// The steps that the leader should take now.
 pub fn decide(state: &State, facts: &LeaderFacts) -> Vec<LeaderAction> {
     let mut commands = end_silent_leases(state, facts);
     commands.extend(close_checkpoints(state, facts));
@@ -167,7 +164,7 @@ fn close_checkpoints(state: &State, facts: &LeaderFacts) -> Vec<Command> {
                 commands
                     .extend(left_open(state, checkpoint).map(|sector| Command::AbandonSector { sector: sector.id }));
             }
-            // The checkpoint's sectors lie where another node can continue with them, or there is no other node.
+            // The checkpoint's sectors are where another node can continue with them, or there is no other node.
             Work::StoreCheckpoint { checkpoint }
                 if facts.is_alone() || is_staged(state, checkpoint, |id, len| facts.can_stage(id, len)) =>
             {

@@ -1,10 +1,10 @@
 //! A laptop that is away from its zone has no quorum, and still has to back up. So it makes offline backups on a
-//! private copy of the state, which the zone adopts later (decision 0137).
+//! private copy of the state, which the zone imports later (decision 0137).
 //!
-//! Meanwhile the zone may forget and prune. So an offline backup builds only on the newest chains of the device's own
-//! sources. The newest checkpoint always has those, and no rewrite replaces them while the device is absent. So they
-//! are still there when the zone adopts the backup. A private state has no retention policy, and does not prune by
-//! itself.
+//! Meanwhile the zone may forget and prune. So an offline backup builds only on the newest chains of the node's own
+//! sources. The newest checkpoint always has those, and no rewrite replaces them while the node is absent. So they are
+//! still there when the zone imports the backup. A private state has no retention policy, and does not prune
+//! automatically.
 
 pub mod import;
 
@@ -17,7 +17,7 @@ use crate::membership::roster::RosterRole;
 use crate::planted::{Bug, planted};
 use crate::records::{Checkpoint, CheckpointKind, Copy, CopyState, Source, State, Task, TaskState};
 
-/// The moment at which a private state left the zone's. The zone's own state never has one.
+/// The point at which a private state forked from the zone's. The zone's own state never has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
     pub device: NodeId,
@@ -30,7 +30,7 @@ pub struct Departure {
     pub unsure: BTreeSet<SourceId>,
 }
 
-/// The place of a reading among those of its source. It comes from the zone's time, never from the device's clock.
+/// The position of a reading among those of its source. It comes from the zone's time, never from the node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReadingOrder {
     pub after_ms: u64,
@@ -49,7 +49,7 @@ impl Task {
 }
 
 impl Source {
-    /// True if this device alone reads the source.
+    /// True if this node alone reads the source.
     pub fn is_only_on(&self, node: NodeId) -> bool {
         self.nodes == [node]
     }
@@ -74,13 +74,13 @@ impl State {
         if !departure.unsure.contains(&task.source) {
             return false;
         }
-        // A chain that was begun after the departure is the device's own.
+        // A chain that was begun after the departure is the node's own.
         let first_layer = task.layers.first().and_then(|id| self.layers.get(id));
         let Some(begun_by) = first_layer.and_then(|layer| self.checkpoints.get(&layer.checkpoint)) else { return true };
         checkpoint.seq <= departure.seq || begun_by.seq <= departure.seq
     }
 
-    /// True if the zone takes offline backups of this device.
+    /// True if the zone accepts offline backups of this node.
     pub fn takes_records_of(&self, node: NodeId) -> bool {
         let Some(record) = self.nodes.get(&node) else { return false };
         // A zone without a roster has no signed roles.
@@ -88,7 +88,7 @@ impl State {
     }
 }
 
-/// The private state with which a device goes on. It has no work of others, and nothing to publish, forget or delete.
+/// The private state with which a node continues. It has no work of others, and nothing to publish, forget or delete.
 pub fn depart(zone: &State, me: NodeId) -> State {
     let unsure =
         zone.sources.values().filter(|s| s.is_only_on(me) && may_be_replaced(zone, s.id)).map(|s| s.id).collect();
@@ -117,7 +117,7 @@ pub fn depart(zone: &State, me: NodeId) -> State {
     state
 }
 
-/// True if the zone may finish work, without this device, after which the source has another chain.
+/// True if the zone may finish work, without this node, after which the source has another chain.
 fn may_be_replaced(zone: &State, source: SourceId) -> bool {
     if planted(Bug::UnsureChainUsed) {
         return false;
@@ -145,15 +145,14 @@ pub fn unheld(state: &State) -> BTreeSet<SectorId> {
     state.sectors.values().filter(|s| !held.contains(&s.id) && !is_being_made(&s.checkpoint)).map(|s| s.id).collect()
 }
 
-/// The chains that a rewrite must leave as they are, each with its device: these absent devices may be building on
-/// them.
+/// The chains that a rewrite must leave as they are, each with its node: these absent nodes may be building on them.
 pub fn held_chains(state: &State, absent: &BTreeSet<NodeId>) -> Vec<(NodeId, Vec<LayerId>)> {
     if planted(Bug::HoldPruned) {
         return Vec::new();
     }
     let mut held = Vec::new();
     for &device in absent.iter().filter(|device| state.takes_records_of(**device)) {
-        // The device does not know that a source was removed.
+        // The node does not know that a source was removed.
         for source in state.sources.values().chain(state.former.values()).filter(|source| source.is_only_on(device)) {
             if state.newest_task(source.id).is_none() {
                 continue;

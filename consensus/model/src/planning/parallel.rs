@@ -1,5 +1,5 @@
-//! Checkpoints exclude each other only if they read the same source, so a slow or sleeping device holds up no other.
-//! This module decides which checkpoints may begin.
+//! Checkpoints exclude each other only if they read the same source, so a slow or sleeping node blocks no other. This
+//! module decides which checkpoints may begin.
 //!
 //! A zone at the previous feature level may still be *serial*, and run one checkpoint at a time. Only `apply` follows
 //! the serial rules. Whoever begins work in such a zone proposes [`State::separation`] first.
@@ -59,7 +59,7 @@ impl State {
         all
     }
 
-    /// The running checkpoints that a device may work on or has to wait for, oldest first.
+    /// The running checkpoints that a node may work on or has to wait for, oldest first.
     pub fn running_on(&self, node: NodeId) -> impl Iterator<Item = &Checkpoint> {
         self.running_all().into_iter().filter(move |checkpoint| self.concerns_node(checkpoint, node))
     }
@@ -82,7 +82,6 @@ impl State {
         self.checkpoints.unsettled().find(|c| c.is_running() && c.rewrite.is_some())
     }
 
-    /// The prune that is being made.
     pub fn pruning(&self) -> Option<&Checkpoint> {
         self.rewriting().filter(|c| c.is_prune())
     }
@@ -103,7 +102,7 @@ impl State {
         None
     }
 
-    /// The names of the devices whose own sources a checkpoint reads. Shared sources name none.
+    /// The names of the nodes whose own sources a checkpoint reads. Shared sources name none.
     pub fn devices_in(&self, checkpoint: &Checkpoint) -> Vec<&str> {
         let nodes = checkpoint.reads().filter_map(|id| self.source_ever(id)).flat_map(|s| &s.nodes);
         nodes.filter_map(|id| self.device_name(*id)).collect::<BTreeSet<_>>().into_iter().collect()
@@ -138,10 +137,10 @@ pub(crate) fn groups<'a>(
     groups.into_values().collect()
 }
 
-/// The checkpoints to begin for these sources, that of the device `first` first. Sources with an [`CheckpointObstacle`]
-/// are left out. Those of absent devices are deferred by the first checkpoint, so that the zone remembers the request.
+/// The checkpoints to begin for these sources, that of the node `first` first. Sources with a [`CheckpointObstacle`]
+/// are skipped. Those of absent nodes are deferred by the first checkpoint, so that the zone remembers the request.
 pub fn openings(state: &State, sources: &[SourceId], first: NodeId, seen: FitnessLookup<'_>) -> Vec<CheckpointOpening> {
-    // The device that asks goes on by itself once it has a target again.
+    // The requesting node resumes by itself once it has a target again.
     let seen_hopefully =
         |id| if id == first && seen(id) == DeviceFitness::NoTarget { DeviceFitness::Able } else { seen(id) };
     let free = sources.iter().filter(|id| state.obstacle(**id).is_none()).filter_map(|id| state.sources.get(id));
@@ -159,7 +158,7 @@ pub fn openings(state: &State, sources: &[SourceId], first: NodeId, seen: Fitnes
     all
 }
 
-/// True if a checkpoint may stay open while its devices are away, because no other device has a part in it.
+/// True if a checkpoint may stay open while its nodes are offline, because no other node has a part in it.
 pub(crate) fn may_stay_open(state: &State, checkpoint: &Checkpoint) -> bool {
     let sources = checkpoint.reads().filter_map(|id| state.sources.get(&id));
     let have_same_readers = groups(state, sources, checkpoint.node).len() <= 1;

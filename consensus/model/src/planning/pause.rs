@@ -1,8 +1,8 @@
 //! A person may want all transfers to stop for a while. A pause that somebody forgets to end would silently stop the
 //! backups.
 //!
-//! So a pause is one record with its end in it, at most a day later. It expires without a command, and no device has to
-//! be on for that. Consecutive pauses keep the start of the first, so that a long series can be noticed.
+//! So a pause is one record with its end in it, at most a day later. It expires without a command, and no node has to
+//! be on for that. Consecutive pauses keep the start of the first, so that a long series can be detected.
 
 use serde::{Deserialize, Serialize};
 

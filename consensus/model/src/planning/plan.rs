@@ -290,7 +290,7 @@ fn best_target(
     used: &[TargetId],
     sharing: &mut SharingCache,
 ) -> Option<TargetId> {
-    // Each swapped disk needs the system data. For content, all of them count as one place.
+    // Each swapped disk needs the system data. For content, they count as one location.
     let fits_beside = |new: TargetId, old: TargetId| {
         if sector.system { !state.exclude_each_other(new, old) } else { state.is_further_place(new, old) }
     };

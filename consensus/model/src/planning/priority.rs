@@ -14,7 +14,7 @@ impl Source {
         self.priority >= IMPORTANT
     }
 
-    /// Whether other sources yield to it. Another computer's files may take days, and never hold up a device's own.
+    /// Whether other sources yield to it. Another computer's files may take days, and never block a node's own.
     fn goes_first(&self) -> bool {
         self.is_important() && !self.is_remote()
     }

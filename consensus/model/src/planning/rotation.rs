@@ -1,9 +1,8 @@
-//! Disks that are used in turns are mostly unplugged, and after a disaster one of them may be all that is left.
+//! Rotating disks are mostly unplugged, and after a disaster one of them may be all that is left.
 //!
 //! This module finds the backups that some targets restore without the others. From that it derives which checkpoints
-//! retention must keep, and which sectors a new backup should not build on. A
-//! target that is behind must keep its last whole backup of each source until it has a newer one. Swapped disks count
-//! as one place among the copies.
+//! retention must keep, and which sectors a new backup should not build on. A target that is behind must keep its last
+//! complete backup of each source until it has a newer one. Swapped disks count as one location among the copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +17,7 @@ impl TargetRecord {
         self.url.starts_with("file:")
     }
 
-    /// True if a person said that the disk is used in turns with others.
+    /// True if the user marked the disk as rotating with others.
     pub fn is_swapped(&self) -> bool {
         self.swap_s.is_some()
     }
@@ -63,8 +62,8 @@ impl State {
         if has_swapped { steady + 1 } else { steady }
     }
 
-    /// True for a swapped disk whose absence is no trouble yet: it was seen within one round of all such disks, and
-    /// half a turn more.
+    /// True for a swapped disk whose absence is no problem yet: it was seen within one rotation of all such disks, plus
+    /// half a turn.
     pub fn is_excused(&self, target: &TargetRecord, now_ms: u64) -> bool {
         let Some(swap_s) = target.swap_s else { return false };
         let disks = self.targets.values().filter(|t| t.is_swapped()).count().max(2) as u64;
@@ -110,7 +109,7 @@ impl State {
     }
 }
 
-/// Finds the backups that lie whole in some sectors, or on some targets.
+/// Finds the backups that are complete in some sectors, or on some targets.
 #[derive(Debug)]
 pub struct WholeBackupFinder<'a> {
     state: &'a State,
@@ -163,7 +162,7 @@ impl<'a> WholeBackupFinder<'a> {
         None
     }
 
-    /// The newest checkpoint up to a number in which a source is whole. The planner, `status` and `recover` all ask
+    /// The newest checkpoint up to a number in which a source is complete. The planner, `status` and `recover` all use
     /// this.
     pub fn newest(&mut self, source: SourceId, mut up_to: u64) -> Option<(&'a Checkpoint, &'a Task)> {
         let state = self.state;
@@ -177,7 +176,7 @@ impl<'a> WholeBackupFinder<'a> {
         }
     }
 
-    /// The last of these checkpoints in which a source is whole.
+    /// The last of these checkpoints in which a source is complete.
     pub fn last(&mut self, checkpoints: &[&'a Checkpoint], source: SourceId) -> Option<(&'a Checkpoint, &'a Task)> {
         for &checkpoint in checkpoints.iter().rev() {
             if let Some(task) = checkpoint.task(source)
@@ -194,10 +193,10 @@ impl<'a> WholeBackupFinder<'a> {
 /// The backups that one target restores without any other.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SoleTargetBackups<'a> {
-    /// It has each source but the lacking ones as of this checkpoint, or of a later one. `None` if it has no source
-    /// whole.
+    /// It has each source but the lacking ones as of this checkpoint, or a later one. `None` if it has no complete
+    /// source.
     pub as_of: Option<&'a Checkpoint>,
-    /// The sources of the newest checkpoint of which it has no whole backup.
+    /// The newest checkpoint's sources of which it has no complete backup.
     pub lacks: Vec<SourceId>,
     /// The backup that it restores of each other source.
     pub whole: Vec<(&'a Checkpoint, &'a Task)>,
@@ -224,7 +223,7 @@ pub fn alone<'a>(state: &'a State, target: &TargetRecord) -> SoleTargetBackups<'
     out
 }
 
-/// The checkpoints that every rule keeps: for each target, the last whole backup of each source, while the target
+/// The checkpoints that every policy keeps: for each target, the last complete backup of each source, while the target
 /// cannot get the newest one. That is so if the target is behind, or if only targets that are behind have the rest. The
 /// checkpoint of an older head stays too. A target that is merely full holds nothing, or forgetting could never free
 /// it.

@@ -23,7 +23,6 @@ pub enum Work {
     Copy { sector: SectorId, target: TargetId },
     /// Write the system sector of a stored checkpoint.
     WriteSystem { checkpoint: CheckpointId },
-    /// Audit a stored copy.
     Audit { target: TargetId, copy: CopyId },
     /// Show the newest head on a target that shows an older one, or none.
     Publish { target: TargetId },
@@ -50,7 +49,6 @@ impl Work {
         }
     }
 
-    /// The target that the work needs.
     pub fn target(&self) -> Option<TargetId> {
         match *self {
             Self::Copy { target, .. }

@@ -1,8 +1,8 @@
-//! A zone can serve S3 buckets from the disks of its own devices (decision 0192). Each device runs a storage *engine*,
-//! and all of them must agree on the disks, the buckets and the number of replicas.
+//! A zone can serve S3 buckets from the disks of its own nodes (decision 0192). Each node runs a storage *engine*, and
+//! all of them must agree on the disks, the buckets and the number of replicas.
 //!
 //! This module has these records, the changes that can be asked for, and the layout, quorums and capacity that follow
-//! from them. Whether a replica is whole is not in the state: only its device knows that, and says so in its reports.
+//! from them. Whether a replica is intact is not in the state: only its node knows that, and says so in its reports.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use zoneward_base::ids::{Digest, NodeId};
 use crate::records::{Source, State};
 use crate::sources::names::NamedBucket;
 
-/// Begins the URL of a bucket in the table of dfs names. Each device reaches the store at an address of its own.
+/// The prefix of a bucket's URL in the table of dfs names. Each node reaches the store at an address of its own.
 const SCHEME: &str = "store://";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub struct BucketStore {
     pub emptied: BTreeMap<String, u64>,
 }
 
-/// The part of the store on one device. It has at least one disk.
+/// The part of the store on one node. It has at least one disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreEngine {
     pub disks: Vec<StoreDisk>,
@@ -40,7 +40,7 @@ pub struct StoreEngine {
     pub due: u64,
     /// The next round must read every block.
     pub must_read: bool,
-    /// `None` until its device has started it.
+    /// `None` until its node has started it.
     pub contact: Option<EngineContact>,
 }
 
@@ -53,7 +53,7 @@ pub struct StoreDisk {
     pub size: u64,
     /// Bytes of the file system that stay free.
     pub reserve: u64,
-    /// The content of a marker file in the folder. Only a command on the disk's own device writes that file.
+    /// The content of a marker file in the folder. Only a command on the disk's own node writes that file.
     pub mark: Digest,
     /// Its blocks are being moved elsewhere.
     pub is_leaving: bool,
@@ -88,7 +88,7 @@ pub enum StoreChange {
     Init {
         copies: u8,
     },
-    /// Gives up all disks for a store with another number of copies. Buckets and keys stay.
+    /// Releases all disks for a store with another number of copies. Buckets and keys stay.
     Anew {
         copies: u8,
     },
@@ -100,11 +100,11 @@ pub enum StoreChange {
     RemoveDisk {
         exit: DiskRemoval,
     },
-    /// Lets all disks of a device leave.
+    /// Lets all disks of a node leave.
     Drain {
         node: NodeId,
     },
-    /// Drops the disks that are leaving, because all other copies were found whole in this turn.
+    /// Drops the disks that are leaving, because all other copies were found intact in this turn.
     Release {
         turn: u64,
     },
@@ -135,7 +135,6 @@ pub enum StoreChange {
     },
 }
 
-/// How a disk goes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DiskRemoval {
@@ -168,7 +167,7 @@ impl BucketStore {
         self.engines.iter().filter(|(_, engine)| engine.stays()).map(|(node, engine)| (*node, engine))
     }
 
-    /// How many more devices need a disk.
+    /// How many more nodes need a disk.
     pub fn lacks(&self) -> usize {
         usize::from(self.copies).saturating_sub(self.staying().count())
     }
@@ -182,7 +181,7 @@ impl BucketStore {
         self.engines.values().flat_map(|engine| &engine.disks).any(|disk| disk.is_leaving)
     }
 
-    /// The layout that the disks call for. `None` while a device is lacking, or has not started its engine.
+    /// The layout that the disks call for. `None` while a node is missing, or has not started its engine.
     pub fn roles(&self) -> Option<EngineRoles> {
         if self.lacks() > 0 {
             return None;
@@ -195,17 +194,15 @@ impl BucketStore {
         Some(roles)
     }
 
-    /// The number of copies that must acknowledge a write.
     pub fn write_quorum(&self) -> u8 {
         self.copies / 2 + 1
     }
 
-    /// The number of copies that must answer a read.
     pub fn read_quorum(&self) -> u8 {
         self.copies.div_ceil(2)
     }
 
-    /// Bytes of objects that fit. No device holds two copies, nor does a machine if there are enough of them.
+    /// Bytes of objects that fit. No node holds two copies, nor does a machine if there are enough of them.
     pub fn usable(&self) -> u64 {
         let mut machines = BTreeMap::<String, u128>::new();
         for (node, engine) in self.staying() {
@@ -228,7 +225,7 @@ impl BucketStore {
         u64::try_from(usable).unwrap_or(u64::MAX)
     }
 
-    /// The device on which more space would help first.
+    /// The node on which more space would help first.
     pub fn smallest(&self) -> Option<NodeId> {
         self.staying().min_by_key(|(_, engine)| engine.size()).map(|(node, _)| node)
     }
@@ -271,7 +268,7 @@ impl State {
         self.bucket_store()?.engines.get(&node)
     }
 
-    /// The folders of the store's disks on a device.
+    /// The folders of the store's disks on a node.
     pub fn store_folders(&self, node: NodeId) -> impl Iterator<Item = &str> {
         self.engine_on(node).into_iter().flat_map(|engine| &engine.disks).map(|disk| disk.path.as_str())
     }

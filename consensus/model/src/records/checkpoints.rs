@@ -119,12 +119,11 @@ impl Checkpoint {
         self.tasks.iter().find(|task| task.source == source)
     }
 
-    /// The date for listings and retention policy. Ordering, the grace period and the levels do not use it.
+    /// The date for listings and retention policy. Ordering, the grace period and the ratings do not use it.
     pub fn date_ms(&self) -> u64 {
         self.taken_ms.unwrap_or(self.started_ms)
     }
 
-    /// True for the synthetic checkpoint that a prune makes.
     pub fn is_prune(&self) -> bool {
         self.rewrite.as_ref().is_some_and(|r| r.max_waste.is_some())
     }
@@ -153,7 +152,7 @@ pub struct Rewrite {
     /// The chains to replace once the checkpoint is stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chains: Vec<RebasedChain>,
-    /// The checkpoint rewrites nothing, and takes over the moments in journals ([`crate::sources::journals`]).
+    /// The checkpoint rewrites nothing, and takes over the journals' recovery points ([`crate::sources::journals`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub of_journals: bool,
 }
@@ -167,7 +166,6 @@ pub struct RebasedChain {
     pub new: Vec<LayerId>,
 }
 
-/// A source that a checkpoint could not back up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedSource {
     pub source: SourceId,
@@ -200,16 +198,16 @@ impl RefusedSource {
     pub const OWN: u16 = 1417;
     /// The source, or a share mounted inside it, does not answer.
     pub const SILENT: u16 = 1420;
-    /// Another device reads the source, and no daemon runs that could ask it.
+    /// Another node reads the source, and no daemon runs that could ask it.
     pub const ELSEWHERE: u16 = 1423;
     /// The program that reads a workload failed.
     pub const TOOL: u16 = 1430;
-    /// No node looked at the source: all devices that have it were away.
+    /// No node tried the source: all nodes that have it were offline.
     pub const AWAY: u16 = 1630;
-    /// No node looked at the source yet: its device comes after the one that this checkpoint reads.
+    /// No node tried the source yet: its node comes after the one that this checkpoint reads.
     pub const NEXT: u16 = 1631;
 
-    /// True if the computer of a remote source was off or asleep, which is no trouble until the source is late.
+    /// True if the computer of a remote source was off or asleep, which is no problem until the source is late.
     pub fn was_asleep(&self, source: &super::Source) -> bool {
         self.code == Self::SILENT && source.is_remote()
     }

@@ -1,9 +1,9 @@
-//! After the loss of all devices, the zone is rebuilt from its targets. So system sectors carry the state as one JSON
+//! After the loss of all nodes, the zone is rebuilt from its targets. So system sectors carry the state as one JSON
 //! document, which offline tools read too. This module writes and reads that document.
 //!
 //! A difference is the same document with only the changed checkpoints, layers, sectors and copies. Leases, invites and
-//! tokens are left out, and so are the keys of write-only sectors. Messages are written as their English. Reading never guesses: it refuses a newer format, an
-//! id that occurs twice, and a difference that does not fit its base.
+//! tokens are left out, and so are the keys of write-only sectors. Messages are written in English. Reading never
+//! guesses: it refuses a newer format, an id that occurs twice, and a difference that does not fit its base.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,7 +101,7 @@ struct Difference {
     copies: Rest<CopyId>,
 }
 
-/// The part of a table's difference that its changed records do not tell.
+/// The part of a table's difference that its changed records do not show.
 #[derive(Serialize, Deserialize)]
 struct Rest<K> {
     removed: Vec<K>,
@@ -198,7 +198,6 @@ impl<'a> Borrowed<'a> {
     }
 }
 
-/// Writes the state.
 pub fn export_state(state: &State, mut out: impl Write) -> io::Result<()> {
     let mut doc = Borrowed::without_tables(state);
     doc.checkpoints.records.extend(state.checkpoints.values());
@@ -231,7 +230,6 @@ pub fn export_difference(state: &State, changed: &BTreeSet<StateRow>, mut out: i
     in_english(|| doc.write(&mut out))
 }
 
-/// Reads a whole state.
 pub fn import_state(json: &[u8]) -> io::Result<State> {
     import(None, json)
 }

@@ -62,7 +62,6 @@ impl Electorate {
     }
 }
 
-/// True if `of` includes more than half of the voters.
 pub fn is_majority(voters: &BTreeSet<NodeId>, of: &BTreeSet<NodeId>) -> bool {
     voters.intersection(of).count() * 2 > voters.len()
 }
@@ -80,17 +79,15 @@ pub fn speakers(state: &State) -> Option<BTreeSet<NodeId>> {
     }
 }
 
-/// How a node signs a head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignatureMode {
-    /// The head is true, and its voters may speak for the zone.
+    /// The head is true, and its voters may sign for the zone.
     Full,
     /// The head is true. That gives no vote away, and counts for no other head.
     Second,
 }
 
 impl SignatureMode {
-    /// The bytes that the node signs.
     pub fn message(self, payload: &str) -> Vec<u8> {
         let domain: &[u8] = match self {
             Self::Full => b"zoneward/1 head",
@@ -101,7 +98,7 @@ impl SignatureMode {
 }
 
 /// How the node `me` may sign a head in the name of these voters. Any member can take votes away, so a node helps
-/// another one to speak alone only if it `sleeps`, by its own count. Otherwise the owner has to vouch for it.
+/// another become the sole voter only if it `sleeps`, by its own record. Otherwise the owner has to vouch for it.
 pub fn assent(state: &State, me: NodeId, voters: &BTreeSet<NodeId>, sleeps: bool) -> Option<SignatureMode> {
     let Some(roster) = state.roster() else { return Some(SignatureMode::Full) };
     let are_all_seated = voters.iter().all(|id| roster.seat(*id).is_some()) || planted(Bug::StrangerVotes);
@@ -135,8 +132,8 @@ pub fn has_many_handovers(state: &State) -> bool {
     state.head.as_ref().is_some_and(|head| head.handovers.len() >= HANDOVERS_MAX / 2)
 }
 
-/// The node that the owner has to vouch for anew, because those who spoke last cannot hand over to these voters, or
-/// will not, or the list of handovers fills up. Among several voters that is the node `here`.
+/// The node that the owner has to vouch for anew, because the last voters cannot hand over to these voters, or will
+/// not, or the list of handovers fills up. Among several voters that is the node `here`.
 pub fn needs_word(state: &State, voters: &BTreeSet<NodeId>, here: NodeId) -> Option<NodeId> {
     let last_speakers = if has_many_handovers(state) { None } else { speakers(state) };
     if voters.len() == 1 {
@@ -149,7 +146,6 @@ pub fn needs_word(state: &State, voters: &BTreeSet<NodeId>, here: NodeId) -> Opt
     if can_hand_over && !is_unvouched(state) { None } else { Some(here) }
 }
 
-/// The bytes that a node signs for a head.
 pub fn head_message(payload: &str) -> Vec<u8> {
     SignatureMode::Full.message(payload)
 }

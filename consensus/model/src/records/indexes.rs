@@ -146,7 +146,7 @@ struct BaseCount {
 }
 
 impl State {
-    /// True if any checkpoint has a task that moments can build on.
+    /// True if any checkpoint has a task that recovery points can build on.
     pub(crate) fn has_base(&self) -> bool {
         let has_base = |c: &Checkpoint| c.tasks.iter().any(|task| task.base.is_some());
         with(&self.derived.bases, |index| {
@@ -200,7 +200,7 @@ impl State {
         })
     }
 
-    /// The number of the first moment that no checkpoint holds, for each run that has been folded.
+    /// For each compacted run, the number of the first recovery point that no checkpoint holds.
     pub fn folded(&self) -> Arc<BTreeMap<LayerId, u32>> {
         let runs = self.history().flat_map(|c| &c.folds).flat_map(|fold| &fold.runs);
         with(&self.derived.timeline, |index| {

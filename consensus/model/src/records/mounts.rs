@@ -1,4 +1,4 @@
-//! What a node remembers of the file systems under a source, so that it notices a disk that is not mounted.
+//! A node's record of the file systems under a source, so that it detects a disk that is not mounted.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -67,7 +67,7 @@ impl SourceMounts {
         kept
     }
 
-    /// Drops the inner mounts beyond [`MOUNTS_MAX`]. A birth counts as one of them.
+    /// Drops the inner mounts beyond [`MOUNTS_MAX`]. A birth time counts as one.
     pub fn limited(mut self) -> Self {
         let max = MOUNTS_MAX - usize::from(self.birth.is_some());
         self.below = self.below.into_iter().take(max).collect();
@@ -86,7 +86,7 @@ impl fmt::Display for RootMount {
 }
 
 impl FolderBirthTime {
-    /// Whether both are on one file system; `None` if nothing tells. Different folders tell nothing.
+    /// Whether both are on one file system; `None` if unknown. Different folders prove nothing.
     pub fn is_same_disk(self, other: Self) -> Option<bool> {
         if let Some(root) = self.root
             && let Some(other_root) = other.root

@@ -18,7 +18,6 @@ use crate::retention::retention_policy::RetentionPolicy;
 use crate::sources::names::NameMapping;
 use crate::sources::workloads::DrillSchedule;
 
-/// The zone's settings for its own work.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Policy {
     pub schedules: BTreeMap<String, Schedule>,
@@ -28,25 +27,24 @@ pub struct Policy {
     pub pause: Option<crate::planning::pause::ZonePause>,
     /// Limits by hour. The first one that includes the hour counts.
     pub limits: Vec<WorkLimit>,
-    /// How often stored copies are audited.
     #[serde(default)]
     pub audits: AuditPolicy,
-    /// The places of `dfs://` names.
+    /// Locations of `dfs://` names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<String, NameMapping>,
-    /// The rules by which checkpoints are kept. `None` keeps all.
+    /// The retention policy. `None` keeps all checkpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionPolicy>,
-    /// The zone frees the space of forgotten checkpoints by itself.
+    /// The zone frees the space of forgotten checkpoints automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_prune: bool,
-    /// Seconds for which the moments of continuous sources are kept. `None` is the default.
+    /// Seconds for which recovery points of continuous sources are kept. `None` is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_moments_s: Option<u32>,
     /// Settings that kept more, and still count.
     #[serde(default, skip_serializing_if = "PreviousPolicy::is_empty")]
     pub former: PreviousPolicy,
-    /// The grace period, in seconds of trusted time, in which a forgotten checkpoint can be taken back.
+    /// The grace period, in seconds of trusted time, in which a forgotten checkpoint can be undeleted.
     #[serde(default = "grace_s")]
     pub grace_s: u32,
     /// Nodes that are changing their sources, and why. No checkpoint begins meanwhile.
@@ -121,7 +119,6 @@ pub struct DailyWindow {
     pub to_min: u16,
 }
 
-/// Minutes of a day.
 pub const DAY_MIN: u16 = 24 * 60;
 
 impl DailyWindow {

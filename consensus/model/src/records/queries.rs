@@ -27,7 +27,6 @@ pub fn default_copies(priority: i32) -> u8 {
     }
 }
 
-/// Why no checkpoint matches the text that a person typed.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum NoSuchCheckpoint {
@@ -56,7 +55,6 @@ impl Checkpoint {
 }
 
 impl Lease {
-    /// True if the lease holds packing work of this checkpoint.
     pub fn packs(&self, id: CheckpointId) -> bool {
         self.work.iter().any(|w| matches!(w, Work::Pack { checkpoint, .. } if *checkpoint == id))
     }
@@ -64,7 +62,7 @@ impl Lease {
 
 /// Milliseconds after which a node tries again to read a source that nobody could read.
 const PASS_MS: u64 = 300_000;
-/// The shortest beginning of an id that selects a checkpoint.
+/// The shortest id prefix that selects a checkpoint.
 const ID_PREFIX_MIN: usize = 4;
 
 impl State {
@@ -88,7 +86,7 @@ impl State {
         self.checkpoints.get(&id).map_or(0, |checkpoint| checkpoint.seq)
     }
 
-    /// Finds a checkpoint by `latest`, its number, its id, or the beginning of its id.
+    /// Finds a checkpoint by `latest`, its number, its id, or an id prefix.
     pub fn find_checkpoint(&self, text: &str) -> Result<&Checkpoint, NoSuchCheckpoint> {
         if text == "latest" {
             return self.newest().ok_or(NoSuchCheckpoint::None);
@@ -205,7 +203,7 @@ impl State {
         for (id, count) in copies_elsewhere {
             let Some(sector) = self.sectors.get(&id) else { continue };
             let other_targets = self.usable_of(&sector.targets).filter(|other| other.id != target).count();
-            // The last copy is never given up, even if no other target could take it.
+            // The last copy is never released, even if no other target could take it.
             let required = usize::from(sector.copies_wanted).min(other_targets).max(1);
             if count < required {
                 left += 1;
@@ -229,12 +227,10 @@ impl State {
         &here - &elsewhere
     }
 
-    /// The lease that holds this work.
     pub fn lease_of(&self, work: &Work) -> Option<&Lease> {
         self.leases.values().find(|l| l.work.contains(work))
     }
 
-    /// True if the node is in the zone and takes new work.
     pub(crate) fn takes_work(&self, id: NodeId) -> bool {
         self.nodes.get(&id).is_some_and(|node| node.standing == MemberState::Member)
     }
@@ -272,7 +268,6 @@ impl State {
         self.readers(source).filter(|node| !has_just_failed(*node)).collect()
     }
 
-    /// The nodes that can read a source.
     pub fn readers<'a>(&'a self, source: &'a Source) -> impl Iterator<Item = NodeId> + 'a {
         let members = self.nodes.values().filter(|n| n.standing == MemberState::Member);
         members.map(|n| n.id).filter(|id| self.can_read(*id, source))
@@ -292,7 +287,7 @@ impl State {
         holders
     }
 
-    /// Sealed sectors with content that have no whole copy left, as far as the zone knows.
+    /// Sealed sectors with content that have no intact copy left, as far as the zone knows.
     pub fn gone(&self) -> BTreeSet<SectorId> {
         self.sectors_placed(|placement| placement.is_content && placement.stored_on.is_empty())
     }
@@ -304,8 +299,8 @@ impl State {
         self.sectors.get(&id).is_some_and(|sector| sector.is_sealed() && !sector.system)
     }
 
-    /// Drops the folds whose bases are gone, or go with these checkpoints: none of their moments
-    /// can be read. Returns the checkpoints that had such folds.
+    /// Drops compactions whose bases are gone, or go with these checkpoints: their recovery points are unreadable.
+    /// Returns the checkpoints that had any.
     pub fn drop_baseless_compactions(&mut self, going: &[CheckpointId]) -> Vec<CheckpointId> {
         let mut changed = Vec::new();
         let missing = self.missing_bases(going);
@@ -318,7 +313,7 @@ impl State {
         changed
     }
 
-    /// The bases that folds build on, and that no complete checkpoint holds except those that are `going`.
+    /// The bases of compactions that no complete checkpoint holds except those that are `going`.
     fn missing_bases(&self, going: &[CheckpointId]) -> BTreeSet<(SourceId, CheckpointId)> {
         let mut missing = BTreeSet::new();
         for fold in self.history().flat_map(|c| &c.folds) {
@@ -379,12 +374,11 @@ impl State {
         self.sources.get(&id).or_else(|| self.former.get(&id))
     }
 
-    /// The sources of a path. Each device may have one.
+    /// The sources of a path. Each node may have one.
     pub fn sources_at(&self, path: &[u8]) -> Vec<&Source> {
         self.sources.values().filter(|s| s.path == path).collect()
     }
 
-    /// The source of a path on one device.
     pub fn source_on(&self, node: NodeId, path: &[u8]) -> Option<&Source> {
         self.sources.values().find(|s| s.path == path && s.is_on(node))
     }

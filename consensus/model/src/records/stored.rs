@@ -75,18 +75,15 @@ impl RawSector {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CopyState {
-    /// Being written.
     Open,
     Stored,
-    /// Given up. Its file is still to be deleted.
+    /// Its file is still to be deleted.
     Abandoned,
     /// Its bytes are wrong.
     Damaged,
-    /// Its target no longer has it.
     Lost,
 }
 
-/// The wrong head that a target showed, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrongHead {
     pub at_ms: u64,
@@ -102,7 +99,6 @@ pub struct CopySilence {
     pub last_ms: u64,
 }
 
-/// What is wrong with a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Text", into = "Text")]
 pub enum CopyFault {
@@ -190,7 +186,7 @@ impl TableRecord for Copy {
 }
 
 impl Copy {
-    /// An open copy without a key, of which only the place and the header are known.
+    /// An open copy without a key, of which only the location and header are known.
     pub fn new(id: CopyId, sector: SectorId, (target, alias): (TargetId, ZoneAlias), header: (String, Digest)) -> Self {
         Self {
             id,

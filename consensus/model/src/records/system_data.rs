@@ -128,7 +128,7 @@ impl State {
     }
 
     /// The difference that the next system sector should hold, if its first copy goes to `first`. `None`: a whole state
-    /// is due. `answers` tells whether any device can use a target now.
+    /// is due. `answers` says whether any node can use a target now.
     pub fn next_difference(&self, first: TargetId, answers: impl Fn(TargetId) -> bool) -> Option<NextDifference<'_>> {
         let next = self.possible_difference(first, answers)?;
         if next.base.raw_len < BASE_LEN_MIN {
@@ -167,7 +167,7 @@ impl State {
         Some(NextDifference { base, changed: self.changes.since(tracked.revision) })
     }
 
-    /// True if a usable target cannot get a sector, because the one copy of its failure domain is out of reach.
+    /// True if a usable target cannot get a sector, because the one copy of its failure domain is unreachable.
     fn shuts_out_a_target(&self, sector: SectorId, answers: impl Fn(TargetId) -> bool) -> bool {
         let available: Vec<TargetId> = self.usable_targets().map(|t| t.id).filter(|id| answers(*id)).collect();
         let staying = self.copies.of(sector).filter(|c| c.is_stored() && self.stays(c));

@@ -158,12 +158,12 @@ impl<K: TableKey, V: TableRecord> RecordTable<K, V> {
         self.groups().iter().map(|(_, record)| &*record.0)
     }
 
-    /// The records before a place in that order, the nearest first.
+    /// The records before a position in that order, the nearest first.
     pub fn before(&self, group: V::Group, id: K) -> impl Iterator<Item = &V> + Clone {
         self.groups().range(..(group, id)).rev().map(|(_, record)| &*record.0)
     }
 
-    /// The records after a place in that order.
+    /// The records after a position in that order.
     pub fn after(&self, group: V::Group, id: K) -> impl Iterator<Item = &V> + Clone {
         let later = self.groups().range::<_, (V::Group, K)>((Bound::Excluded((group, id)), Bound::Unbounded));
         later.map(|(_, record)| &*record.0)

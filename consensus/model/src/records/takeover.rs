@@ -12,8 +12,8 @@ use crate::commands::apply::{StateRow, apply};
 /// mirrors. `head` replaces the state's own head, if given. The records of the targets' heads are out of date, and are
 /// cleared: the caller sets those that it has read.
 ///
-/// The new node reads the sources of the device that it `replaces`. Without one, it reads all sources that it can
-/// without mixing the files of two devices.
+/// The new node reads the sources of the node that it `replaces`. Without one, it reads all sources that it can without
+/// mixing the files of two nodes.
 pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head: Option<Head>) -> State {
     give_up_running(&mut state, node);
     let waiting = leave_with_their_devices(&mut state, replaces);
@@ -56,7 +56,7 @@ pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head
     state
 }
 
-/// Gives up the checkpoints that ran beside the newest one. Nobody knows what became of their sectors since. The files
+/// Abandons the checkpoints that ran beside the newest one. Nobody knows what became of their sectors since. The files
 /// stay until the new node has published a backup, because the old zone may still be alive.
 fn give_up_running(state: &mut State, node: NodeId) {
     if !state.is_parallel() {
@@ -73,7 +73,7 @@ fn give_up_running(state: &mut State, node: NodeId) {
     }
 }
 
-/// Finds the sources that the new node does not take, and records the names of their devices.
+/// Finds the sources that the new node does not take, and records the names of their nodes.
 fn leave_with_their_devices(state: &mut State, replaces: Option<NodeId>) -> BTreeSet<SourceId> {
     let waits = |s: &&Source| match replaces {
         Some(old) => !s.is_on(old),

@@ -183,7 +183,6 @@ pub struct SourceSkip {
     pub why: Text,
 }
 
-/// Figures of one task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TaskStats {

@@ -1,5 +1,5 @@
-//! Any device's clock may be wrong, and the zone's time is monotonic: no log entry counts as earlier than the one
-//! before it. So a single clock that is years ahead could keep the zone in the future, and stop its schedules.
+//! Any node's clock may be wrong, and the zone's time is monotonic: no log entry counts as earlier than the one before
+//! it. So a single clock that is years ahead could keep the zone in the future, and stop its schedules.
 //!
 //! [`read`] picks one time from several clocks. If the zone's time was ahead all the same,
 //! [`Command::Redate`](crate::commands::Command::Redate) sets it back, and moves the records' future dates to now or
@@ -40,8 +40,8 @@ pub struct AgreedTime {
 /// Reads the time from several clocks. `last_ms` is the latest time in the state.
 ///
 /// The earliest clock that is not behind `last_ms` counts. So one clock that is ahead changes nothing as long as
-/// another one is right, although that one may be heard late. If all clocks are a little behind, `last_ms` stays. If
-/// all are far behind, `last_ms` was wrong, and the middle clock counts. `None` means that no clock was ever set.
+/// another one is right, although that one may arrive late. If all clocks are a little behind, `last_ms` stays. If all
+/// are far behind, `last_ms` was wrong, and the median clock counts. `None` means that no clock was ever set.
 pub fn read(last_ms: u64, clocks: impl IntoIterator<Item = u64>) -> Option<AgreedTime> {
     let mut sorted: Vec<u64> = clocks.into_iter().filter(|ms| *ms >= UNSET_MS).collect();
     sorted.sort_unstable();
@@ -64,7 +64,7 @@ pub fn read(last_ms: u64, clocks: impl IntoIterator<Item = u64>) -> Option<Agree
     Some(AgreedTime { now_ms: median, back: true })
 }
 
-/// When a checkpoint began. If the clock was ahead at that time, trusted time tells how long ago it was.
+/// When a checkpoint began. If the clock was ahead at that time, trusted time shows how long ago it was.
 pub fn begun_ms(state: &State, checkpoint: &Checkpoint, now_ms: u64) -> u64 {
     if checkpoint.started_ms <= now_ms {
         return checkpoint.started_ms;
@@ -81,7 +81,6 @@ pub fn redated(state: &State, to_ms: u64) -> State {
     state
 }
 
-/// Sets the zone's time back to `to_ms`.
 pub(crate) fn redate(change: &mut StateChange<'_>, to_ms: u64) -> ApplyResult {
     // Another node was faster, or the difference is too small.
     if to_ms.saturating_add(SLACK_MS) >= change.state.last_time_ms {
@@ -153,7 +152,7 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) {
     }
 }
 
-/// Gives future dates of alarms the new times of their checkpoints, so that each alarm still doubts the same backups.
+/// Gives future dates of alarms the new times of their checkpoints, so that each alarm still covers the same backups.
 fn date_alarms(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) {
     let Some(zone) = &state.zone else { return };
     let mut alarms = zone.alarms.clone();
@@ -165,7 +164,7 @@ fn date_alarms(state: &mut State, now: u64, rows: &mut BTreeSet<StateRow>) {
         if let Some(good) = &mut alarm.good
             && good.at_ms > now
         {
-            // Moments are not dated again, so the backup before a good moment takes its place. If that backup is
+            // Recovery points are not redated, so the backup before a good one takes its place. If that backup is
             // deleted, any earlier time will do.
             let reading = state.history_from(good.seq).find_map(|checkpoint| checkpoint.task(source));
             good.at_ms = reading.map_or(zone.created_ms, |task| task.as_of_ms);

@@ -11,7 +11,6 @@ use zoneward_base::ids::{Digest, SourceId, UserId};
 use crate::limits::{COPIES_MAX, USER_FILE_LEN_MAX, USER_PUBLIC_LEN_MAX, USER_SIGNER_LEN_MAX};
 use crate::records::{Source, State, default_copies};
 
-/// A person whose sources the zone backs up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     pub id: UserId,
@@ -36,9 +35,7 @@ pub struct User {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rights {
-    /// The highest priority of a source.
     pub priority_max: i32,
-    /// The most copies of a source.
     pub copies_max: u8,
     /// Bytes that all the user's sources may hold; `None` sets no limit. An import must fit; a backup only reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,7 +118,6 @@ impl Rights {
 }
 
 impl State {
-    /// The user to whom a source belongs.
     pub fn user_of(&self, source: SourceId) -> Option<&User> {
         self.users.values().find(|u| u.sources.contains(&source))
     }

@@ -14,7 +14,7 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 use crate::records::{Checkpoint, State, Task, TaskState};
 use crate::retention::retention_policy::{MassChange, PINNED_MS, sudden};
 
-/// The tag by which a person says that the changes in a checkpoint were their own.
+/// The tag by which a person confirms that the changes in a checkpoint were their own.
 pub const THAT_WAS_ME: &str = "that-was-me";
 
 /// The feature level that [`AlarmFinding::TransferSample`] needs.
@@ -24,7 +24,7 @@ pub const MOVED_LEVEL: u32 = 6;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AlarmCause {
-    /// The source came to a new device without a restore, and may be an older copy.
+    /// The source came to a new node without a restore, and may be an older copy.
     Unrestored,
     /// Most of the source has changed or gone at once.
     Changed,
@@ -61,7 +61,7 @@ pub enum AlarmFinding {
 pub struct LastGood {
     pub seq: u64,
     pub at_ms: u64,
-    /// `at_ms` is a moment after that backup.
+    /// `at_ms` is a recovery point after that backup.
     pub is_moment: bool,
 }
 
@@ -96,7 +96,7 @@ pub struct Alarm {
     pub since_ms: u64,
     /// `None` if no earlier backup was left.
     pub good: Option<LastGood>,
-    /// Only the owner may forget these, and their moments stay.
+    /// Only the owner may forget these; their recovery points stay.
     pub held: BTreeSet<CheckpointId>,
     pub answer: Option<AlarmAnswer>,
 }
@@ -226,13 +226,12 @@ impl State {
         all
     }
 
-    /// The gravest alarm of a source that [stands](Alarm::stands). Of two such, the older one has the better backup.
+    /// The worst alarm of a source that [stands](Alarm::stands). Of two such, the older one has the better backup.
     pub fn alarm_of(&self, source: SourceId) -> Option<Alarm> {
         gravest(self.alarms().iter().filter(|alarm| alarm.source == source && alarm.stands()))
     }
 
-    /// For each source that may have suspect files in this checkpoint, its gravest alarm. Each kind of restore asks
-    /// this.
+    /// For each source that may have suspect files in this checkpoint, its worst alarm. Each kind of restore uses this.
     pub fn alarms_in(&self, checkpoint: &Checkpoint) -> Vec<Alarm> {
         let all = self.alarms();
         let of_task = |task: &Task| {

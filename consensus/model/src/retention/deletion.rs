@@ -16,7 +16,6 @@ use crate::planning::rotation::WholeBackupFinder;
 use crate::records::{Checkpoint, Copy, CopyState, State, TargetRecord};
 use crate::sources::continuous::SourceCompaction;
 
-/// The rule for deleting copies, for one state.
 pub struct DeletionRule<'a> {
     state: &'a State,
     /// A cache of [`keeps_replaced_sectors`].
@@ -28,7 +27,6 @@ impl<'a> DeletionRule<'a> {
         Self { state, keeps_replaced: BTreeMap::new() }
     }
 
-    /// True if the file of this copy may be deleted now.
     pub fn may_delete(&mut self, copy: &Copy) -> bool {
         let state = self.state;
         if copy.state != CopyState::Abandoned {
@@ -108,8 +106,8 @@ pub fn targets_to_revert_to(state: &State) -> BTreeSet<TargetId> {
     state.targets.keys().copied().filter(|target| !owed_sectors(state, *target).is_disjoint(&gone)).collect()
 }
 
-/// True if a target's copy of a journal may be deleted, once checkpoints have taken over its moments. `runs` are the
-/// runs of those moments, each with its source.
+/// True if a target's copy of a journal may be deleted, once checkpoints have taken over its recovery points. `runs`
+/// are their runs, each with its source.
 pub fn may_delete_journal(state: &State, target: &TargetRecord, runs: &BTreeSet<(SourceId, LayerId)>) -> bool {
     let shows_newest_head = match &state.head {
         Some(head) => target.points_to(head),
@@ -118,7 +116,7 @@ pub fn may_delete_journal(state: &State, target: &TargetRecord, runs: &BTreeSet<
     if !shows_newest_head {
         return false;
     }
-    // A newer backup may stand for the moments, and the target may still be waiting for it.
+    // A newer backup may cover the recovery points, and the target may still be waiting for it.
     if let Some(shown) = target.shown()
         && shown.is_catching_up()
         && runs.iter().any(|(source, _)| shown.behind.contains_key(source))

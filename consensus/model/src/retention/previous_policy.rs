@@ -1,8 +1,8 @@
-//! Anybody at a device can set rules that keep fewer backups, and so can an intruder (decision 0391).
+//! Anybody at a node can shorten the retention policy, and so can an intruder (decision 0391).
 //!
 //! So the settings from before such a change stay in force for 30 days of trusted time, beside the new ones. The same
-//! holds for the time that moments are kept, and for a tag that kept a checkpoint. Only the owner's signature ends such
-//! a wait sooner. No later change shortens the wait of an earlier one.
+//! holds for the retention of recovery points, and for a tag that kept a checkpoint. Only the owner's signature ends
+//! such a wait sooner. No later change shortens the wait of an earlier one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,11 @@ use crate::retention::retention_policy::RetentionPolicy;
 use crate::sources::continuous::FOLD;
 
 pub const WAIT_MS: u64 = 30 * 24 * 3_600_000;
-/// The tag by which the zone's own rules keep a checkpoint that a person took back from them.
+/// The tag by which the retention policy keeps a checkpoint that a person undeleted.
 pub const UNDELETED: &str = "undeleted";
-/// The tag of a backup that the zone began by itself, to store lost content again.
+/// The tag of a backup that the zone began automatically, to store lost content again.
 pub const REPAIR: &str = "zoneward-repair";
-/// The most former rules that are kept. Each costs a pass over all checkpoints. With more, every backup is kept.
+/// The most former policies kept. Each costs a pass over all checkpoints. With more, every backup is kept.
 pub(crate) const RULES_MAX: usize = 4;
 
 /// A former setting, and the trusted time at which it stops counting.
@@ -68,7 +68,7 @@ impl PreviousPolicy {
     }
 }
 
-/// Whether the `new` rules may let a backup go that the `old` ones keep.
+/// Whether the `new` policy may drop a backup that the `old` one keeps.
 pub fn is_shorter(new: Option<&RetentionPolicy>, old: Option<&RetentionPolicy>) -> bool {
     let Some(new) = new else { return false };
     let Some(RetentionPolicy { last, hourly, daily, weekly, monthly, yearly, within_s, tags }) = old else {
@@ -85,7 +85,7 @@ pub fn is_shorter(new: Option<&RetentionPolicy>, old: Option<&RetentionPolicy>) 
 }
 
 impl State {
-    /// The seconds for which moments stay: the setting, or a longer one that still counts.
+    /// Seconds that recovery points are kept: the setting, or a longer one still in force.
     pub fn moments_stay_s(&self) -> u32 {
         match &self.policy.former.moments_s {
             Some(former) => former.value.max(self.keep_moments_s()),
@@ -93,10 +93,11 @@ impl State {
         }
     }
 
-    /// Whether some rules may let a checkpoint go sooner with these tags.
+    /// Whether some policy may drop a checkpoint sooner with these tags.
     pub fn loses_kept_tag(&self, id: CheckpointId, tags: &BTreeSet<String>) -> bool {
         let Some(checkpoint) = self.checkpoints.get(&id) else { return false };
-        // The zone tags its folds and repairs as they begin. They go first, and mere folds go even without rules.
+        // The zone tags compactions and repairs as they begin. They go first, and mere compactions even without a
+        // policy.
         let gets_own_tag = tags.difference(&checkpoint.tags).any(|tag| tag == FOLD || tag == REPAIR);
         let has_only_compaction_tag = tags.iter().eq([FOLD]);
         let becomes_only_a_compaction =

@@ -4,7 +4,7 @@
 //!
 //! So a rewrite is stored only when **each new chain is stored as well as the one that it replaces**: it is complete on
 //! every target that has the old one, and each new sector has as many copies as the old chain had. Until then the old
-//! chains stay in use, and giving the rewrite up loses nothing. From [`LEVEL`] on, `apply` enforces this too.
+//! chains stay in use, and abandoning the rewrite loses nothing. From [`LEVEL`] on, `apply` enforces this too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -181,7 +181,6 @@ fn further_places(state: &State, sector: &RawSector, stored_on: &[TargetId]) -> 
     staying.filter(|target| stored_on.iter().all(|other| state.is_further_place(*target, *other))).collect()
 }
 
-/// The targets that the running rewrite waits for.
 pub fn awaited_targets(state: &State) -> BTreeSet<TargetId> {
     let Some(rewrite) = state.rewriting() else { return BTreeSet::new() };
     missing_copies(state, rewrite).into_iter().flat_map(|copy| copy.targets).collect()

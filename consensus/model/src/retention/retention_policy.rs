@@ -47,7 +47,7 @@ pub const MUCH_PERCENT: u64 = 30;
 /// Why only the owner may forget a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RetentionHold {
-    /// No other checkpoint of this source is left that was found whole after it was stored.
+    /// No other checkpoint of this source is left that was verified after it was stored.
     LastVerified(SourceId),
     /// Too much would no longer be needed: `gone` of `of` bytes.
     Much { gone: u64, of: u64 },
@@ -83,7 +83,7 @@ pub const MOST_GONE: &str = "most stored files are gone: ";
 /// How the warning begins if most data of a dump or an image has changed or gone. The percent follows.
 pub const MOST_CHANGED: &str = "most stored data has changed or gone: ";
 
-/// The changed files and all files, if a task's change is sudden. The packer's finding goes before the figures.
+/// The changed files and all files, if a task has a mass change. The packer's finding overrides the figures.
 fn changed(task: &Task) -> Option<(u64, u64)> {
     match task.stats.finding.as_deref() {
         Some(AlarmFinding::Undone | AlarmFinding::Moved) => None,
@@ -119,7 +119,7 @@ fn vanished(checkpoint: &Checkpoint, task: &Task) -> Option<(u64, u64)> {
     if of >= FILES_MIN && files >= of - of / 10 { Some((files, of)) } else { None }
 }
 
-/// The percent of its data that a task found changed or gone, and 100; if its packer found that sudden.
+/// The percent of its data that a task found changed or gone, and 100; if its packer saw a mass change.
 fn rewritten(task: &Task) -> Option<(u64, u64)> {
     let percent = task
         .warnings
@@ -183,12 +183,12 @@ pub fn pinned(state: &State) -> BTreeMap<CheckpointId, RetentionHold> {
     all
 }
 
-/// The checkpoints before mass changes. Every rule keeps them.
+/// The checkpoints before mass changes. Every policy keeps them.
 pub fn spared(state: &State) -> BTreeMap<CheckpointId, MassChange> {
     before(state, sudden(state))
 }
 
-/// The further checkpoints that every rule keeps for alarms. These include the ones that show a mass change, because
+/// The further checkpoints that every policy keeps for alarms. These include the ones that show a mass change, because
 /// the change would be forgotten with them.
 pub fn held_for_alarms(state: &State) -> BTreeSet<CheckpointId> {
     let suspect = BTreeSet::from_iter(sudden(state).iter().map(|change| change.seq));
@@ -270,7 +270,6 @@ pub fn needed<'a>(state: &State, checkpoints: impl Iterator<Item = &'a Checkpoin
     out
 }
 
-/// True if the grace period of a forgotten checkpoint is over.
 pub fn grace_is_over(state: &State, checkpoint: &Checkpoint) -> bool {
     let Some(mark) = checkpoint.forgotten else { return false };
     let forgotten_ms = state.credit_ms().saturating_sub(mark.credit_ms);
@@ -318,7 +317,7 @@ pub fn held_back(state: &State, ids: &[CheckpointId]) -> Option<RetentionHold> {
     much(state, &staying)
 }
 
-/// A source that would lose its only checkpoint that was found whole.
+/// A source that would lose its only verified checkpoint.
 fn last_verified(state: &State, going: &[&Checkpoint], staying: &[&Checkpoint]) -> Option<SourceId> {
     let mut verified = Verified::new(state);
     let losing = verified.sources_in(going);

@@ -1,8 +1,8 @@
-//! A device with a wrong or hostile clock must not be able to make backups expire early. So grace periods and retention
-//! rules run on *trusted time*: each node reports the time that it saw pass, and the zone takes the majority's figure.
+//! A node with a wrong or hostile clock must not be able to make backups expire early. So grace periods and retention
+//! run on *trusted time*: each node reports the time that it saw pass, and the zone takes the majority's figure.
 //!
-//! The price is that this clock stops while half of the devices are off. This module detects such a stop. The owner can
-//! then excuse a device until it is back (decision 0403).
+//! The price is that this clock stops while half of the nodes are off. This module detects such a stop. The owner can
+//! then excuse a node until it is back (decision 0403).
 
 use crate::health::safety_rating::DAY_MS;
 use crate::records::{MemberState, Node, NodeId, State};
@@ -23,7 +23,7 @@ impl Node {
 pub struct TrustedTimeGap {
     /// The start of the first of those backups.
     pub since_ms: u64,
-    /// The devices that are waited for.
+    /// The nodes that are waited for.
     pub absent: Vec<NodeId>,
 }
 

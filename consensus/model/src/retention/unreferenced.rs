@@ -14,7 +14,6 @@ use crate::records::State;
 /// The feature level of marks.
 pub const LEVEL: u32 = 6;
 
-/// A change of the marks on one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum MarkChange {

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{HOOK_LEN_MAX, HOOK_S, HOOK_S_MAX};
 
-/// How a source is read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReadOptions {
@@ -30,10 +29,10 @@ pub struct ReadOptions {
     /// The path of the file with that user's password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<String>,
-    /// The login of a remote source, sealed under the zone's secret for `from`; base64.
+    /// Credentials of a remote source, sealed under the zone's secret for `from`; base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
-    /// Shell command that tests the private copy in a drill.
+    /// Shell command that tests the instance in a drill.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drill: Option<String>,
 }
@@ -55,7 +54,6 @@ impl Default for ReadOptions {
     }
 }
 
-/// The kind of snapshot that a source is read from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SnapshotKind {
@@ -90,7 +88,6 @@ impl SnapshotKind {
     }
 }
 
-/// The invalid part of [`ReadOptions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadFault {
     /// A command is empty, too long, or has a NUL.

@@ -13,13 +13,13 @@ use zoneward_base::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use crate::records::{Checkpoint, Source, State, Task};
 use crate::sources::workloads::{DatabaseFamily, Workload};
 
-/// The tag of a backup that a device began by itself, to empty its journal.
+/// The tag of a backup that a node began automatically, to empty its journal.
 pub const FOLD: &str = "zoneward-fold";
-/// The default retention of moments, in seconds: a week.
+/// Default retention of recovery points, seconds: a week.
 pub const KEEP_S: u32 = 7 * 24 * 3600;
 /// The range of that setting. The state has a checkpoint for each hour of it.
 pub const KEEP_RANGE_S: std::ops::RangeInclusive<u32> = 3600..=90 * 24 * 3600;
-/// The most spans in one fold.
+/// The most spans per compaction.
 pub const SPANS_MAX: usize = 1000;
 
 /// An unbroken stretch of time, with both ends.
@@ -35,34 +35,34 @@ impl TimeSpan {
     }
 }
 
-/// The mark of a task that moments can build on.
+/// Marks a task that recovery points can build on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MomentBase {
     /// The checkpoint that read the source. Later ones that carry the task keep this name.
     pub id: CheckpointId,
-    /// The device that read it. Only its moments count.
+    /// The node that read it. Only its recovery points count.
     pub node: NodeId,
-    /// When the reading began, by that device's clock.
+    /// When the reading began, by that node's clock.
     pub read_ms: u64,
     /// The times that a database's stored log covers. Its start names the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<TimeSpan>,
-    /// Set if it is a moment that another device has taken from a journal.
+    /// Set if it is a recovery point that another node took from a journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken: Option<RunEnd>,
 }
 
-/// A place in a run. Its writer may go on from there, with any clock.
+/// A position in a run. Its writer may go on from there, with any clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunEnd {
     pub base: CheckpointId,
     pub rank: u64,
-    /// The number of the next moment.
+    /// The next recovery point's number.
     pub next: u32,
 }
 
 impl MomentBase {
-    /// Whether a run of this base's device, on an older base, has gone beyond this one.
+    /// Whether a run of this base's node, on an older base, has gone beyond this one.
     pub fn is_behind(&self, run: &FoldedRun) -> bool {
         match self.taken {
             Some(end) if end.base == run.base => (run.rank, run.next) > (end.rank, end.next),
@@ -79,28 +79,28 @@ impl MomentBase {
     }
 }
 
-/// The moments of one source that a checkpoint has taken over from journals.
+/// A source's recovery points that a checkpoint took over from journals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceCompaction {
     pub source: SourceId,
-    /// The catalog of the moments (`docs/dev/journal.md`).
+    /// The recovery points' catalog (`docs/dev/journal.md`).
     pub layers: Vec<LayerId>,
     pub runs: Vec<FoldedRun>,
 }
 
-/// Consecutive moments of one run.
+/// Consecutive recovery points of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoldedRun {
     pub run: LayerId,
     pub base: CheckpointId,
     /// The order among the runs of its base.
     pub rank: u64,
-    /// The numbers of the first moment, and of the one after the last.
+    /// The numbers of the first recovery point, and of one past the last.
     pub first: u32,
     pub next: u32,
-    /// The id of the last moment.
+    /// The last recovery point's id.
     pub last: LayerId,
-    /// The time of the last moment that changed anything; 0 if none did.
+    /// Time of the last recovery point that changed anything; 0 if none did.
     pub changed_ms: u64,
     pub spans: Vec<TimeSpan>,
 }
@@ -109,9 +109,9 @@ pub struct FoldedRun {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum ContinuousStep {
-    /// Begins the catalog of a fold.
+    /// Begins a compaction's catalog.
     OpenFold { layer: LayerId },
-    /// That catalog is sealed, and holds these moments.
+    /// That catalog is sealed, with these recovery points.
     Folded { layer: LayerId, runs: Vec<FoldedRun> },
     /// Makes the task a [`MomentBase`].
     Read { read_ms: u64, log: Option<TimeSpan> },
@@ -129,7 +129,7 @@ impl Source {
 }
 
 impl Checkpoint {
-    /// All its catalogs: those of its tasks, then those of its folds.
+    /// All its catalogs: those of its tasks, then of its compactions.
     pub fn chains(&self) -> impl Iterator<Item = (SourceId, &Vec<LayerId>)> {
         let folds = self.folds.iter().map(|fold| (fold.source, &fold.layers));
         self.tasks.iter().map(|task| (task.source, &task.layers)).chain(folds).filter(|(_, chain)| !chain.is_empty())
@@ -163,7 +163,7 @@ impl State {
         bases
     }
 
-    /// The checkpoints without which a moment would be lost that is within its retention, or waits in a journal.
+    /// The checkpoints needed by a recovery point that is within its retention, or waits in a journal.
     pub fn for_moments(&self) -> BTreeSet<CheckpointId> {
         let now_ms = self.credit_ms();
         let keep_ms = u64::from(self.moments_stay_s()) * 1000;
@@ -185,7 +185,7 @@ impl State {
                 if !is_recent {
                     continue;
                 }
-                // The moments up to this checkpoint build on the previous base, however old that is.
+                // Recovery points up to this checkpoint build on the previous base, however old that is.
                 if let Some((Some(_), previous_holder)) = previous {
                     kept.insert(previous_holder);
                 }

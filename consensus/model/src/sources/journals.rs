@@ -1,13 +1,13 @@
-//! A device writes the changes of a continuous source to a journal on the targets, outside the raft log. If that device
+//! A node writes the changes of a continuous source to a journal on the targets, outside the raft log. If that node
 //! dies, the zone must still find those changes, and must not delete the backup that they build on
 //! (`docs/dev/journal.md`).
 //!
 //! So the state has one record for each journal: its bases, the targets that have it, and whether it holds changes that
-//! no backup has. The writer keeps it current ([`news`]). Without the writer, another device lists the targets
-//! ([`findings`]) and folds the waiting changes into a checkpoint ([`State::orphans`]).
+//! no backup has. The writer keeps it current ([`news`]). Without the writer, another node lists the targets
+//! ([`findings`]) and compacts the waiting changes into a checkpoint ([`State::orphans`]).
 //!
-//! No single change enters the log. A device that has left may still write, so its journals count only to their
-//! recorded length.
+//! No single change enters the log. A node that has left may still write, so its journals count only to their recorded
+//! length.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,26 +20,24 @@ use crate::planted::{Bug, planted};
 use crate::records::{Checkpoint, Forgotten, Source, State, TargetRecord, Task};
 use crate::sources::continuous::{RunEnd, TimeSpan};
 
-/// The most records in a zone. Seven devices keep less than 200 journals.
+/// The most records in a zone. Seven nodes keep less than 200 journals.
 pub const RECORDS_MAX: usize = 1000;
 /// The most runs in one record.
 pub const RUNS_MAX: usize = 4096;
-/// The journals of a device that is silent for so long are folded by another one, ms. It would have folded them by
-/// then.
+/// The journals of a node that is silent for so long are compacted by another one, ms. It would have done so by then.
 pub const SILENT_MS: u64 = 3_600_000;
 
 pub type JournalRecords = BTreeMap<CopyId, JournalRecord>;
-/// Devices, each with all targets on which its journals were looked for.
+/// Nodes, each with all targets on which its journals were looked for.
 pub type SearchedTargets = Vec<(NodeId, BTreeSet<TargetId>)>;
 
-/// All that a zone knows of journals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ZoneJournals {
     pub records: JournalRecords,
-    /// Devices that have left. Their journals count only as far as the records go.
+    /// Nodes that have left. Their journals count only as far as the records go.
     pub ended: BTreeSet<NodeId>,
-    /// For each device that left without records: the targets on which its journals were looked for. Swapped disks are
+    /// For each node that left without records: the targets on which its journals were looked for. Swapped disks are
     /// never attached together.
     pub searched: BTreeMap<NodeId, BTreeSet<TargetId>>,
 }
@@ -60,7 +58,7 @@ pub struct JournalRecord {
     pub keys: BTreeSet<String>,
 }
 
-/// The moments that a journal has on one base.
+/// A journal's recovery points on one base.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RunRecord {
@@ -73,22 +71,21 @@ pub struct RunRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum JournalChange {
-    /// Puts and removes records. The journals of a device that left without records end once all targets are
-    /// `searched`.
+    /// Puts and removes records. The journals of a node that left without records end once all targets are `searched`.
     Note { records: Vec<(CopyId, JournalRecord)>, gone: Vec<CopyId>, searched: SearchedTargets },
-    /// Begins a checkpoint that any device makes of the journals of these sources.
+    /// Begins a checkpoint that any node makes of the journals of these sources.
     Fold { checkpoint: CheckpointId, sources: Vec<SourceId> },
-    /// Makes a moment the source's content in that checkpoint: a base, with one more layer.
+    /// Makes a recovery point the source's content in that checkpoint: a base plus one layer.
     Take { checkpoint: CheckpointId, source: SourceId, end: RunEnd, layer: LayerId, at_ms: u64, log: Option<TimeSpan> },
 }
 
-/// Where the sectors of a base are, as one device sees it.
+/// Where the sectors of a base are, as one node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BaseAvailability {
     Whole,
     /// Some are only on a target that should answer.
     Away,
-    /// Some are lost, or only on a disk that is not due back. Moments need a new base.
+    /// Some are lost, or only on a disk that is not due back. Recovery points need a new base.
     Lacking,
 }
 
@@ -108,7 +105,7 @@ impl JournalRecord {
 }
 
 impl Checkpoint {
-    /// True while a device makes it of the journals of others.
+    /// True while a node makes it of the journals of others.
     pub fn is_of_journals(&self) -> bool {
         self.rewrite.as_ref().is_some_and(|rewrite| rewrite.of_journals)
     }
@@ -127,7 +124,7 @@ impl State {
         self.zone.as_ref().is_some_and(|zone| zone.journals.ended.contains(&writer))
     }
 
-    /// The bytes of a journal that count. A device that has left may still write, and its clock may lie.
+    /// The bytes of a journal that count. A node that has left may still write, and its clock may be wrong.
     pub fn counted_len(&self, id: CopyId, writer: NodeId) -> u64 {
         if !self.has_ended_journals(writer) || planted(Bug::RemovedWriterCounts) {
             return u64::MAX;
@@ -175,12 +172,12 @@ impl State {
         self.waiting_in(journal).map(lacks).max().unwrap_or(0)
     }
 
-    /// True if a device still backs a source up, so that it folds its own journals.
+    /// True if a node still backs a source up, and so compacts its own journals.
     pub fn follows(&self, node: NodeId, source: &Source) -> bool {
         self.readers(source).any(|reader| reader == node)
     }
 
-    /// The checkpoints that journals build on. A device that is away goes on with its base, also after a fold.
+    /// The checkpoints that journals build on. An offline node keeps using its base, also after a compaction.
     pub fn under_journals(&self) -> BTreeSet<CheckpointId> {
         let mut bases: BTreeSet<(SourceId, CheckpointId)> = BTreeSet::new();
         for (_, journal) in self.journals() {
@@ -194,7 +191,7 @@ impl State {
         bases.into_iter().filter_map(|(source, base)| self.best_holder_of_base(source, base)).collect()
     }
 
-    /// True if a run has changes that no backup holds, or if its writer may still add some without telling the zone.
+    /// True if a run has changes that no backup holds, or if its writer may still add some without reporting them.
     fn run_needs_base(&self, writer: NodeId, run: &RunRecord) -> bool {
         let Some(source) = self.sources.get(&run.source) else { return false };
         if run.waits {
@@ -233,14 +230,14 @@ impl State {
         }
     }
 
-    /// The targets that a device reaches which is not silent.
+    /// The targets that some responsive node can reach.
     pub fn targets_in_reach(&self, silent_ms: &dyn Fn(NodeId) -> Option<u64>) -> BTreeSet<TargetId> {
         let is_near = |target: &&TargetRecord| target.reached_by.iter().any(|node| silent_ms(*node).is_none());
         self.targets.values().filter(is_near).map(|target| target.id).collect()
     }
 
-    /// The sources whose journals another device can and has to fold now. `silent_ms` is `None` for a device that is
-    /// heard.
+    /// The sources whose journals another node can and must compact now. `silent_ms` is `None` for a node that
+    /// responds.
     pub fn orphans(&self, silent_ms: &dyn Fn(NodeId) -> Option<u64>) -> BTreeSet<SourceId> {
         let in_reach = self.targets_in_reach(silent_ms);
         let mut orphans = BTreeSet::new();
@@ -300,7 +297,7 @@ pub fn news(state: &State, me: NodeId, own: JournalRecords, is_spent: &dyn Fn(Co
     note(changed, gone, Vec::new())
 }
 
-/// The command that records the journals which a device has `found` on the targets that it has `listed`.
+/// The command that records the journals which a node has `found` on the targets that it has `listed`.
 pub fn findings(state: &State, mut found: JournalRecords, listed: &BTreeSet<TargetId>) -> Option<Command> {
     let mut records = Vec::new();
     let mut gone = Vec::new();
@@ -324,7 +321,7 @@ pub fn findings(state: &State, mut found: JournalRecords, listed: &BTreeSet<Targ
     note(records, gone, searched(state, listed))
 }
 
-/// The progress of the search for the journals of devices that left without records.
+/// The progress of the search for the journals of nodes that left without records.
 fn searched(state: &State, listed: &BTreeSet<TargetId>) -> SearchedTargets {
     let mut progress = SearchedTargets::new();
     let Some(zone) = &state.zone else { return progress };
@@ -350,7 +347,7 @@ fn is_on_newest_base(state: &State, run: &RunRecord) -> bool {
     state.bases(run.source).last().is_some_and(|(_, _, newest)| newest.id == run.base)
 }
 
-/// True if one of these targets lacks a fold of the run, so that it can restore those moments only from the journal.
+/// True if one of these targets lacks a compaction of the run, so only the journal restores those recovery points.
 fn replaces_compaction(state: &State, run: &RunRecord, targets: &BTreeSet<TargetId>) -> bool {
     let folds = state.history().flat_map(|checkpoint| &checkpoint.folds).filter(|fold| fold.source == run.source);
     let folds = Vec::from_iter(folds.filter(|fold| fold.runs.iter().any(|folded| folded.base == run.base)));
@@ -370,7 +367,7 @@ fn merged(
     let unlisted = &known.on - listed;
     let mut journal = match found {
         Some(found) if found.len >= known.len || unlisted.is_empty() => found,
-        // A target that is away has more of it.
+        // An unreachable target has more of it.
         _ if !unlisted.is_empty() => JournalRecord { on: BTreeSet::new(), ..known.clone() },
         _ => lost(state, known),
     };
@@ -381,7 +378,7 @@ fn merged(
     journal.damaged.extend(known.damaged.iter().filter(|target| state.targets.contains_key(target)));
     journal.on.retain(|target| !journal.damaged.contains(target));
     journal.keys.extend(known.keys.iter().cloned());
-    // The writer's home may have runs that no target has yet.
+    // The writer's state directory may have runs on no target yet.
     for run in &known.runs {
         journal.add(RunRecord { waits: false, ..*run });
     }

@@ -1,12 +1,12 @@
-//! Failover for a folder: a *mirror* on another device follows a source's backups, and can take its place (decision
+//! Failover for a folder: a *mirror* on another node follows a source's backups, and can take its place (decision
 //! 0150).
 //!
-//! One folder of a source is *live*: the source's own. The state has only what the devices must agree on. The folders'
-//! commands and journals stay in each device's state directory.
+//! One folder of a source is *live*: the source's own. The state has only what the nodes must agree on. The folders'
+//! commands and journals stay in each node's state directory.
 //!
-//! Two devices must not run the source's program at once (split brain). So a move counts only in the *turn*, a fencing
-//! number, in which it was decided. For automatic failover the live device holds a lease ([`ProgramPermit`]), which
-//! ends well before a mirror's wait ([`ChallengeWait`]) does.
+//! Two nodes must not run the source's program at once (split brain). So a move counts only in the *turn*, a fencing
+//! number, in which it was decided. For automatic failover the live node holds a lease ([`ProgramPermit`]), which ends
+//! well before a mirror's wait ([`ChallengeWait`]) does.
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ use zoneward_base::message::{Text, serialize_in_full};
 use crate::planted::{Bug, planted};
 use crate::records::{Checkpoint, CheckpointId, LayerId, NodeId, Source, SourceId, State, Task, path_text};
 
-/// The subject of the refusal to give such a source to another device, or to make it write-only.
+/// The subject of the refusal to give such a source to another node, or to make it write-only.
 pub const MIRRORED: &str = "a source that has mirrors";
 
 /// The folders of one source.
@@ -30,9 +30,9 @@ pub struct Mirrors {
     /// Rises with each [`MirrorChange::Hold`], challenge and move. A move counts only in the turn in which it was
     /// decided.
     pub turn: u64,
-    /// A mirror has found the live device silent, and that device has not answered since.
+    /// A mirror has found the live node unresponsive, and it has not answered since.
     pub is_challenged: bool,
-    /// The live device has reported on its program since the last move.
+    /// The live node has reported on its program since the last move.
     pub is_started: bool,
     /// The last moves, oldest first.
     pub moves: Vec<MirrorMove>,
@@ -42,14 +42,14 @@ pub struct Mirrors {
 pub struct MirrorFolder {
     #[serde(with = "path_text")]
     pub path: Vec<u8>,
-    /// Seconds after which a silent live device is replaced without a person.
+    /// Seconds after which a silent live node is replaced automatically.
     pub auto_s: Option<u32>,
     /// The folder was live when another took over.
     pub is_apart: bool,
     pub report: MirrorReport,
 }
 
-/// A device's latest report on its folder.
+/// A node's latest report on its folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorReport {
@@ -76,7 +76,6 @@ pub struct MirrorVersion {
     pub layer: LayerId,
 }
 
-/// Why a source moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveReason {
@@ -84,12 +83,12 @@ pub enum MoveReason {
     /// A switch, after the program's check had failed.
     Check,
     Takeover,
-    /// A takeover without a person.
+    /// An automatic takeover.
     Auto,
 }
 
 impl MoveReason {
-    /// Whether the live device hands the source over, with all its writes.
+    /// Whether the live node hands the source over, with all its writes.
     pub fn is_planned(self) -> bool {
         matches!(self, Self::Switch | Self::Check)
     }
@@ -134,13 +133,13 @@ pub enum MirrorChange {
     },
     /// Makes a folder that is apart a mirror.
     Rejoin {},
-    /// The live device begins a new turn. So no move that was decided before can still count.
+    /// The live node begins a new turn. So no move that was decided before can still count.
     Hold {},
-    /// The live device reports on its program.
+    /// The live node reports on its program.
     Started {
         failure: Option<Text>,
     },
-    /// A mirror begins the wait for a takeover without a person.
+    /// A mirror begins the wait for an automatic takeover.
     Challenge {},
 }
 
@@ -151,7 +150,7 @@ impl Mirrors {
 }
 
 impl Source {
-    /// The device of the live folder, if the source is one that can have mirrors.
+    /// The node of the live folder, if the source is one that can have mirrors.
     pub fn live_device(&self) -> Option<NodeId> {
         let [node] = self.nodes[..] else { return None };
         let can_have_mirrors = self.path.starts_with(b"/") && !self.write_only;
@@ -162,12 +161,12 @@ impl Source {
         self.live_device() == Some(node)
     }
 
-    /// The folder of a device, if it takes updates.
+    /// The folder of a node, if it takes updates.
     pub fn mirror_on(&self, node: NodeId) -> Option<&MirrorFolder> {
         self.mirrors.folders.get(&node).filter(|folder| !folder.is_apart && !self.is_live_on(node))
     }
 
-    /// The seconds after which the mirror on a device takes over by itself. Both devices must have asked for that.
+    /// The seconds after which a node's mirror takes over automatically. Both nodes must have asked for that.
     pub fn auto_s(&self, node: NodeId) -> Option<u32> {
         let mirror = self.mirror_on(node)?;
         let live = self.mirrors.folders.get(&self.live_device()?)?;
@@ -208,7 +207,7 @@ impl State {
         self.history().rev().find_map(|c| c.version_or_part(source))
     }
 
-    /// The version in backup `seq`, or the last whole one before it if that is a part.
+    /// The version in backup `seq`, or the last complete one before it if that is a part.
     pub fn version_at(&self, source: SourceId, seq: u64) -> Option<MirrorVersion> {
         let checkpoint = self.checkpoints.of(seq).next()?;
         let has_source = checkpoint.content_of(source).is_some();
@@ -237,9 +236,9 @@ impl State {
     }
 }
 
-/// A live device's lease on running its program, where a mirror may take over without a person.
+/// A live node's lease on running its program, where a mirror may take over automatically.
 ///
-/// The lease lasts for half of `auto_s`, counted from before a question that a majority answered with "no challenge". A
+/// The lease lasts for half of `auto_s`, counted from before a query that a majority answered with "no challenge". A
 /// mirror waits all of `auto_s` after it has seen its challenge ([`ChallengeWait`]). Each counts on its own steady
 /// clock.
 #[derive(Clone, Copy, Debug, Default)]
@@ -248,7 +247,7 @@ pub struct ProgramPermit {
 }
 
 impl ProgramPermit {
-    /// For a moment at which this device had not asked for `--auto`, so that no challenge was possible.
+    /// For a time at which this node had not asked for `--auto`, so that no challenge was possible.
     pub fn grant(&mut self, at_ms: u64) {
         self.confirmed_ms = Some(at_ms.max(self.confirmed_ms.unwrap_or(0)));
     }
@@ -275,15 +274,15 @@ impl ProgramPermit {
     }
 }
 
-/// A mirror's wait for the live device's answer to a challenge.
+/// A mirror's wait for the live node's answer to a challenge.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ChallengeWait {
-    /// The turn of the challenge, and when this device first saw it.
+    /// The turn of the challenge, and when this node first saw it.
     seen: Option<(u64, u64)>,
 }
 
 impl ChallengeWait {
-    /// Whether this device may take over in the present turn. `now_ms` must be read after the state.
+    /// Whether this node may take over in the present turn. `now_ms` must be read after the state.
     pub fn is_over(&mut self, source: &Source, me: NodeId, now_ms: u64) -> bool {
         if !source.mirrors.is_challenged {
             return false;

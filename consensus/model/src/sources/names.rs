@@ -50,7 +50,7 @@ impl<'a> SourceName<'a> {
         if let Self::Workload { kind, .. } = self { Some(kind) } else { None }
     }
 
-    /// Whether the name begins with `KIND://`, and so is no path of any device.
+    /// Whether the name begins with `KIND://`, and so is not a path on any node.
     pub fn has_scheme(self) -> bool {
         !matches!(self, Self::Path(_))
     }
@@ -100,11 +100,11 @@ pub struct NamedBucket {
     pub credentials: String,
 }
 
-/// The places of one name: folders, or a bucket.
+/// The locations of one name: folders, or a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NameMapping {
-    /// The place on every node that `nodes` does not list.
+    /// The path on every node that `nodes` does not list.
     pub everywhere: Option<String>,
     pub nodes: BTreeMap<NodeId, String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -112,7 +112,6 @@ pub struct NameMapping {
 }
 
 impl NameMapping {
-    /// The place on one node.
     pub fn at(&self, node: NodeId) -> Option<&str> {
         self.nodes.get(&node).or(self.everywhere.as_ref()).map(String::as_str)
     }
@@ -122,13 +121,12 @@ impl NameMapping {
     }
 }
 
-/// True if the text can be a name.
 pub fn is_name(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     !name.is_empty() && name.len() <= NAME_LEN_MAX && !name.starts_with('.') && name.chars().all(plain)
 }
 
-/// True if a name may have this place: an absolute path, without `.` and `..`.
+/// True if a name may map to this path: absolute, without `.` and `..`.
 pub fn is_place(path: &str) -> bool {
     if path.len() > PATH_LEN_MAX || path.contains('\0') {
         return false;
@@ -143,7 +141,7 @@ pub fn dfs_path(name: &str) -> String {
     [DFS_SCHEME, name].concat()
 }
 
-/// The relative path of a name: the prefix of its members in a tar, and its place below the folder of a restore.
+/// The relative path of a name: the prefix of its members in a tar, and its path below the folder of a restore.
 pub fn inside(name: &[u8]) -> Vec<u8> {
     match SourceName::parse(name) {
         SourceName::Path(path) => path.strip_prefix(b"/").unwrap_or(path).to_vec(),
@@ -206,7 +204,7 @@ impl State {
             return true;
         }
         let Some(bucket) = &mapped.bucket else { return false };
-        // A device reaches the zone's own store only through its own engine.
+        // A node reaches the zone's own store only through its own engine.
         bucket.in_store().is_none() || self.engine_on(node).is_some()
     }
 }

@@ -1,9 +1,9 @@
 //! The first backup of a large folder may take weeks, and would restore nothing until its end. So it is stored in parts
 //! (decision 0424).
 //!
-//! A *part* is a complete checkpoint in which a source lacks some of its new files. Each part is an incremental backup
-//! on the one before, and the last one is whole. This module says when the next part begins, and which parts retention
-//! must keep. Nobody may conclude from a part that a file did not exist.
+//! A *part* is a valid checkpoint in which a source lacks some of its new files. Each part is an incremental backup on
+//! the one before, and the last one is complete. This module decides when the next part begins, and which parts
+//! retention must keep. A file that is missing from a part may still have existed.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,8 @@ impl State {
         self.newest()?.rest_of(source)
     }
 
-    /// True if the zone will begin the next part by itself. After a recovery it must not: the files may not be back.
+    /// True if the zone will begin the next part automatically. After a recovery it must not: files may not be restored
+    /// yet.
     pub fn awaits_part(&self, source: &Source) -> bool {
         let is_due = self.zone.as_ref().is_some_and(|zone| zone.parts_due.contains_key(&source.id));
         if !is_due {
@@ -83,8 +84,8 @@ pub fn next(state: &State, seen: FitnessLookup<'_>) -> Option<SourceId> {
     ready.min_by_key(|(_, part)| state.checkpoints.get(part).map(|c| c.seq)).map(|(source, _)| source.id)
 }
 
-/// The checkpoints that every retention rule keeps: each part until a later whole backup has all its copies, because a
-/// slow target can restore only parts till then; and the last whole backup before such parts.
+/// The checkpoints that every retention policy keeps: each part until a later complete backup has all its copies,
+/// because a slow target can restore only parts till then; and the last complete backup before such parts.
 pub fn kept(state: &State) -> BTreeSet<CheckpointId> {
     let uncopied = crate::planning::plan::queue::sectors(state);
     let mut kept = BTreeSet::new();
@@ -94,7 +95,7 @@ pub fn kept(state: &State) -> BTreeSet<CheckpointId> {
         let mut later_whole: Option<&Task> = None;
         for (checkpoint, task) in state.readings_back(*source) {
             let is_part = task.stats.is_part();
-            // With an empty queue, any whole backup has all its copies, and the walk can end without finding a part.
+            // With an empty queue, any complete backup has all its copies, and the walk can end without finding a part.
             let should_check = is_part || uncopied.is_empty();
             if should_check && let Some(whole) = later_whole.take() {
                 let has_all_copies = state.needed_by(&whole.layers).0.is_disjoint(&uncopied);

@@ -1,8 +1,8 @@
-//! Two devices may both back up `/home/ann`, or paths inside each other. Such sources *clash*: a path alone no longer
-//! says whose files are meant, and a restore must not mix them up (decision 0056).
+//! Two nodes may both back up `/home/ann`, or nested paths. Such sources *clash*: a path alone no longer says whose
+//! files are meant, and a restore must not mix them up (decision 0056).
 //!
-//! So a *name* is a path, with a device's *label* before it where that is needed: `laptop:/home/ann`. The name of a
-//! device's `/` is `laptop:`, so names join and compare as paths do.
+//! So a *name* is a path, prefixed with a node's *label* where needed: `laptop:/home/ann`. The name of a node's `/` is
+//! `laptop:`, so names join and compare as paths do.
 
 #[cfg(test)]
 mod tests;
@@ -50,17 +50,17 @@ pub fn labelled(label: Option<&str>, path: &[u8]) -> Vec<u8> {
     }
 }
 
-/// A path that several other devices have. Holds its name on each.
+/// A path that several other nodes have. Holds its name on each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AmbiguousPath(pub Vec<Vec<u8>>);
 
 impl Source {
-    /// Whether the source is this device's own, or shared by all.
+    /// Whether the source is this node's own, or shared by all.
     pub fn is_on(&self, node: NodeId) -> bool {
         self.nodes.is_empty() || self.nodes.contains(&node)
     }
 
-    /// The id of the device that a removed source gets when another source takes its place.
+    /// The node id that a removed source gets when another source replaces it.
     pub(crate) fn own_device(&self) -> NodeId {
         NodeId(self.id.0.map(|byte| !byte))
     }
@@ -76,14 +76,14 @@ impl Source {
         self.nodes.is_empty() || self.nodes.iter().any(|node| other.is_on(*node))
     }
 
-    /// Whether two sources hold the files of different devices under one path. A dfs name means one folder everywhere.
+    /// Whether two sources hold the files of different nodes under one path. A dfs name means one folder everywhere.
     pub fn clashes(&self, other: &Self) -> bool {
         self.path.starts_with(b"/") && meet(&self.path, &other.path) && !self.shares_a_device(other)
     }
 }
 
 impl State {
-    /// Whether two devices may have sources of one path.
+    /// Whether two nodes may have sources with the same path.
     pub fn separates_devices(&self) -> bool {
         self.zone.as_ref().is_some_and(|z| z.separate)
     }
@@ -100,13 +100,13 @@ impl State {
         self.sources_at(&source.path).into_iter().find(blocks)
     }
 
-    /// The name of a device that is in the zone, or was.
+    /// The name of a current or former node.
     pub fn device_name(&self, id: NodeId) -> Option<&str> {
         let former = || self.zone.as_ref()?.former_nodes.get(&id);
         self.nodes.get(&id).map(|n| &n.name).or_else(former).map(String::as_str)
     }
 
-    /// A device's label. Part of its id is added if its name is taken, or does not fit into a path.
+    /// A node's label. Part of its id is added if its name is taken, or is not valid in a path.
     pub fn label(&self, id: NodeId) -> String {
         let short = || format!("{:.8}", id.to_string());
         let Some(name) = self.device_name(id) else { return short() };
@@ -125,12 +125,12 @@ impl State {
         self.nodes.keys().chain(self.sources_ever().flat_map(|s| &s.nodes)).copied().collect()
     }
 
-    /// The device with this label.
+    /// The node with this label.
     pub fn device_called(&self, label: &str) -> Option<NodeId> {
         self.devices().into_iter().find(|id| self.label(*id) == label)
     }
 
-    /// The label that a source needs for a `viewer`. Nested sources of one device all get it, so they stay one tree.
+    /// The label that a source needs for a `viewer`. Nested sources of one node all get it, so they stay one tree.
     fn label_of(&self, viewer: Option<NodeId>, source: &Source) -> Option<String> {
         let first_node = source.nodes.first()?;
         if let Some(viewer) = viewer
@@ -146,19 +146,20 @@ impl State {
         if needs_label { Some(self.label(*first_node)) } else { None }
     }
 
-    /// A source's name on one device. That device's own sources and shared ones have no label.
+    /// A source's name on one node. That node's own sources and shared ones have no label.
     pub fn name_on(&self, me: NodeId, source: &Source) -> Vec<u8> {
         labelled(self.label_of(Some(me), source).as_deref(), &source.path)
     }
 
-    /// A name that means this source on every device.
+    /// A name that identifies this source on every node.
     pub fn full_name(&self, source: &Source) -> Vec<u8> {
         labelled(self.label_of(None, source).as_deref(), &source.path)
     }
 
-    /// The names under which device `me` shows a typed path among the `held` sources. There is at least one.
+    /// The names under which node `me` shows a typed path among the `held` sources. There is at least one.
     ///
-    /// A path without a `device` means this one's. If this one has no source there, it means the only other that has.
+    /// A path without a `device` refers to this node or, if it has no source there, to the only other node that has
+    /// one.
     pub fn names_of(
         &self,
         me: NodeId,

@@ -1,8 +1,8 @@
-//! A person may restrict a source to some targets, for example to keep it out of a cloud. But copies are made of
-//! sectors, not of sources.
+//! A user may restrict a source to some targets, for example to keep it out of a cloud. But copies are made of sectors,
+//! not of sources.
 //!
 //! So a sector carries the [`TargetChoice`] of the sources whose content it holds, and gets copies only there. A backup
-//! must never deduplicate against a sector of another choice. System data goes to all targets.
+//! must never deduplicate against a sector of another choice. Zone metadata goes to all targets.
 
 use std::collections::BTreeSet;
 

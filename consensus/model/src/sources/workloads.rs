@@ -25,7 +25,7 @@ pub enum Workload {
     Database(DatabaseFamily),
     Disk,
     Vm,
-    /// The files of another computer or of a cloud drive, which a device of the zone fetches.
+    /// The files of another computer or of a cloud drive, which a node fetches.
     Remote(Protocol),
 }
 
@@ -76,19 +76,19 @@ pub struct DrillRecord {
     pub proven_ms: Option<u64>,
 }
 
-/// The drills that a source's own device makes without being asked.
+/// The drills that a source's own node runs automatically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AutomaticDrills {
     /// `None` until somebody has chosen. They are off then.
     pub is_on: Option<bool>,
-    /// The drills in a row that failed or were not run.
+    /// Consecutive drills that failed or were not run.
     pub misses: u8,
     /// Set if the last one was not run.
     pub put_off: Option<DeferredDrill>,
 }
 
-/// A drill that its device could not make. That says nothing of the backup.
+/// A drill that its node could not run. That says nothing about the backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeferredDrill {
     pub at_ms: u64,
@@ -111,8 +111,7 @@ pub enum DrillsChange {
 }
 
 impl State {
-    /// Whether [`AutomaticDrills`] can apply to a source. A schedule of drills takes their place, also while it is
-    /// paused.
+    /// Whether [`AutomaticDrills`] can apply to a source. A drill schedule replaces them, even while it is paused.
     pub fn may_drill_unasked(&self, source: &Source) -> bool {
         let is_scheduled = || self.policy.schedules.values().any(|s| s.drill.is_some() && s.covers(source));
         source.is_database() && !source.write_only && !is_scheduled()
@@ -126,12 +125,12 @@ impl State {
 /// The settings of a schedule that drills its sources instead of backing them up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillSchedule {
-    /// `None`: each source's own device.
+    /// `None`: each source's own node.
     pub node: Option<NodeId>,
 }
 
 impl DrillSchedule {
-    /// The device that drills a source. If the named one has left the zone, the source's own does.
+    /// The node that drills a source. If the named one has left the zone, the source's own does.
     pub fn node_for(self, state: &State, source: &Source) -> Option<NodeId> {
         match self.node {
             Some(named) if state.nodes.contains_key(&named) => Some(named),

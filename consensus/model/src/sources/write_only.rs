@@ -1,8 +1,9 @@
-//! Whoever takes over a node must not be able to read the past of a write-only source. Only the owner's key opens it.
+//! An attacker who controls a node must not be able to read a write-only source's history. Only the owner's key opens
+//! it.
 //!
 //! At first the zone needs a copy's key, to make further copies with keys of their own. Once these are made, it deletes
-//! all keys, and this module says when. A copy that is lost later is replaced by relaying the stored bytes of another
-//! one. So no key may go before each stored copy has a known hash, by which the zone can check it.
+//! all keys, and this module decides when. A copy that is lost later is replaced by relaying the stored bytes of
+//! another one. So no key may be deleted before each stored copy has a known hash to verify it by.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,14 +35,14 @@ pub fn due(state: &State) -> Vec<SectorId> {
     due
 }
 
-/// True if a sector's checkpoint is closed, and the sector has as many copies as are wanted and possible.
+/// True if a sector's checkpoint is closed, and the sector has as many copies as are required and possible.
 fn has_all_copies(state: &State, sector: &RawSector, copies: &[&Copy]) -> bool {
     // Until the checkpoint is closed, another node may have to continue with these sectors.
     if state.checkpoints.get(&sector.checkpoint).is_some_and(Checkpoint::is_running) {
         return false;
     }
     let stored = copies.iter().filter(|copy| copy.is_stored() && state.stays(copy)).count();
-    // Targets of one failure domain are one place. A target without a domain is a place of its own.
+    // Targets in one failure domain are one location. A target without a domain is a location of its own.
     let places: BTreeSet<_> = state.usable_of(&sector.targets).map(|t| t.domain.as_ref().ok_or(t.id)).collect();
     let possible = usize::from(sector.copies_wanted).min(places.len());
     stored >= possible.max(1)
@@ -52,7 +53,6 @@ pub fn with_keys(state: &State) -> impl Iterator<Item = SectorId> + '_ {
     state.sectors_placed(|placement| placement.write_only && placement.has_key).into_iter()
 }
 
-/// The copies of some sectors.
 pub(crate) fn copies_of<'a>(state: &'a State, sectors: &BTreeSet<SectorId>) -> BTreeMap<SectorId, Vec<&'a Copy>> {
     let mut out: BTreeMap<SectorId, Vec<&Copy>> = BTreeMap::new();
     for copy in sectors.iter().flat_map(|id| state.copies.of(*id)) {

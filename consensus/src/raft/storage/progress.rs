@@ -4,7 +4,6 @@
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The values that tasks wait for.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Progress {
     pub applied: Option<u64>,

@@ -1,4 +1,4 @@
-//! `account`: a person's own password, and the way out. With a password that has expired, it is the only page.
+//! `account`: a person's own password, and signing out. With an expired password, it is the only page.
 
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, ReqData};
@@ -45,7 +45,7 @@ pub async fn sign_out(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> PageR
     Ok(v.redirect("login"))
 }
 
-/// The fields `password` and `again`, each with the fault that is about it.
+/// The fields `password` and `again`, each with its own error.
 pub fn new_password_fields(v: &Visit, fault: Option<&PersonFault>) -> Markup {
     let least = LENGTH.start();
     let most = LENGTH.end();

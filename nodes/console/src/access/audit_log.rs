@@ -1,4 +1,4 @@
-//! `audit_log`: who did what in this device's console.
+//! `audit_log`: who did what in this node's console.
 
 use actix_web::get;
 use actix_web::web::Data;
@@ -37,7 +37,7 @@ pub fn object(api: &Api, address: &str) -> Option<String> {
     }
 }
 
-/// The path of a page, with the name of its entry in the place of the id.
+/// The path of a page, with the name of its entry instead of the id.
 pub fn page_name(api: &Api, path: &str) -> String {
     let Some((kind, rest)) = path.split_once('/') else { return path.to_owned() };
     let id = rest.split('/').next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `browsers`: who is signed in to this device's console, and its password.
+//! `browsers`: who is signed in to this node's console, and its password.
 
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ReqData};
@@ -15,7 +15,6 @@ use crate::widgets::form::Fields;
 use crate::widgets::parts::{self, back, heading, name};
 use crate::{MenuEntry, Page, PageResult, Visit};
 
-/// The outcome of the password's form.
 type Outcome<'a> = Option<Result<(), &'a PersonFault>>;
 
 #[get("/browsers")]

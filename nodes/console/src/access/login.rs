@@ -20,9 +20,9 @@ use crate::widgets::frame;
 use crate::widgets::parts::{StatusColor, callout, command, name};
 use crate::{Page, PageResult, Visit};
 
-/// The most that browsers allow: 400 days. The device ends a sign-in that is not used much earlier.
+/// The most that browsers allow: 400 days. The node expires an unused sign-in much earlier.
 const COOKIE_S: u32 = 400 * 24 * 3600;
-/// Bytes of an address that one is led back to. It has to fit into another address.
+/// Bytes of a return address. It has to fit into another address.
 const NEXT_LEN_MAX: usize = 2000;
 
 #[derive(Default)]
@@ -34,7 +34,7 @@ pub struct LoginForm {
     /// The page that was asked for.
     next: String,
     locked: bool,
-    /// Another form came here in the place of being done.
+    /// Another form was redirected here instead of being processed.
     unsent: bool,
     refusal: Option<SignInRefusal>,
     /// No daemon runs: `recover` prints the links.
@@ -53,7 +53,7 @@ impl LoginForm {
         }
     }
 
-    /// Says so at once if the link's code is spent.
+    /// Reports at once if the link's code is spent.
     pub fn checked(self, console_auth: &ConsoleAuth, v: &Visit) -> Self {
         let spent = console_auth.codes().spent(&self.code, v.now_ms);
         if let Some(spent) = spent { self.refused(SignInRefusal::Spent(spent)) } else { self }
@@ -73,7 +73,7 @@ pub fn ask_to_sign_in(v: &Visit) -> HttpResponse {
     }
 }
 
-/// It uses no code up, so a preview of the link does no harm.
+/// It consumes no code, so a preview of the link does no harm.
 #[get("/login")]
 pub async fn show(api: Data<Api>, req: HttpRequest, v: Visit) -> HttpResponse {
     let standing = admit(&api, &secrets(&api, &req), false);
@@ -100,7 +100,7 @@ pub async fn enter(api: Data<Api>, req: HttpRequest, v: Visit, fields: Fields) -
     })
 }
 
-/// Gives a browser its cookie, and sends it on.
+/// Sets a browser's cookie, and redirects it.
 pub fn welcome(req: &HttpRequest, console_auth: &ConsoleAuth, secret: &str, to: String) -> HttpResponse {
     // Behind a proxy only the browser knows that it uses TLS.
     let by_origin = header(req, "origin").is_some_and(|origin| origin.starts_with("https:"));

@@ -1,4 +1,4 @@
-//! `people`: who has a sign-in of their own on this device, and what each may see.
+//! `people`: who has their own sign-in on this node, and what each may see.
 
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ReqData, ServiceConfig};

@@ -26,7 +26,7 @@ pub async fn show(api: Data<Api>, v: Visit) -> PageResult {
 pub async fn let_in(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let whose = Some(fields.text("whose")).filter(|whose| !whose.is_empty());
     let whose = whose.ok_or_else(|| Problem::value("/whose", "choose one of the options on the page"))?;
-    // The phone of a person must end with that person.
+    // A person's phone must lose access with that person.
     let person = if whose == OWNER { own.person.as_ref().map(|person| person.id.clone()) } else { Some(whose) };
     v.show(&api, code_page(&v, &phones::let_in(&api, person).await?)).await
 }

@@ -1,15 +1,15 @@
 //! Access control for the console. A check inside each handler could be forgotten, so one table lists every route with
-//! the least role that may take it, and `front` asks the table before any handler runs.
+//! the least role that may use it, and `front` consults the table before any handler runs.
 //!
 //! A route that the table lacks is for owners only, and a test compares the table with the handlers. The table decides
-//! only which pages open: the backups that a member reads there are narrowed by their `SourceShare`.
+//! only which pages open: the backups that a member reads there are limited by their `SourceShare`.
 
 use zoneward_http::console_auth::audit_log::ConsoleAct;
 use zoneward_http::console_auth::people::PersonRole;
 
 use self::RouteNeed::{AnySignIn, Anybody, Least};
 
-/// Who may take a route. A later value is stricter.
+/// Who may use a route. A later value is stricter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteNeed {
     Anybody,
@@ -22,7 +22,7 @@ const VIEWER: RouteNeed = Least(PersonRole::Viewer);
 const MEMBER: RouteNeed = Least(PersonRole::Member);
 const OWNER: RouteNeed = Least(PersonRole::Owner);
 
-/// A route, who may take it, and its entry in the audit log.
+/// A route, who may use it, and its entry in the audit log.
 const TABLE: &[(&str, RouteNeed, Option<ConsoleAct>)] = &[
     ("GET /assets/{name}", Anybody, None),
     ("GET /login", Anybody, None),
@@ -129,18 +129,18 @@ const TABLE: &[(&str, RouteNeed, Option<ConsoleAct>)] = &[
     ("GET /deeds", OWNER, None),
 ];
 
-/// The need and the act of a request. `path` is as the router reads it, with its first slash.
+/// The role and audit action of a request. `path` is as the router reads it, with its first slash.
 pub fn of(is_post: bool, path: &str) -> (RouteNeed, Option<ConsoleAct>) {
     let mut rows = TABLE.iter().filter(|(route, ..)| fits(route, is_post, path));
     let Some(&(_, mut need, act)) = rows.next() else { return (OWNER, None) };
-    // Where two rows fit, the stricter counts.
+    // Where two rows match, the stricter wins.
     for &(_, other, _) in rows {
         need = need.max(other);
     }
     (need, act)
 }
 
-/// Whether a request takes a route of the table. A part such as `{id}` stands for any part that is not empty.
+/// Whether a request matches a route of the table. A segment such as `{id}` matches any non-empty segment.
 fn fits(route: &str, is_post: bool, path: &str) -> bool {
     let method = if is_post { "POST " } else { "GET " };
     let Some(pattern) = route.strip_prefix(method) else { return false };
@@ -156,7 +156,6 @@ fn fits(route: &str, is_post: bool, path: &str) -> bool {
     true
 }
 
-/// Whether a role may open a page, such as `files`.
 pub fn may_open(role: PersonRole, page: &str) -> bool {
     let (need, _) = of(false, &format!("/{page}"));
     need <= Least(role)

@@ -7,11 +7,10 @@ use zoneward_http::api::queries::people::PersonView;
 use zoneward_http::api::share::SourceShare;
 use zoneward_http::console_auth::people::{PersonRole, Profile};
 
-/// The browser of a request that is signed in.
 #[derive(Clone, Debug)]
 pub struct SignedIn {
     pub id: String,
-    /// `None`: an owner who came with a code or the device's password.
+    /// `None`: an owner who signed in with a code or the node's password.
     pub person: Option<PersonView>,
 }
 

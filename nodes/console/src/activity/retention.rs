@@ -1,4 +1,4 @@
-//! Keeps one backup for good, labels it, or deletes it.
+//! Pins, labels or deletes one backup.
 
 use actix_web::post;
 use actix_web::web::{Data, Path};

@@ -1,4 +1,4 @@
-//! The corrupted files before and after, and the buttons that give them back.
+//! The corrupted files before and after, and the buttons that restore them.
 
 use maud::{Markup, html};
 use zoneward_backup::ransomware::FileHarm;
@@ -51,7 +51,7 @@ pub fn offer(v: &Visit, s: &AlarmedSource, found: &RuinView) -> Markup {
     }
 }
 
-/// A ZIP file, or a new folder on this device.
+/// A ZIP file, or a new folder on this node.
 fn copies(v: &Visit, s: &AlarmedSource, found: &RuinView, quiet: bool) -> Markup {
     let hint = say!(v, "The folder is created on the node that runs this console, and must not already exist.");
     html! {

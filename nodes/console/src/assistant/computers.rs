@@ -1,4 +1,4 @@
-//! A further computer: the invitation on one that belongs to the zone, and joining on the new one.
+//! Adding a computer: the invitation on one that belongs to the zone, and joining on the new one.
 
 use maud::{Markup, html};
 use zoneward_base::message::Text;
@@ -10,9 +10,9 @@ use crate::widgets::parts::{self, Icon, StatusColor, command, heading, hero, nam
 
 #[derive(Clone, Default)]
 pub struct ComputerInvitation {
-    /// Empty until the owner's keys are open.
+    /// Empty until the owner's keys are unlocked.
     pub code: String,
-    /// The computer that has come: its id, and the words that it shows.
+    /// The joining computer: its id, and the words that it shows.
     pub visitor: Option<(String, String)>,
     /// With the new computer's name.
     pub end: Option<Result<String, Failure>>,
@@ -21,11 +21,11 @@ pub struct ComputerInvitation {
 #[derive(Clone, Default)]
 pub struct JoinProgress {
     pub words: Option<String>,
-    /// `true`: it has taken a lost computer's place.
+    /// `true`: it has replaced a lost computer.
     pub end: Option<Result<bool, Failure>>,
 }
 
-/// `replaces` is the lost computer that is chosen at first.
+/// `replaces` is the preselected lost computer.
 pub fn invite(v: &Visit, c: &Computer, replaces: &str, retry: &FormRetry) -> Page {
     let title = say!(v, "Add a computer");
     let mut whom = vec![(String::new(), say!(v, "None: this is an additional computer"))];

@@ -1,4 +1,4 @@
-//! Printing the recovery kit, and proving that the paper can be read.
+//! Printing the recovery kit, and verifying that the paper can be read.
 
 use maud::html;
 use zoneward_base::message::Text;

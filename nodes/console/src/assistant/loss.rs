@@ -1,4 +1,4 @@
-//! After all computers are lost: where the backups are, what they hold, and the files that come back.
+//! After all computers are lost: where the backups are, what they hold, and the restore of the files.
 
 use maud::html;
 use zoneward_base::message::Text;
@@ -23,7 +23,7 @@ pub struct FoundZone {
     pub fingerprint: String,
     /// Each lost computer, with its folders.
     pub computers: Vec<(String, Vec<String>)>,
-    /// The other targets that do not answer.
+    /// The other targets that are unreachable.
     pub away: Vec<String>,
     /// The sources that are suspect in the newest backup.
     pub alarms: Vec<AlarmView>,
@@ -32,9 +32,9 @@ pub struct FoundZone {
 #[derive(Clone, Default)]
 pub struct ReturnProgress {
     pub files: Option<RecoveryStatus>,
-    /// `true`: all files are back, and backups run again.
+    /// `true`: all files are restored, and backups run again.
     pub end: Option<Result<bool, Failure>>,
-    /// Some of them came back corrupted.
+    /// Some restored files are corrupted.
     pub has_corruption: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The list of what is not back yet, with a button for each row.
+//! The list of what is not yet restored, with a button for each row.
 
 use maud::{Markup, html};
 use zoneward_base::message::Text;
@@ -14,7 +14,7 @@ use crate::{alarm, plain_language, to_do};
 
 #[derive(Clone, Default)]
 pub struct PendingItems {
-    /// All that this computer brings back by itself. `None` until the owner's keys are open.
+    /// All that this computer restores automatically. `None` until the owner's keys are unlocked.
     pub wishes: Option<Vec<ConsentRequest>>,
     /// The rows that need a choice, or another computer.
     pub others: Vec<HealthIssue>,
@@ -24,12 +24,12 @@ pub struct PendingItems {
     pub undone: Option<UndoneView>,
 }
 
-/// A folder that came back to this computer with corrupted files.
+/// A folder that was restored to this computer with corrupted files.
 #[derive(Clone)]
 pub struct CorruptedFolder {
     pub source: String,
     pub name: String,
-    /// `None` if only its last moments were corrupted.
+    /// `None` if only its last recovery points were corrupted.
     pub alarm: Option<AlarmView>,
 }
 

@@ -1,4 +1,4 @@
-//! The assistant's server. It answers one person on this device, and nobody else.
+//! The assistant's server. It serves one person on this computer, and nobody else.
 
 use std::io;
 use std::net::SocketAddr;
@@ -37,7 +37,7 @@ struct Door {
 
 /// Dropping it stops it.
 pub struct AssistantServer {
-    /// It lets the person in who started the assistant.
+    /// Signs in the person who started the assistant.
     pub link: String,
     door: Data<Door>,
     _running: RunningServer,
@@ -52,7 +52,7 @@ impl AssistantServer {
         let shared = door.clone();
         let _running = start_small("assistant", listener, move || {
             let app = App::new().app_data(shared.clone()).service(assets::asset).configure(pages.clone());
-            // Work moves without notice, so the stream only makes a page look, and come back soon.
+            // Work progresses without events, so the stream only makes a page refresh, and reconnect soon.
             let look = || async { live::events().body("retry: 2000\ndata: look\n\n") };
             app.route("/live", web::to(look)).default_service(web::to(crate::middleware::nothing)).wrap(from_fn(front))
         })?;
@@ -65,7 +65,7 @@ impl AssistantServer {
     }
 }
 
-/// A page of its own kind, which has its style inside and loads nothing.
+/// A standalone page, which has its style inline and loads nothing.
 pub fn sheets(html: String) -> HttpResponse {
     HttpResponse::Ok()
         .content_type("text/html; charset=utf-8")
@@ -78,7 +78,7 @@ pub fn sheets(html: String) -> HttpResponse {
         .body(html)
 }
 
-/// `Some` is the answer, in the place of the handler's.
+/// `Some` replaces the handler's response.
 async fn check(req: &mut ServiceRequest, door: &Door, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
     if !names_no_host(req) {
         return Err(Problem::host());

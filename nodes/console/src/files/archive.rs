@@ -45,7 +45,7 @@ pub async fn show(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: Fiel
     let on = exact(&fields, "on");
     let size = number(&fields, "part_size")?;
     let view = download::parts((&api, &own.share()), &of, on.as_deref(), size, TIMEOUT).await?;
-    // A page that asks by itself cannot save a file, and whoever has chosen a size wants to see the result.
+    // An automatic refresh cannot save a file, and whoever has chosen a size wants to see the result.
     if view.parts.len() == 1 && size.is_none() && !v.is_automatic {
         return Ok(v.redirect(of_version("archive", &view.of, &view.on)));
     }

@@ -40,7 +40,7 @@ pub async fn picture(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -> 
 pub async fn thumbnail(api: Data<Api>, own: ReqData<SignedIn>, fields: Fields) -> PageResult {
     let of = exact(&fields, "of").unwrap_or_default();
     match download::thumbnail((&api, &own.share()), &of, exact(&fields, "on").as_deref()).await {
-        // A browser shows this in spite of the status, in the place of its mark for a broken image.
+        // A browser shows this despite the status, instead of its broken-image icon.
         Err(e) if e.failure.is(table::NO_PREVIEW) => Ok(HttpResponse::build(e.status)
             .content_type("image/svg+xml")
             .body(include_str!("../widgets/assets/no-picture.svg"))),

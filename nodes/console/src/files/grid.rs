@@ -29,7 +29,6 @@ pub fn is_wanted(a: &FilesQuery, f: &FilesView) -> bool {
     !a.is_in_image() && a.is_grid.unwrap_or(is_album)
 }
 
-/// The link to the other view.
 pub fn other_view(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
     let is_grid = is_wanted(a, f);
     let other = FilesQuery { is_grid: Some(!is_grid), ..a.clone() };
@@ -53,7 +52,7 @@ pub fn lacking(v: &Visit, f: &FilesView) -> Markup {
     html! { p.hush { (named(text, &[&packages])) } }
 }
 
-/// Its name stands beside it, so it has no text of its own.
+/// Its name is shown beside it, so it has no alt text.
 pub fn thumbnail(v: &Visit, file: &FileView, on: &str) -> Option<Markup> {
     format(file).map(|_| html! { img loading="lazy" alt="" src=(v.to(of_version("thumbnail", &file.path, on))); })
 }

@@ -111,7 +111,7 @@ fn nothing(v: &Visit, a: &FilesQuery, f: &FilesView) -> Markup {
 
 /// The page that an entry leads to.
 pub fn address(a: &FilesQuery, file: &FileView, seq: u64) -> String {
-    // Who has chosen a time wants that version, and not a list of all.
+    // A user who chose a time wants that version, not a list of all.
     let is_moment = a.time.is_some() && InnerPath::parse(file.path.as_bytes()).is_none();
     if is_moment && file.kind == "file" {
         addresses::of_version("preview", &file.path, a.shown(seq))
@@ -165,7 +165,7 @@ fn row(v: &Visit, a: &FilesQuery, f: &FilesView, file: &FileView, seq: u64) -> M
     }
 }
 
-/// A path whose lines end at its slashes.
+/// A path that wraps at its slashes.
 fn breakable(path: &str) -> Markup {
     html! { @for part in path.split_inclusive('/') { (part) @if part.ends_with('/') { wbr; } } }
 }

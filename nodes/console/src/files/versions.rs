@@ -55,7 +55,7 @@ pub fn page(v: &Visit, f: &VersionsView) -> Page {
         (put_back_form(v, &format!("path={}", encoded(&f.path))))
     };
     let list = f.reading.map_or_else(|| list(v, f, top.0.len()), |reading| being_read(v, reading));
-    // Each look at moments asks the targets, so such a page is live only until it has its answer.
+    // Listing recovery points queries the targets, so such a page is live only until it has its answer.
     let is_live = f.reading.is_some() || f.moments_kept_s.is_none();
     let body = html! { (top) section #list data-live[is_live] { (list) } };
     Page::new(MenuEntry::Files, last, body).busy(f.reading.is_some())
@@ -130,7 +130,7 @@ fn row(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
     }
 }
 
-/// The way to the versions that share a row.
+/// The link to the versions that share a row.
 fn earlier(v: &Visit, f: &VersionsView, version: &VersionView) -> Markup {
     let Some(moment) = &version.moment else { return html! {} };
     let Some(cursor) = &moment.earlier_cursor else { return html! {} };
@@ -178,7 +178,7 @@ fn actions(v: &Visit, f: &VersionsView, version: &VersionView, is_file: bool) ->
                 @if version.targets.len() == 1 { (say!(v, " is offline")) } @else { (say!(v, " are offline")) }
             },
         ),
-        // One wrong byte spoils a copy, but only the files next to it.
+        // One wrong byte damages a copy, but only the files next to it.
         Some("lost") => html! {
             (state(StatusColor::Bad, say!(v, "Its copies are damaged or lost, so a restore may fail")))
             (buttons)

@@ -1,4 +1,4 @@
-//! The changes of a source: as bars on the line of time, and as a table.
+//! The changes of a source: as bars on the timeline, and as a table.
 
 use std::cmp::Reverse;
 
@@ -15,7 +15,7 @@ use crate::widgets::time::PointInTime;
 /// The table has the largest changes, and then those nearest to the chosen time.
 const LARGEST: usize = 3;
 const ROWS_MAX: usize = 8;
-/// The width of a bar and the height of the tallest, in the line's units.
+/// The width of a bar and the height of the tallest, in timeline units.
 const BAR_WIDTH: u64 = 8;
 const BAR_HEIGHT: u64 = 30;
 
@@ -39,7 +39,7 @@ impl TimelineDrawing<'_> {
         } }
     }
 
-    /// The time that a click into this part of the line means, if something changed there.
+    /// The time that a click on this part of the timeline selects, if something changed there.
     pub(super) fn before_largest(&self, part: TimeSpan) -> Option<u64> {
         let inside = self.view.changes.iter().filter(|change| part.holds(change.first.ms()));
         inside.max_by_key(|change| weight(change))?.before.as_ref().map(PointInTime::ms)

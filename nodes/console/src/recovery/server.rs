@@ -1,4 +1,4 @@
-//! The server of `zoneward recover`: one page and the way in. No daemon runs then, and nothing is written to the state
+//! The server of `zoneward recover`: one page and its sign-in. No daemon runs then, and nothing is written to the state
 //! directory.
 
 use std::io;
@@ -31,10 +31,9 @@ use crate::widgets::form::Fields;
 use crate::widgets::{assets, failures, frame};
 use crate::{Visit, live};
 
-/// An open page looks within this time. The end of a recovery waits for that look.
+/// An open page polls within this time. The end of a recovery waits for that poll.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Shows a code on the terminal.
 type CodePrinter = Box<dyn Fn(&str) + Send + Sync>;
 
 struct RecoveryForm {
@@ -43,7 +42,7 @@ struct RecoveryForm {
     invite: CodePrinter,
     /// The code that the terminal shows.
     code: Mutex<Option<String>>,
-    /// When a page last looked, unless one has seen the end.
+    /// When a page last polled, unless one has seen the end.
     looked: Mutex<Option<Instant>>,
     end_is_seen: Condvar,
 }
@@ -108,7 +107,7 @@ impl Drop for RecoveryServer {
     }
 }
 
-/// `Some` is the answer, in the place of the handler's.
+/// `Some` replaces the handler's response.
 async fn check(req: &mut ServiceRequest, desk: &RecoveryForm, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
     if !names_no_host(req) {
         return Err(Problem::host());
@@ -171,7 +170,7 @@ async fn show(desk: Data<RecoveryForm>, v: Visit) -> HttpResponse {
     frame::respond(&v, None, super::running::page(&v, &now))
 }
 
-/// The figures move all the time, so the stream only makes the page look, and come back soon.
+/// The figures change all the time, so the stream only makes the page refresh, and reconnect soon.
 #[get("/live")]
 async fn listen() -> HttpResponse {
     live::events().body("retry: 2000\ndata: look\n\n")

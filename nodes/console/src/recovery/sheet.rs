@@ -1,4 +1,4 @@
-//! `recovery/sheet`: the steps after the loss of all devices, to be printed. It has addresses and no secret.
+//! `recovery/sheet`: the steps after the loss of all nodes, to be printed. It has addresses and no secret.
 
 use actix_web::get;
 use actix_web::web::Data;

@@ -1,4 +1,4 @@
-//! `restores/new`: the chosen files, their size, and the place that they go to.
+//! `restores/new`: the chosen files, their size, and their destination.
 
 use actix_web::web::{Data, ReqData};
 use actix_web::{get, post};
@@ -84,8 +84,8 @@ pub async fn put_back(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fields: 
     Ok(v.redirect(format!("restores/{id}{device}")))
 }
 
-/// The form of a page's buttons that put files back. `query` names the files. It stands outside the live parts, so that
-/// its id stays.
+/// The form of a page's buttons that restore files in place. `query` names the files. It is outside the live parts, so
+/// that its id stays.
 pub fn put_back_form(v: &Visit, query: &str) -> Markup {
     html! {
         form #put-back hidden method="post" action=(v.to(format!("restores/back?{query}"))) {

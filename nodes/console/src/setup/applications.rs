@@ -1,4 +1,4 @@
-//! `sources/applications`: the databases, Compose projects and machines of this device, each added with a tick.
+//! `sources/applications`: the databases, Compose projects and machines of this node, each added with a tick.
 
 use actix_web::web::Data;
 use actix_web::{get, post};
@@ -46,7 +46,7 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
         ([_, ..], []) => Ok(v.redirect("activity")),
         _ => {
             let page = page(&v, &queries::setup::applications(&api, Caller::Browser).await?, added.len(), &refused);
-            // The list of who did what has a line only after a success.
+            // The audit log gets a line only after a success.
             v.show(
                 &api,
                 if added.is_empty() { page.status(actix_web::http::StatusCode::UNPROCESSABLE_ENTITY) } else { page },

@@ -1,4 +1,4 @@
-//! One device, and the way to a new one. The console cannot invite, replace or remove: that takes the owner.
+//! One node, and how to add one. The console cannot invite, replace or remove: that takes the owner.
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
@@ -20,7 +20,7 @@ use crate::widgets::retry::{self, FormRetry};
 use crate::widgets::time::PointInTime;
 use crate::{MenuEntry, Page, PageResult, Visit};
 
-/// A device that joined within this time is the one that the visitor is adding.
+/// A node that joined within this time is the one that the visitor is adding.
 const NEW_MS: u64 = 15 * 60_000;
 
 #[get("/devices/new")]
@@ -73,7 +73,7 @@ fn others_put_back(v: &Visit, may: bool) -> Markup {
     }
 }
 
-/// The sources that a device reads.
+/// The sources that a node reads.
 pub fn sources<'a>(setup: &'a Setup, n: &'a NodeView) -> impl Iterator<Item = &'a SourceView> {
     setup.sources.iter().filter(|s| n.standing != "witness" && (s.nodes.is_empty() || s.nodes.contains(&n.id)))
 }
@@ -135,7 +135,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
             }
         }
     };
-    // Nothing in the zone's records changes when a device is first heard.
+    // Nothing in the zone's records changes when a node is first reached.
     Page::new(MenuEntry::Setup, title, body).busy(true)
 }
 
@@ -169,7 +169,7 @@ pub fn page(v: &Visit, setup: &Setup, n: &NodeView, retry: &FormRetry) -> Page {
     retry.finish(Page::new(MenuEntry::Setup, &n.name, body))
 }
 
-/// The effects of a device's absence.
+/// The effects of a node being offline.
 fn risks(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
     let is_reachable = |id: &String| setup.nodes.iter().any(|other| other.id == *id && other.up);
     let waiting: Vec<_> =

@@ -1,4 +1,4 @@
-//! `sources/ID/load`: a table or a database comes back in two steps. Choose the time, then the data and its new name.
+//! `sources/ID/load`: restores a table or a database in two steps. Choose the time, then the data and its new name.
 
 use actix_web::get;
 use actix_web::web::{Data, Path};

@@ -1,4 +1,4 @@
-//! `sources/ID/mirrors`: the mirrors of a source, and the moves that this device can make.
+//! `sources/ID/mirrors`: the mirrors of a source, and the moves that this node can make.
 
 use actix_web::get;
 use actix_web::web::{Data, Path};

@@ -1,4 +1,4 @@
-//! A Windows PC or a Mac as a new source. It needs no program of ours: this device fetches its files.
+//! A Windows PC or a Mac as a new source. It needs no agent: this node fetches its files.
 
 use actix_web::web::Data;
 use actix_web::{get, post};

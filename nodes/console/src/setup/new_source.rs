@@ -166,7 +166,7 @@ fn browser(v: &Visit, f: &Folders) -> Markup {
     }
 }
 
-/// `estimate` is `None` for a folder of another device.
+/// `estimate` is `None` for a folder of another node.
 pub fn confirm(v: &Visit, path: &str, device: &NodeView, estimate: Option<&Estimate>, retry: &FormRetry) -> Page {
     let size = match estimate {
         Some(e) => html! { (size(v, e)) },

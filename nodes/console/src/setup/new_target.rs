@@ -59,7 +59,7 @@ pub async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> PageResult {
     }
 }
 
-/// Takes the grey pixels of `picture.js`. The script follows the redirect, or shows the words of the failure.
+/// Takes the grey pixels of `picture.js`. The script follows the redirect, or shows the error message.
 #[post("/targets/picture")]
 pub async fn picture(api: Data<Api>, v: Visit, body: Payload) -> PageResult {
     let len = PICTURE_SIDE * PICTURE_SIDE;

@@ -1,4 +1,4 @@
-//! `notices`: who is warned of problems, and how. A channel that runs a program is added on the command line only.
+//! `notices`: who is notified of problems, and how. A channel that runs a program is added on the command line only.
 
 use actix_web::web::Data;
 use actix_web::{get, post};

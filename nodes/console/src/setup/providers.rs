@@ -1,4 +1,4 @@
-//! A new target by its provider: a few fields in the place of its address.
+//! A new target by its provider: a few fields instead of its address.
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
@@ -15,7 +15,7 @@ use crate::{MenuEntry, Page, PageResult, Visit};
 
 pub struct Provider {
     id: &'static str,
-    /// Empty for a kind of server that no company stands for.
+    /// Empty for a generic kind of server.
     brand: &'static str,
     /// With each field in braces.
     address: &'static str,

@@ -1,4 +1,4 @@
-//! The part of a source's page that brings its data back. Each kind has its own way.
+//! The part of a source's page that restores its data. Each kind has its own method.
 
 use maud::{Markup, html};
 use zoneward_http::api::views::SourceView;

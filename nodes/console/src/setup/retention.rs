@@ -1,4 +1,4 @@
-//! `rules`: which old backups are kept. New rules are saved only after their effect was shown.
+//! `rules`: the retention policy. A new policy is saved only after its effect was shown.
 
 use actix_web::web::Data;
 use actix_web::{get, post};
@@ -27,7 +27,7 @@ fn counts(r: &RetentionPolicy) -> [u32; 6] {
     [r.last, r.hourly, r.daily, r.weekly, r.monthly, r.yearly]
 }
 
-/// The choice of a form. Rules that it does not show stay.
+/// The choice of a form. Settings that it does not show stay.
 fn typed(fields: &Fields, old: Option<RetentionPolicy>) -> Result<RulesChoice, Problem> {
     if fields.text("keep") == "all" {
         return Ok(RulesChoice { rules: None, auto_prune: fields.has("prune") });

@@ -20,7 +20,7 @@ use crate::{MenuEntry, Page, PageResult, Visit};
 /// The name of the schedule that a zone without one gets.
 const FIRST: &str = "daily";
 
-/// A line of cron that the form can say.
+/// A cron line that the form can express.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recurrence {
     Hourly {

@@ -1,4 +1,4 @@
-//! One source: how it does, its settings, and its removal.
+//! One source: its status, settings and removal.
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
@@ -112,12 +112,12 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
     retry.finish(Page::new(MenuEntry::Setup, title, body))
 }
 
-/// The devices that read a source.
+/// The nodes that read a source.
 pub fn devices(v: &Visit, s: &SourceView) -> Markup {
     html! { @if s.devices.is_empty() { (say!(v, "Any node")) } @else { (name(s.devices.join(", "))) } }
 }
 
-/// Asks for the consent of the device that is to read the source.
+/// Asks for the consent of the node that is to read the source.
 fn consent(v: &Visit, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
     let refused = s.refused.as_ref().is_some_and(|r| r.result_code == ZoneError::PATH_NOT_ALLOWED);
     let content = match allowed {

@@ -23,7 +23,7 @@ pub struct SourceSettingsForm {
     /// Its kind or its other settings rule that out.
     pub hides_continuous: bool,
     pub hides_excludes: bool,
-    /// It reads no folders of this device.
+    /// It reads no folders of this node.
     pub hides_mounts: bool,
     pub kind: Option<Workload>,
     /// The form shows it only for a database.

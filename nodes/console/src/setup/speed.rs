@@ -1,4 +1,4 @@
-//! `speed`: how much of the line backups may take, and when.
+//! `speed`: how much bandwidth backups may use, and when.
 
 use actix_web::web::Data;
 use actix_web::{get, post};
@@ -15,7 +15,7 @@ use crate::widgets::parts::{self, heading, name};
 use crate::widgets::retry::FormRetry;
 use crate::{MenuEntry, Page, PageResult, Visit};
 
-/// Bytes a second in 1 Mbit/s, the unit in which lines are sold.
+/// Bytes a second in 1 Mbit/s, the unit that providers use.
 const MBIT: f64 = 125_000.0;
 
 #[get("/speed")]

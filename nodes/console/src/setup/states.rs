@@ -1,4 +1,4 @@
-//! How a source, a target or a device does, in words: short for the lists, and as the first lines of its own page.
+//! The status of a source, a target or a node, in words: short for the lists, and as the first lines of its own page.
 
 use maud::{Markup, html};
 use zoneward_http::api::queries::setup::Setup;
@@ -14,7 +14,7 @@ use crate::plain_language::said;
 use crate::to_do::commands;
 use crate::widgets::parts::{StatusColor, callout, hero, named, sentence};
 
-/// Days of space or of paid time from which a target needs a look.
+/// Days of space or paid time left at which a target needs attention.
 const SOON_DAYS: u64 = 30;
 
 pub struct SetupStatus {
@@ -34,7 +34,7 @@ impl SetupStatus {
         hero(self.tone, self.tone.icon(), named(self.first.clone(), &[of]), &self.second, action)
     }
 
-    /// A healthy target is not called so above a test that it has failed.
+    /// A target is not shown as healthy above a test that it has failed.
     pub fn unless_failed(self, v: &Visit, has_failed: bool) -> Self {
         if !has_failed || self.tone != StatusColor::Good {
             return self;
@@ -43,7 +43,7 @@ impl SetupStatus {
         Self::new(StatusColor::Warn, self.short, say!(v, "@ failed its last test"), second)
     }
 
-    /// A healthy or waiting entry is not called so while the zone has a problem with it.
+    /// An entry is not shown as healthy or waiting while the zone has a problem with it.
     fn or_troubled(self, v: &Visit, setup: &Setup, id: &str) -> Self {
         if self.rank() < 2 {
             return self;
@@ -54,7 +54,7 @@ impl SetupStatus {
     }
 }
 
-/// The problems of an entry that its standing does not tell, the worst first.
+/// The problems of an entry that its status does not show, the worst first.
 fn others<'a>(setup: &'a Setup, id: &'a str) -> impl Iterator<Item = &'a HealthIssue> {
     use RatingCause::{NeverStored, NodeDown, Refused, SourceWaits, TargetAway};
     let is_reported = |kind: &HealthIssueKind| match kind {
@@ -64,7 +64,7 @@ fn others<'a>(setup: &'a Setup, id: &'a str) -> impl Iterator<Item = &'a HealthI
         | HealthIssueKind::TargetUnusable { .. }
         | HealthIssueKind::TargetFull { .. }
         | HealthIssueKind::TargetExpires { .. } => true,
-        // The kit is a matter of the zone, and has its place under Recovery.
+        // The kit concerns the zone, and is shown under Recovery.
         other => other.area() == zoneward_ops::health::issues::HealthIssueArea::Kit,
     };
     let own = setup.troubles.iter().filter(move |(of, _)| of == id).map(|(_, issue)| issue);
@@ -182,7 +182,7 @@ pub fn target(v: &Visit, setup: &Setup, t: &TargetView) -> SetupStatus {
     standing.or_troubled(v, setup, &t.id)
 }
 
-/// The standing of a target whose space or paid time ends soon.
+/// The status of a target whose space or paid time ends soon.
 fn running_out(v: &Visit, t: &TargetView) -> Option<SetupStatus> {
     let space = say!(v, "Free up space on it, or add another target.");
     let renew = match t.paid_until_from.as_deref() {

@@ -1,4 +1,4 @@
-//! One target: its space, cost and test, and the way to pause, evacuate and remove it.
+//! One target: its space, cost and test, and how to pause, evacuate and remove it.
 
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};

@@ -17,7 +17,7 @@ use crate::widgets::form::{Field, Fields};
 use crate::widgets::retry::{self, FormRetry, untrimmed};
 use crate::{PageResult, Visit};
 
-/// The box that confirms a place in another building.
+/// The checkbox that confirms an off-site location.
 pub const KEPT_AWAY: &str = "kept_away";
 
 #[post("/targets/{id}")]
@@ -83,7 +83,7 @@ impl Shown {
         }
     }
 
-    /// Only values that were changed are sent: a shown one may be the word of the target's operator.
+    /// Only changed values are sent: a shown one may come from the target's operator.
     fn patch(&self, fields: &Fields) -> TargetPatch {
         let changed = |field: &str, shown: &str| Some(fields.text(field)).filter(|typed| typed != shown);
         let name = fields.text("name");

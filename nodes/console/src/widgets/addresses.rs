@@ -1,4 +1,4 @@
-//! The addresses by which pages link to each other. They stand here so that a page need not import the one it links to.
+//! The addresses by which pages link to each other. They are here so that a page need not import the one it links to.
 
 use zoneward_http::api::Problem;
 
@@ -9,7 +9,7 @@ pub fn moments(source: &str) -> String {
     format!("sources/{source}/moments")
 }
 
-/// The address of a page below `files/` that takes a path at one moment.
+/// The address of a page below `files/` that takes a path and a time.
 pub fn of_version(page: &str, path: &str, on: impl ToString) -> String {
     format!("files/{page}?of={}&on={}", encoded(path), encoded(on.to_string()))
 }

@@ -1,4 +1,4 @@
-//! The last days as a row of bars. Height and filling tell the result, and not colour alone.
+//! The last days as a row of bars. Height and fill show the result, not colour alone.
 
 use maud::{Markup, html};
 use zoneward_http::api::queries::activity::DayView;

@@ -1,4 +1,4 @@
-//! Forms: reading their fields, and drawing a field with its hint and its fault.
+//! Forms: reading their fields, and drawing a field with its hint and its error.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -91,7 +91,7 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// A browser does not fill it with a password that it has kept.
+    /// A browser does not autofill it with a saved password.
     pub fn new_password(self) -> Markup {
         let (about, invalid) = self.described();
         self.around(html! {

@@ -16,7 +16,6 @@ use crate::{PageResult, Visit};
 /// Seconds after which a browser without script loads a busy page again.
 const RELOAD_S: u32 = 30;
 
-/// An entry of the menu.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MenuEntry {
     Home,
@@ -48,14 +47,14 @@ pub struct Page {
     /// The entry of the menu that it belongs to. Without one there is no menu.
     pub entry: Option<MenuEntry>,
     pub title: String,
-    /// It has one `h1`. Elements with an `id` and `data-live` follow the zone; a field to type in stands outside them.
+    /// It has one `h1`. Elements with an `id` and `data-live` follow the zone; input fields must be outside them.
     pub body: Markup,
     pub status: StatusCode,
-    /// Something on it moves by itself, so it is looked at again every second and a half.
+    /// Something on it changes by itself, so it is refreshed every second and a half.
     pub busy: bool,
-    /// It is live although no daemon stands behind it.
+    /// It is live although no daemon serves it.
     pub alone: bool,
-    /// It is never fetched again by itself, because that would read from a target.
+    /// It is never refreshed automatically, because that would read from a target.
     pub still: bool,
 }
 
@@ -76,15 +75,14 @@ impl Page {
         Self { busy, ..self }
     }
 
-    /// A page with any status but 200 is not live, nor is the answer to a POST. Give one to a form that is shown again
-    /// with its fault.
+    /// A page with any status but 200 is not live, nor is the response to a POST. Give one to a form that is shown
+    /// again with its error.
     pub fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
 }
 
 impl Visit {
-    /// Answers with a page in its frame.
     pub async fn show(&self, api: &Data<Api>, page: Page) -> PageResult {
         let top = queries::top::top(api).await?;
         Ok(show(api, self, &top, page))
@@ -161,7 +159,6 @@ fn menu(v: &Visit, current: Option<MenuEntry>) -> Markup {
     }
 }
 
-/// The links to the same page in the other languages.
 fn languages(v: &Visit) -> Markup {
     let query = if v.query.is_empty() { String::new() } else { format!("{}&", v.query) };
     html! {

@@ -203,7 +203,7 @@ pub fn verdict(v: &Visit, headline: Headline, second: impl Render, action: Marku
     hero(tone, shape, v.shown(sentences::headline(headline)), second, action)
 }
 
-/// The way up from a page below an entry of the menu. It stands before the heading.
+/// The link up from a page below a menu entry. It comes before the heading.
 pub fn back(v: &Visit, page: &str, label: impl Render) -> Markup {
     html! { p.back { a href=(v.to(page)) { (label) } } }
 }
@@ -213,7 +213,6 @@ pub fn state(tone: StatusColor, words: impl Render) -> Markup {
     html! { span.state.(tone.class()) { (icon(tone.icon())) span { (words) } } }
 }
 
-/// A box that asks for attention.
 pub fn callout(tone: StatusColor, content: Markup) -> Markup {
     html! { div.callout.(tone.class()) { (icon(tone.icon())) div { (content) } } }
 }
@@ -248,7 +247,6 @@ pub fn post(v: &Visit, page: &str, label: impl Render, quiet: bool, fields: &[(&
     }
 }
 
-/// Work under way, in bytes.
 pub struct ByteProgress {
     pub done: u64,
     /// `None` while it is not known.
@@ -280,23 +278,23 @@ pub fn running(v: &Visit, id: &str, label: Markup, p: &ByteProgress, action: Mar
     }
 }
 
-/// One of several ways on, inside `ul.choices`. `to` is a whole address.
+/// One of several next steps, inside `ul.choices`. `to` is a full address.
 pub fn choice(to: &str, label: impl Render, note: impl Render) -> Markup {
     html! { li { a.card href=(to) { strong { (label) } span.hush { (note) } } } }
 }
 
-/// A text with a name in the place of each `@`.
+/// A text with each `@` replaced by a name.
 pub fn named(text: String, names: &[&str]) -> Markup {
     html! { @for (n, part) in text.split('@').enumerate() { (part) @if let Some(it) = names.get(n) { (name(it)) } } }
 }
 
-/// The way to a task that needs the owner's passphrase or the kit. `task` is its name in the assistant.
+/// The link to a task that needs the owner's passphrase or the kit. `task` is its name in the assistant.
 pub fn by_assistant(v: &Visit, device: &str, task: &str) -> Markup {
     let text = say!(v, "On @, open “Zoneward Assistant” from the applications menu and choose “{task}”.");
     html! { p { (named(text, &[device])) } }
 }
 
-/// Warns of the files whose last change a moment lacks, and of moments that cannot be read.
+/// Warns of files whose last change a recovery point lacks, and of unreadable recovery points.
 pub fn moment_warnings(v: &Visit, taken: &[TakenView], doubts: &[Text]) -> Markup {
     let late: u64 = taken.iter().map(|taken| taken.late_count).sum();
     let content = html! {

@@ -1,4 +1,4 @@
-//! A form that is drawn again because it failed: with what was typed, and the fault at its field.
+//! A form that is drawn again because it failed: with what was typed, and the error at its field.
 
 use actix_web::http::StatusCode;
 use maud::{Markup, html};
@@ -45,12 +45,12 @@ impl FormRetry {
         errors.find(|e| e.pointer.trim_start_matches('/') == field).map(|e| &e.detail)
     }
 
-    /// The fault of a field: `advice` in the visitor's language, then the program's own words.
+    /// The error of a field: `advice` in the visitor's language, then the program's own message.
     pub fn fault(&self, v: &Visit, field: &str, advice: String) -> Option<Markup> {
         self.detail(field).map(|detail| html! { (advice) " " span.hush { (english(v, detail)) } })
     }
 
-    /// The fault of a field whose `advice` says all.
+    /// The error of a field whose `advice` says all.
     pub fn plain_fault(&self, field: &str, advice: String) -> Option<Markup> {
         self.detail(field).map(|_| html! { (capital(&advice)) })
     }
@@ -100,7 +100,7 @@ pub fn with_stored(mut options: Vec<(String, String)>, stored: &str, label: Stri
     options
 }
 
-/// The button of a form, and the word that its last values were saved.
+/// The button of a form, and the note that its last values were saved.
 pub fn save(v: &Visit) -> Markup {
     let saved = v.query.split('&').any(|pair| pair == "saved");
     html! {

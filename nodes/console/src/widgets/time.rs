@@ -1,4 +1,4 @@
-//! Moments and spans as a visitor reads them.
+//! Times and durations as a visitor reads them.
 
 use jiff::civil::Date;
 use jiff::{Timestamp, Zoned};
@@ -7,7 +7,7 @@ use zoneward_ops::text::units::utc_time;
 
 use crate::Visit;
 
-/// A moment: milliseconds, or RFC 3339 as the structs of REST have it.
+/// Milliseconds, or RFC 3339 as the REST structs have it.
 pub trait PointInTime {
     fn ms(&self) -> u64;
 }
@@ -40,7 +40,7 @@ impl Visit {
         date.strftime(&pattern).to_string()
     }
 
-    /// The day of a moment: `4 Dec`.
+    /// The day of a time: `4 Dec`.
     pub fn day(&self, at: &impl PointInTime) -> String {
         self.date(self.zoned(at.ms()).date())
     }
@@ -78,7 +78,7 @@ impl Visit {
         }
     }
 
-    /// `6 minutes ago`. A moment in the last two minutes, or after now by another device's clock, is `just now`.
+    /// `6 minutes ago`. A time in the last two minutes, or after now by another node's clock, is `just now`.
     pub fn ago(&self, at: &impl PointInTime) -> String {
         match self.now_ms.saturating_sub(at.ms()) / 1000 {
             0..120 => say!(self, "just now"),

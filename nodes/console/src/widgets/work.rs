@@ -13,7 +13,7 @@ use crate::Visit;
 use crate::widgets::parts::{ByteProgress, StatusColor, callout, english, english_sentence, name, on_devices, running};
 use crate::widgets::time::PointInTime;
 
-/// The last name of a path.
+/// The last component of a path.
 pub fn short_name(path: &str) -> &str {
     path.rsplit('/').find(|part| !part.is_empty()).unwrap_or(path)
 }
@@ -44,10 +44,10 @@ pub fn is_waiting(b: &RunningView) -> bool {
     !waits(b).is_empty() && (b.bytes_per_second == 0 || is_stalled(b))
 }
 
-/// How much a card tells of why its backup waits.
+/// How much a card shows of why its backup waits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ReasonDetail {
-    /// Without the words of the devices and targets themselves.
+    /// Without the messages of the nodes and targets themselves.
     Plain,
     Whole,
 }

@@ -1,4 +1,4 @@
-//! Bringing a change to the zone, and requests that are sent twice.
+//! Proposing changes to the zone, and idempotent requests.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::api::protocol::middleware::TokenLogin;
 const KEY_LEN_MAX: usize = 128;
 
 impl Api {
-    /// The context of an operation. Operations block, so they run away from the server's own threads.
+    /// The context of an operation. Operations block, so they run off the server's threads.
     pub(super) fn context(&self, caller: Caller) -> OpContext<'_> {
         OpContext::of_node(&self.node, &self.home, caller, || Arc::new(self.node.reports()))
     }
@@ -45,12 +45,12 @@ impl ChangeBasis<'_> {
     }
 }
 
-/// Runs a call that may wait for a disk, away from the server's own threads.
+/// Runs a call that may wait for a disk, off the server's threads.
 pub async fn aside<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     web::block(call).await.map_err(|_| Problem::internal("the daemon is shutting down"))
 }
 
-/// Runs a call that waits for other nodes, away from the server's own threads.
+/// Runs a call that waits for other nodes, off the server's threads.
 pub async fn ask_zone<T: Send + 'static>(
     api: &web::Data<Api>,
     call: impl FnOnce(&Arc<RunningNode>) -> Result<T, ZoneError> + Send + 'static,
@@ -61,7 +61,7 @@ pub async fn ask_zone<T: Send + 'static>(
     done.map_err(|_| Problem::internal("the daemon is shutting down"))?.map_err(|e| Problem::of_zone(api, &e))
 }
 
-/// Runs an operation away from the server's own threads.
+/// Runs an operation off the server's threads.
 pub async fn operate<T: Send + 'static>(
     api: &web::Data<Api>,
     caller: Caller,
@@ -106,7 +106,7 @@ impl IdempotentId {
         Ok(Self { id: Some(id) })
     }
 
-    /// The id of what is made.
+    /// The id of the created record.
     pub fn id(&self, random: impl FnOnce() -> [u8; 16]) -> [u8; 16] {
         self.id.unwrap_or_else(random)
     }

@@ -40,7 +40,7 @@ impl StateSnapshot {
     }
 }
 
-/// One record that is new, other than before, or gone.
+/// One record that is new, changed or gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Change {
     pub topic: &'static str,
@@ -48,7 +48,6 @@ pub struct Change {
     pub change: &'static str,
 }
 
-/// The difference between two states.
 #[derive(Debug)]
 pub struct StateEvent {
     pub revision: u64,
@@ -58,7 +57,7 @@ pub struct StateEvent {
 }
 
 impl StateEvent {
-    /// As it is sent to who listens to these topics; `None` if it says nothing about them.
+    /// The text for a subscriber to these topics; `None` if it concerns none of them.
     pub fn text(&self, topics: &BTreeSet<&'static str>) -> Option<String> {
         let changes: Vec<&Change> = self.changes.iter().filter(|c| topics.contains(c.topic)).collect();
         let more: Vec<_> = self.more.intersection(topics).collect();
@@ -117,7 +116,6 @@ fn differing<K: Ord + Clone, V: PartialEq>(old: &BTreeMap<K, V>, new: &BTreeMap<
     put.chain(old.keys().filter(|k| !new.contains_key(k))).cloned().collect()
 }
 
-/// The event that leads from one snapshot to the next.
 pub fn diff(before: &StateSnapshot, after: &StateSnapshot) -> StateEvent {
     let old = &*before.state;
     let new = &*after.state;

@@ -1,8 +1,8 @@
 //! Stored content for REST and the console: a file as a download or a picture, its beginning, or a folder as an
 //! archive.
 //!
-//! The answer begins only when the first piece has been read, so most failures get a proper message. A file names its
-//! length, and a later failure breaks the connection: no client takes a part for the whole.
+//! The response begins only when the first chunk has been read, so most failures get a proper message. A file states
+//! its length, and a later failure breaks the connection: no client mistakes a part for the whole.
 
 mod archive;
 
@@ -37,7 +37,7 @@ use super::share::SourceShare;
 use super::{Api, HttpResult, Problem, pictures};
 use crate::api::protocol::names::segment;
 
-/// Downloads at once.
+/// Concurrent downloads.
 const AT_ONCE: usize = 4;
 /// Bytes that each reads ahead.
 const AHEAD_LEN: u64 = 8 << 20;
@@ -50,20 +50,20 @@ impl Default for Downloads {
     }
 }
 
-/// Some bytes, with the length of the whole. Where that is not known, an empty piece is the last.
+/// Some bytes, with the total length. If that is unknown, an empty chunk is the last.
 type DownloadPiece = Result<(Bytes, Option<u64>), Problem>;
 
-/// The alarms of a download. Ruin in a moment shows only once the reading thread has opened that.
+/// The alarms of a download. Ransomware damage in a recovery point shows only once the reader has opened it.
 type DownloadAlarms = OnceLock<Vec<AlarmView>>;
 
-/// The device that answers, and what the asker may read.
+/// The answering node, and what the caller may read.
 pub type DownloadAccess<'a> = (&'a Data<Api>, &'a SourceShare);
 
 pub(super) fn missing() -> Problem {
     Problem::not_found(&t!("the checkpoint does not contain this path"))
 }
 
-/// Runs `read` on a thread of its own, and waits for its first piece.
+/// Runs `read` on its own thread, and waits for its first chunk.
 async fn begin(
     api: &Data<Api>,
     read: impl FnOnce(&Api, &DownloadAlarms, &mpsc::Sender<DownloadPiece>) -> Result<(), Problem> + Send + 'static,
@@ -92,7 +92,7 @@ async fn begin(
 async fn file((api, share): DownloadAccess<'_>, of: &str, on: Option<&str>) -> Result<Body, Problem> {
     let name = stored_name("of", of)?;
     let on = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
-    // An opened image is kept for all who ask.
+    // An opened image is shared by all callers.
     if !share.holds(&api.now(), api.node.id(), &name) {
         return Err(missing());
     }
@@ -186,7 +186,7 @@ pub async fn beginning(
     Ok(DownloadStart { bytes, size: len, alarms: body.alarms })
 }
 
-/// Sends at least one piece, until the file ends or nobody takes it.
+/// Sends at least one chunk, until the file ends or the receiver is gone.
 fn read(api: &Api, view: ZoneAtTime, name: &[u8], to: &mpsc::Sender<DownloadPiece>) -> Result<(), Problem> {
     let failed = |e: ZoneError| unread(api, e);
     let ZoneAtTime { zone, checkpoint, .. } = view;
@@ -199,7 +199,7 @@ fn read(api: &Api, view: ZoneAtTime, name: &[u8], to: &mpsc::Sender<DownloadPiec
                 Some(file) => {
                     let mut sink = Sink { to, len: file.meta.size, held: Bytes::new() };
                     inside.read(&file, &mut sink)?;
-                    // Nobody may be there to take it.
+                    // The receiver may be gone.
                     let _ = to.blocking_send(Ok((sink.held, Some(sink.len))));
                     Ok(())
                 }
@@ -221,7 +221,7 @@ fn read(api: &Api, view: ZoneAtTime, name: &[u8], to: &mpsc::Sender<DownloadPiec
     Ok(())
 }
 
-/// Sends a file out of an image. It holds the last piece back, because the reader's verdict comes after that.
+/// Sends a file out of an image. It holds the last chunk back, because the reader's verdict comes after that.
 struct Sink<'a> {
     to: &'a mpsc::Sender<DownloadPiece>,
     len: u64,

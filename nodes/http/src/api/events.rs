@@ -1,9 +1,8 @@
 //! Live changes as server-sent events, whose ids are revisions of the state.
 //!
-//! While somebody listens, and for [`LINGER`] after, one thread compares the state with what it was and keeps the last
-//! [`EVENTS_MAX`] differences. Each stream reads them at its own pace; one that comes back too late, or reads too
-//! slowly, is told to read everything again (`resync`). While nobody listens nothing is compared and no old state is
-//! held.
+//! While somebody listens, and for [`LINGER`] after, one thread diffs the state and keeps the last [`EVENTS_MAX`]
+//! differences. Each stream reads them at its own pace; one that reconnects too late, or reads too slowly, has to read
+//! everything again (`resync`). While nobody listens nothing is compared and no old state is held.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,30 +25,27 @@ const EVENTS_MAX: usize = 512;
 /// Streams of one token, and of the node.
 pub const STREAMS_OF_TOKEN_MAX: usize = 8;
 pub const STREAMS_MAX: usize = 64;
-/// Changes within this time are one event; where the state is large, so much time that comparing takes a tenth of it at
-/// most, up to the second.
+/// Changes within this time are one event. For a large state it grows, up to the second value, so that comparing takes
+/// at most a tenth of it.
 const TOGETHER: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
-/// Who lost its connection may come back so much later and goes on where it was.
+/// A client that reconnects within this time continues where it was.
 const LINGER: Duration = Duration::from_secs(300);
 /// How long it takes at most until a stop is seen.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// The topics that a client may subscribe to.
 pub const TOPICS: [&str; 7] = ["zone", "nodes", "sources", "targets", "checkpoints", "sectors", "steps"];
 
-/// The next item of a stream.
 #[derive(Debug)]
 pub enum NextEvent {
     Event(Arc<StateEvent>),
     /// The events in between are no longer kept: continue from this revision.
     Resync(u64),
-    /// Nothing yet.
     Wait,
 }
 
 #[derive(Default)]
 struct Ring {
-    /// The newest state looked at; none while nobody listens.
+    /// The newest state compared; none while nobody listens.
     base: Option<StateSnapshot>,
     /// The revision before the oldest event, and that of `base`.
     start: u64,
@@ -68,7 +64,6 @@ impl Ring {
     }
 }
 
-/// The events of a node.
 #[derive(Default)]
 pub struct Events {
     ring: Mutex<Ring>,
@@ -111,7 +106,6 @@ impl Events {
         state
     }
 
-    /// The next item after a revision.
     pub fn after(&self, revision: u64) -> NextEvent {
         let ring = self.ring.lock();
         let next = match ring.events.binary_search_by_key(&revision, |e| e.revision) {
@@ -123,7 +117,7 @@ impl Events {
         ring.events.get(next).map_or(NextEvent::Wait, |e| NextEvent::Event(e.clone()))
     }
 
-    /// Tells when there may be something new.
+    /// Signals when there may be something new.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.newest.subscribe()
     }
@@ -132,13 +126,12 @@ impl Events {
         self.stopped.load(Ordering::Relaxed)
     }
 
-    /// Ends all streams.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
         self.newest.send_modify(|_| {});
     }
 
-    /// Takes a place for a stream that begins with the state as it is now.
+    /// Takes a slot for a stream that begins with the current state.
     pub fn enter(self: &Arc<Self>, token: TokenId, view: StateSnapshot) -> Result<StreamSlot, Problem> {
         let mut streams = self.streams.lock();
         if streams.of.values().sum::<usize>() >= STREAMS_MAX {
@@ -149,7 +142,7 @@ impl Events {
             return Err(Problem::too_many(&t!("the token already has 8 event streams open"), 15));
         }
         *own += 1;
-        // From here on what there is to compare with stays.
+        // From here on, the base for comparisons is kept.
         drop(streams);
         let mut ring = self.ring.lock();
         if ring.base.is_none() {

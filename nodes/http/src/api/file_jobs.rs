@@ -1,7 +1,7 @@
-//! Questions about stored files, answered on threads of their own (decision 0099).
+//! Queries about stored files, run on their own threads (decision 0099).
 //!
-//! The first look at a catalog may take seconds, or wait for a target. A request waits only as long as it cares to. The
-//! work goes on, and the same question finds its answer later.
+//! The first read of a catalog may take seconds, or wait for a target. A request waits only until its timeout. The work
+//! continues, and the same query finds its result later.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -31,17 +31,17 @@ use super::registry::{Job, JobKind, JobRegistry};
 use super::share::SourceShare;
 use super::{Api, Problem};
 
-/// Questions of one lane that are worked on at once.
+/// Concurrent queries of one lane.
 const AT_ONCE: usize = 2;
-/// A question that nobody has repeated for so long gives its place to a new one. A busy page asks every two seconds.
+/// A query that nobody has repeated for this long yields its slot to a new one. A busy page polls every two seconds.
 const LEFT: Duration = Duration::from_secs(3);
 
-/// Slow questions of one kind hold up no other kind.
+/// Slow queries of one kind block no other kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileJobLane {
     Folder,
     Search,
-    /// Questions to all checkpoints.
+    /// Queries over all checkpoints.
     History,
     Size,
 }
@@ -55,7 +55,7 @@ pub struct FileJobPending {
 }
 
 struct FileJob {
-    /// Stands for the question.
+    /// Identifies the query.
     key: String,
     lane: FileJobLane,
     watch: Arc<QueryProgress>,
@@ -63,7 +63,7 @@ struct FileJob {
 
 impl JobKind for FileJob {
     type Output = Arc<dyn Any + Send + Sync>;
-    /// A question waits for a place in its lane instead.
+    /// A query waits for a slot in its lane instead.
     const RUNNING_MAX: usize = usize::MAX;
     const BUSY: &str = "";
     const KEPT: Duration = Duration::from_secs(60);
@@ -91,7 +91,7 @@ impl Default for FileJobs {
 }
 
 impl FileJobs {
-    /// Waits for a place in a lane. The indexes that a stopped question has made are kept, so little is lost.
+    /// Waits for a slot in a lane. The indexes that a stopped query has built are kept, so little is lost.
     async fn place(&self, jobs: &JobRegistry, lane: FileJobLane, until: Instant) -> Option<OwnedSemaphorePermit> {
         let places = self.lanes[lane as usize].clone();
         if places.available_permits() == 0 {
@@ -104,7 +104,7 @@ impl FileJobs {
         timeout_at(until, places.acquire_owned()).await.ok()?.ok()
     }
 
-    /// `is_kept`: the same question may get the same answer again.
+    /// `is_kept`: the result may be reused for the same query.
     async fn ask<T: Clone + Send + Sync + 'static>(
         &self,
         jobs: &JobRegistry,
@@ -138,7 +138,7 @@ impl FileJobs {
             let percent = (watch.done.load(Relaxed) * 100).checked_div(watch.total.load(Relaxed));
             return Ok(Err(FileJobPending { percent: percent.map(|n| n.min(99) as u8) }));
         };
-        // A failure is told once. The next try may find the target back.
+        // A failure is reported once. The target may be back for the next try.
         if found.is_err() || !is_kept {
             job.forget();
         }
@@ -147,7 +147,7 @@ impl FileJobs {
     }
 }
 
-/// Changes whenever the same question may get another answer.
+/// Changes whenever the same query may get another result.
 fn edition(state: &State) -> u64 {
     let mut hash = DefaultHasher::new();
     for c in state.checkpoints.values().filter(|c| c.is_complete()) {
@@ -179,8 +179,8 @@ pub fn prepare(api: &Api) {
     dropped("start a thread for an index", aside(work));
 }
 
-/// The answer to a question, or how far it is after `patience`. `question` has everything that `work` depends on.
-/// The history has the moments of the `followed` folders. If there are any, the answer is given once.
+/// The result of a query, or its progress after `patience`. `question` has everything that `work` depends on. The
+/// history has the recovery points of the `followed` folders. If there are any, the result is not cached.
 pub async fn run_job<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     (api, share): (&Data<Api>, &SourceShare),
     (lane, timeouts): (FileJobLane, Duration),
@@ -202,8 +202,8 @@ pub async fn run_job<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static
     api.file_jobs.ask(&api.jobs, (lane, timeouts), (key, !has_moments), work).await
 }
 
-/// Like [`run_job`], for the sources around some names in a checkpoint or at a moment. An answer about the newest
-/// moment is given once.
+/// Like [`run_job`], for the sources around some names in a checkpoint or recovery point. A result about the newest
+/// recovery point is not cached.
 pub async fn run_job_at<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     (api, share): (&Data<Api>, &SourceShare),
     (lane, timeouts): (FileJobLane, Duration),
@@ -221,7 +221,7 @@ pub async fn run_job_at<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'sta
     api.file_jobs.ask(&api.jobs, (lane, timeouts), (key, when != RestoreTime::Newest), work).await
 }
 
-/// Like [`run_job`], for a question whose answer depends on a disk too. So it is given once, and not kept.
+/// Like [`run_job`], for a query whose result depends on a disk too. So it is not cached.
 pub async fn run_job_once<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     api: &Data<Api>,
     (lane, timeouts): (FileJobLane, Duration),
@@ -239,7 +239,7 @@ fn key_of<T>(api: &Api, lane: FileJobLane, question: &impl Debug) -> String {
     sha256(&[whole.as_bytes()]).to_string()
 }
 
-/// Stored names or bytes that cannot be read, with the number that a command gives that.
+/// Stored names or bytes that cannot be read, with the CLI's error code for that.
 pub fn unread(api: &Api, e: ZoneError) -> Problem {
     let status = match &e {
         ZoneError::Witness => StatusCode::CONFLICT,

@@ -1,4 +1,4 @@
-//! Metrics for Prometheus. Only what the zone can tell truly; names and units as in docs/dev/metrics.md. Labels are
+//! Metrics for Prometheus. Only what the zone knows reliably; names and units as in docs/dev/metrics.md. Labels are
 //! names that people gave, never ids, hashes or paths: a source is called by the last part of its path.
 
 mod names;
@@ -124,7 +124,6 @@ pub const REQUESTS: &str = "zoneward_http_request_duration_seconds";
 /// Kinds of steps.
 const KINDS: [&str; 9] = ["pack", "stage", "upload", "rebuild", "system", "publish", "tidy", "store", "finish"];
 
-/// The inputs of the metrics.
 struct MetricValues<'a> {
     version: &'a str,
     state: &'a State,
@@ -141,7 +140,7 @@ struct MetricValues<'a> {
     now_ms: u64,
 }
 
-/// The node's metrics. From this device no token is needed.
+/// The node's metrics. Local requests need no token.
 #[utoipa::path(tag = "health", security(("token" = ["metrics:read"])),
     responses((status = 200, description = "Prometheus text", content_type = "text/plain", body = String)))]
 #[get("/metrics")]

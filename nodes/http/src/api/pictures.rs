@@ -1,4 +1,4 @@
-//! Thumbnails, and previews of formats that no browser shows. They lie only in memory, and `zoneward_pictures` makes
+//! Thumbnails, and previews of formats that no browser shows. They are only in memory, and `zoneward_pictures` makes
 //! them.
 
 use std::collections::{HashMap, VecDeque};
@@ -31,7 +31,7 @@ use super::queries::files::{chosen, stored_name};
 use super::share::SourceShare;
 use super::{Api, Problem};
 
-/// Pictures that are made at once, and the longest wait for such a place or for a decoder.
+/// Pictures that are made at once, and the longest wait for such a slot or for a decoder.
 const AT_ONCE: usize = 4;
 const WAIT: Duration = Duration::from_secs(120);
 /// Bytes of finished pictures that are kept.
@@ -43,7 +43,7 @@ const AHEAD_LEN: u64 = 4 << 20;
 /// Bytes that are read at each end of a film. Its first frame is at the start, and a phone writes the index at the end.
 const FILM_END_LEN: u64 = 8 << 20;
 
-/// A backup or a moment, opened once for all tiles of a page.
+/// A checkpoint or recovery point, opened once for all tiles of a page.
 struct Opened {
     history: History,
     opener: Arc<SectorOpener>,
@@ -84,8 +84,8 @@ impl Pictures {
         slot
     }
 
-    /// The next picture opens its backup anew. A page that lists the newest moment may have a file that an older look
-    /// lacks.
+    /// The next picture reopens its backup. A page that lists the newest recovery point may have a file that an older
+    /// view lacks.
     pub fn reopen(&self) {
         self.opened.lock().clear();
     }
@@ -100,7 +100,6 @@ impl Pictures {
     }
 }
 
-/// A stored file as a JPEG.
 pub async fn jpeg(
     (api, share): DownloadAccess<'_>,
     of: &str,
@@ -111,7 +110,7 @@ pub async fn jpeg(
     let (checkpoint, when) = chosen(&api.now(), on).map(|(c, when)| (c.id, when))?;
     let place = tokio::time::timeout(WAIT, api.pictures.places.clone().acquire_owned()).await;
     let place = place.map_err(|_| Problem::too_many(&t!("other images are being generated"), 5))?;
-    // A moment is opened only for the sources around the name.
+    // A recovery point is opened only for the sources around the name.
     let state = api.now();
     let sources =
         (when != RestoreTime::Checkpoint).then(|| when.sources(&state, api.node.id(), std::slice::from_ref(&name)));
@@ -178,7 +177,7 @@ fn of_file(api: &Api, opened: &Opened, name: &[u8], size: PictureSize) -> Result
     Ok(picture)
 }
 
-/// Keeps the extents at both ends of a film. Returns the place of the others in the file.
+/// Keeps the extents at both ends of a video. Returns the range of the others in the file.
 fn cut_middle(extents: &mut Vec<Extent>) -> Range<u64> {
     let file_len: u64 = extents.iter().map(Extent::len).sum();
     let mut gap: Option<Range<u64>> = None;
@@ -195,7 +194,7 @@ fn cut_middle(extents: &mut Vec<Extent>) -> Range<u64> {
     gap.unwrap_or_default()
 }
 
-/// The programs that these names need for their thumbnails, and that this device lacks.
+/// The programs that these names need for their thumbnails, and that this node lacks.
 pub fn lacking_converters<'a>(names: impl Iterator<Item = &'a str>) -> Vec<Converter> {
     let mut needed =
         Vec::from_iter(names.filter_map(|name| PictureFormat::of_name(name)?.converter(PictureSize::Tile)));
@@ -226,7 +225,7 @@ fn convert(
     run("zoneward", PictureJob::DecodeConverted, &mut &png[..])
 }
 
-/// The pieces of a file as one stream. It keeps a target's failure apart from that of the decoder.
+/// The chunks of a file as one stream. It keeps a target's failure apart from that of the decoder.
 struct Content<I> {
     pieces: I,
     piece: Option<Cursor<FilePiece>>,

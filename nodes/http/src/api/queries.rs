@@ -1,4 +1,4 @@
-//! Questions about the zone, each answered by a plain struct. REST sends it as JSON, and the console draws it.
+//! Queries about the zone, each answered by a plain struct. REST sends it as JSON, and the console draws it.
 
 pub mod activity;
 pub mod alarms;

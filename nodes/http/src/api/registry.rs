@@ -25,7 +25,7 @@ pub trait JobKind: Send + Sync + 'static {
     const RUNNING_MAX: usize = 4;
     /// Why a further job is refused.
     const BUSY: &str;
-    /// Beyond so many jobs, the one that has ended and was not asked for the longest is forgotten.
+    /// Beyond this many jobs, the least recently used one that has ended is forgotten.
     const KEPT_MAX: usize = 32;
     /// A job that has ended is forgotten when nobody has asked for it for so long.
     const KEPT: Duration = Duration::MAX;
@@ -78,7 +78,6 @@ impl<K: JobKind> Job<K> {
     }
 }
 
-/// A job of any kind.
 trait AnyJob: Any + Send + Sync {
     fn stop(&self);
     fn is_expired(&self) -> bool;

@@ -1,8 +1,8 @@
 //! The part of the backups that a request may read (decision 0191).
 //!
-//! Answers are not filtered afterwards. A member's question is put to a zone whose checkpoints hold only their sources,
-//! so no list, count or error can tell of another's. That holds for moments too: one counts only on a backup of that
-//! zone.
+//! Answers are not filtered afterwards. A member's query runs on a zone whose checkpoints hold only their sources, so
+//! no list, count or error can reveal another's. That holds for recovery points too: one counts only on a backup of
+//! that zone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use zoneward_zone::util::paths::is_within;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceShare {
     All,
-    /// These sources, and those that are in them on the same device.
+    /// These sources, and those that are in them on the same node.
     Only(BTreeSet<SourceId>),
 }
 
@@ -36,12 +36,12 @@ impl SourceShare {
         state.sources_ever().filter(|source| self.covers(state, source))
     }
 
-    /// Whether all at and below a name may be read. The name is as device `me` shows it.
+    /// Whether all at and below a name may be read. The name is as node `me` shows it.
     pub fn holds(&self, state: &State, me: NodeId, name: &[u8]) -> bool {
         *self == Self::All || self.sources(state).any(|source| is_within(name, &state.name_on(me, source)))
     }
 
-    /// Whether a restore on this device is about nothing else.
+    /// Whether a restore on this node is about nothing else.
     pub fn has_restore(&self, state: &State, device: NodeId, ask: &RestoreOrder) -> bool {
         let is_own = |path: &Vec<u8>| self.sources(state).any(|s| s.is_on(device) && is_within(path, &s.path));
         *self == Self::All || (ask.in_place && ask.paths.iter().all(is_own))
@@ -57,12 +57,12 @@ impl SourceShare {
         zone.with_only(|source| own.contains(&source))
     }
 
-    /// Its folders that may have moments, in and around a name.
+    /// Its folders that may have recovery points, in and around a name.
     pub fn followed<'a>(&self, state: &'a State, me: NodeId, name: &[u8]) -> Vec<&'a Source> {
         followed(state, me, name).into_iter().filter(|source| self.covers(state, source)).collect()
     }
 
-    /// A restore without its word on other sources. It takes those around its paths too, and names their late files.
+    /// A restore without its details on other sources. It takes those around its paths too, and names their late files.
     pub fn narrowed(&self, state: &State, mut job: RestoreJob) -> RestoreJob {
         let is_own = |id: SourceId| state.source_ever(id).is_some_and(|source| self.covers(state, source));
         job.taken.retain(|taken| *self == Self::All || is_own(taken.source));

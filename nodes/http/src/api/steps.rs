@@ -41,7 +41,7 @@ pub struct StepView {
     pub temporary_bytes: u64,
     /// The id of the checkpoint that it works for, if there is one.
     pub checkpoint: Option<String>,
-    /// The name of the target that it copies to or looks at.
+    /// The name of the target that it copies to or checks.
     pub target_name: Option<String>,
     /// The pieces of work, each an object with `kind` and the ids that it names.
     #[schema(value_type = Vec<Object>)]

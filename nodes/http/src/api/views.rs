@@ -1,5 +1,4 @@
-//! The zone's records as clients see them: no key, no certificate, no header of a sector, no place of a state
-//! directory.
+//! The zone's records as clients see them: no key, no certificate, no header of a sector, no path of a state directory.
 
 mod node;
 mod source;
@@ -40,7 +39,7 @@ pub struct ZoneView {
     pub sector_min_bytes: u64,
     pub sector_max_bytes: u64,
     pub compression: i32,
-    /// The node that decides now; `null` while none is heard.
+    /// The current leader; `null` while none is reachable.
     pub leader: Option<String>,
     pub nodes: u64,
     pub sources: u64,
@@ -69,7 +68,7 @@ impl ZoneView {
         for c in state.copies.values().filter(|c| c.is_stored()) {
             *by_sector.entry(c.sector).or_default() += 1;
         }
-        // Older system data gets no further copy.
+        // Older zone metadata gets no further copy.
         let newest = state.newest_systems();
         let is_wanted = |s: &&RawSector| s.is_sealed() && (!s.system || newest.contains(&s.id));
         let lacks =
@@ -104,7 +103,7 @@ pub struct TaskView {
     pub source: String,
     /// `null` where the source is no longer known.
     pub path: Option<String>,
-    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
+    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another node's.
     pub name: Option<String>,
     /// `running`, `done`, or `carried` over from an earlier checkpoint.
     pub state: String,
@@ -149,7 +148,7 @@ pub struct CheckpointView {
     pub id: String,
     /// Its number.
     pub seq: u64,
-    /// `full`, `incremental`, `differential` or `synthetic`: what it came to be, so the first one is full.
+    /// `full`, `incremental`, `differential` or `synthetic`: the actual kind, so the first one is full.
     pub kind: String,
     /// `running` → `stored` → `published`, or `abandoned`.
     pub state: String,
@@ -162,14 +161,14 @@ pub struct CheckpointView {
     pub node: String,
     pub allow_empty: bool,
     pub tags: Vec<String>,
-    /// When it was forgotten; until its grace period is over it can be taken back.
+    /// When it was forgotten; until its grace period is over it can be undeleted.
     #[schema(format = DateTime)]
     pub forgotten: Option<String>,
     pub sources: Vec<TaskView>,
     pub refused: Vec<RefusedView>,
-    /// Sources that were asked for and follow by themselves: their device comes next (1631), or was away (1630).
+    /// Requested sources that follow automatically: their node comes next (1631), or was offline (1630).
     pub waiting: Vec<RefusedView>,
-    /// Only in the answer that begins it: the checkpoints of other devices that began with it.
+    /// Only in the answer that begins it: the checkpoints of other nodes that began with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub with: Option<Vec<super::actions::backups::CompanionView>>,
     /// The reasons why it, or a source under `waiting`, does not go on now. Empty while it moves, and when all is done.
@@ -235,13 +234,13 @@ pub struct CopyView {
     pub stored_bytes: u64,
     #[schema(format = DateTime)]
     pub stored: Option<String>,
-    /// When it, or its metadata, was last found whole.
+    /// When it, or its metadata, was last found intact.
     #[schema(format = DateTime)]
     pub verified: Option<String>,
     /// When parts of it were last read and found right.
     #[schema(format = DateTime)]
     pub audited: Option<String>,
-    /// When its every byte was last read and found whole.
+    /// When it was last read in full and found intact.
     #[schema(format = DateTime)]
     pub read: Option<String>,
     /// What was found wrong with it, or why it did not answer, in words.
@@ -257,7 +256,7 @@ pub struct SectorView {
     pub checkpoint: String,
     /// `open` or `sealed`.
     pub state: String,
-    /// It carries the zone's own data.
+    /// It carries zone metadata.
     pub system: bool,
     pub class_bytes: u64,
     /// SHA-256 over the hashes of its segments, the same for every copy; `null` until it is sealed.
@@ -272,7 +271,7 @@ pub struct SectorView {
 }
 
 impl SectorView {
-    /// Of these sectors, with one look at all copies.
+    /// For these sectors, in one pass over all copies.
     pub fn of_all(state: &State, sectors: &[&RawSector]) -> Vec<Self> {
         let mut copies: BTreeMap<SectorId, Vec<CopyView>> = sectors.iter().map(|s| (s.id, Vec::new())).collect();
         for c in state.copies.values() {

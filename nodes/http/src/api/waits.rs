@@ -1,4 +1,4 @@
-//! The reasons why a backup does not go on. They follow from the state and the nodes' reports, so a restart loses none.
+//! The reasons why a backup is waiting. They follow from the state and the nodes' reports, so a restart loses none.
 
 use std::sync::Arc;
 
@@ -16,21 +16,21 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use super::views::is_up;
 use super::{Api, NodeReports, Problem};
 
-/// One reason why a backup does not go on.
+/// One reason why a backup is waiting.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 #[schema(as = Wait)]
 pub struct WaitView {
-    /// `target`, `device`, `majority`, `retry` after a failure, its `turn`, or `held` by a pause, a metered line or a
-    /// battery.
+    /// `target`, `device`, `majority`, `retry` after a failure, its `turn`, or `held` by a pause, a metered connection
+    /// or a battery.
     pub reason: &'static str,
-    /// The id of the target, or of the device's node.
+    /// The id of the target or node.
     pub id: Option<String>,
     /// The reason in words.
     #[schema(value_type = String)]
     pub why: Text,
     /// The name of a target that does not answer.
     pub target_name: Option<String>,
-    /// Since when that target has not answered, as far as the device has seen since its start.
+    /// Since when that target has not answered, as far as the node has seen since its start.
     #[schema(format = DateTime)]
     pub since: Option<String>,
     /// When that target, or the work that failed, is tried again.
@@ -64,7 +64,7 @@ pub async fn of(api: &Arc<Api>, state: &State, c: &Checkpoint) -> Result<Vec<Wai
     Ok(waits.found)
 }
 
-/// The sources that a checkpoint has yet to read, and those that it put off and no later one has taken over.
+/// The sources that a checkpoint has yet to read, and those that it deferred and no later one has taken over.
 fn unread<'s>(state: &'s State, c: &Checkpoint) -> Vec<&'s Source> {
     let names = |later: &Checkpoint, id: SourceId| {
         later.refused.iter().any(|r| r.source == id)
@@ -89,7 +89,7 @@ impl Waits<'_> {
         self.add_to(WaitView::default(), reason, id, why);
     }
 
-    /// `details` are those of the first device that gives this reason.
+    /// `details` are those of the first node that gives this reason.
     fn add_to(&mut self, details: WaitView, reason: &'static str, id: Option<String>, why: &Text) {
         let wait = WaitView { reason, id, why: self.api.outside(why), ..details };
         if !self.found.iter().any(|w| (w.reason, &w.id, &w.why) == (wait.reason, &wait.id, &wait.why)) {
@@ -160,7 +160,7 @@ impl Waits<'_> {
         self.add_to(details.unwrap_or_default(), "target", Some(target.id.to_string()), &why);
     }
 
-    /// Adds the failure after which an actor of this node rests. `false`: it does not rest.
+    /// Adds the failure after which an actor of this node backs off. `false`: it does not.
     fn retry(&mut self, actor: &str) -> bool {
         let health = self.api.node.actors.all().remove(actor).filter(|h| h.state == "waiting");
         let Some((why, next_try_ms)) = health.and_then(|h| Some((h.last_error?, h.next_try_ms))) else { return false };

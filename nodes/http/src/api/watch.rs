@@ -1,4 +1,4 @@
-//! The service that keeps the list of the past, and keeps the nodes' reports fresh while somebody uses the console.
+//! The service that keeps the activity history, and keeps the nodes' reports fresh while somebody uses the console.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,12 +22,12 @@ use super::{Api, NodeReports, queries};
 use crate::api::routes::safety_rating;
 
 const TICK: Duration = Duration::from_secs(1);
-/// How often the past is brought up to date, and the level is looked at. A level counts once it was seen twice.
+/// How often the history is updated, and the rating is checked. A rating counts once it was seen twice.
 const LOOK: Duration = Duration::from_secs(30);
-/// How long after a page the reports are kept fresh. An open page looks again within this time.
+/// How long after a page the reports are kept fresh. An open page refreshes within this time.
 const VISITED: Duration = Duration::from_secs(90);
 
-/// Moments that the watch and the handlers tell each other.
+/// Times that the watch and the handlers share.
 #[derive(Default)]
 pub struct WatchTimes {
     visited: Mutex<Option<Instant>>,
@@ -43,7 +43,7 @@ impl WatchTimes {
         self.visited.lock().is_some_and(|at| at.elapsed() < VISITED)
     }
 
-    /// For how long availability has been at 4 or worse, given its level now.
+    /// For how long availability has been at 4 or worse, given its rating now.
     pub fn repair_state(&self, availability: u8) -> Duration {
         let mut since = self.repair_state.lock();
         *since = (availability >= 4).then(|| since.unwrap_or_else(Instant::now));
@@ -84,13 +84,13 @@ impl Service for ActivityWatch {
     }
 }
 
-/// The part of the reports that pages must show at once: for each node, whether it is heard, and the targets that it
+/// The part of the reports that pages must show at once: for each node, whether it is online, and the targets that it
 /// misses.
 fn outline(reports: &NodeReports) -> Vec<(bool, Vec<TargetId>)> {
     reports.values().map(|r| (is_up(reports, r.node), r.away.keys().copied().collect())).collect()
 }
 
-/// Notes all that is new, and returns the level of reliability.
+/// Records all that is new, and returns the reliability rating.
 fn look(api: &Data<Api>, reports: &NodeReports, level_before: Option<u8>) -> u8 {
     let state = api.node.cluster.view();
     queries::activity::catch_up(api, &state);
@@ -101,7 +101,7 @@ fn look(api: &Data<Api>, reports: &NodeReports, level_before: Option<u8>) -> u8 
     let to = levels.reliability.number;
     let noted = |event: &ActivityEvent| if let ActivityEvent::Level { to, .. } = event { Some(*to) } else { None };
     let from = api.past.read(|lines| lines.iter().rev().find_map(|line| noted(&line.event)));
-    // Without a source the level says nothing about anybody's files.
+    // Without a source the rating says nothing about anybody's files.
     if level_before == Some(to) && from != Some(to) && !state.sources.is_empty() {
         api.past.note(ActivityEvent::Level { from, to });
     }

@@ -64,7 +64,7 @@ pub enum ConsoleAct {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
     pub at_ms: u64,
-    /// `None`: somebody with a link of `zoneward ui`, or with the device's password.
+    /// `None`: somebody with a link of `zoneward ui`, or with the node's password.
     pub person: Option<String>,
     pub act: ConsoleAct,
     /// A path or a name. It may be empty.
@@ -102,7 +102,7 @@ impl AuditLog {
             return Ok(());
         }
         let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(AUDIT_LOG.path(&self.home))?;
-        // The break comes first, so a line that a crash cut spoils no other.
+        // The line break comes first, so a line truncated by a crash damages no other.
         file.write_all(&[b"\n".to_vec(), serde_json::to_vec(&entry)?].concat())?;
         *last = Some(entry);
         if file.metadata()?.len() > self.len_max {

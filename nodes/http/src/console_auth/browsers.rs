@@ -1,11 +1,11 @@
 //! The console's sessions: which browser is signed in as whom, and when that ends.
 //!
-//! A browser is known by the hash of its cookie. It stands for a person, or for an owner without a name who came with a
-//! code or the device's password. It is locked when it is idle and a password could open it again, and it is signed out
-//! after thirty days without use.
+//! A browser is known by the hash of its cookie. It stands for a person, or for an unnamed owner who signed in with a
+//! code or the node's password. It is locked when it is idle and a password could unlock it, and it is signed out after
+//! thirty days without use.
 //!
-//! A password that is changed or removed signs out the other browsers that may have come in with it. A person's browser
-//! must never turn into an owner's: not when the person is removed, and not when an older release reads the file.
+//! A password that is changed or removed signs out the other browsers that may have used it. A person's browser must
+//! never turn into an owner's: not when the person is removed, and not when an older release reads the file.
 
 use std::net::IpAddr;
 
@@ -77,7 +77,7 @@ pub struct KnownBrowser {
     pub used_ms: u64,
     /// It stays locked whatever the clock does later.
     locked: bool,
-    /// The id of its person. `None`: an owner who came with a code or the device's password.
+    /// The id of its person. `None`: an owner who used a code or the node's password.
     #[serde(default)]
     pub person: Option<String>,
 }
@@ -88,7 +88,7 @@ impl KnownBrowser {
         hex(&self.hash.0[..8])
     }
 
-    /// A lock needs a password that opens it: that of the browser's person, or else the device's.
+    /// A lock needs a password that opens it: that of the browser's person, or else the node's.
     fn can_lock(&self, device_has_password: bool) -> bool {
         self.person.is_some() || device_has_password
     }
@@ -98,7 +98,6 @@ impl KnownBrowser {
     }
 }
 
-/// How a request's cookie stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SignInStatus {
     /// With the browser's id.
@@ -142,7 +141,7 @@ impl Browsers {
         &self.all
     }
 
-    /// Signs a browser in, in the place of the cookies that it had. Returns its new cookie.
+    /// Signs a browser in, replacing the cookies that it had. Returns its new cookie.
     pub fn add<'a>(&mut self, visitor: BrowserLabel, old: impl IntoIterator<Item = &'a str>, now_ms: u64) -> String {
         self.add_as(None, visitor, old, now_ms)
     }
@@ -173,8 +172,8 @@ impl Browsers {
         secret
     }
 
-    /// Looks a request's cookies up, and locks their browser if it was idle. `is_use`: a person asks, and not a page
-    /// by itself. Only that counts as use.
+    /// Looks a request's cookies up, and locks their browser if it was idle. `is_use`: a person asks, not an automatic
+    /// refresh. Only that counts as use.
     pub fn admit<'a>(&mut self, cookies: impl IntoIterator<Item = &'a str>, now_ms: u64, is_use: bool) -> SignInStatus {
         let cookies = Vec::from_iter(cookies);
         let Some(found) = self.all(now_ms).iter().find(|b| b.has(&cookies)).cloned() else {
@@ -194,7 +193,7 @@ impl Browsers {
         SignInStatus::In(found.id())
     }
 
-    /// A clock that is put back locks too: the time without use is not known then.
+    /// A clock that is set back locks too: the idle time is unknown then.
     pub fn is_locked(&self, browser: &KnownBrowser, now_ms: u64) -> bool {
         let is_idle = now_ms.abs_diff(browser.used_ms) >= self.lock_ms;
         browser.can_lock(self.password.is_some()) && (browser.locked || is_idle)
@@ -218,8 +217,8 @@ impl Browsers {
         self.password.as_ref()
     }
 
-    /// Sets or removes the device's password. If there was one, all browsers without a person are signed out, except
-    /// `by`: they may have come in with it, or be locked by it.
+    /// Sets or removes the node's password. If there was one, all browsers without a person are signed out, except
+    /// `by`: they may have signed in with it, or be locked by it.
     pub fn set_password(&mut self, password: Option<Password>, by: &str) {
         self.password_of = match self.person_of(by) {
             Some(Some(person)) if password.is_some() => Some(person.id.clone()),
@@ -282,8 +281,8 @@ impl Browsers {
         self.unsaved = true;
     }
 
-    /// Takes in the people and the password of a lost device. Whoever is here already stays as they are. Returns the
-    /// names of those who are new.
+    /// Imports the people and the password of a lost node. Existing people stay unchanged. Returns the names of those
+    /// who are new.
     pub fn inherit(&mut self, lost: Self) -> std::io::Result<Vec<String>> {
         let is_here = |new: &Person| self.people.iter().any(|old| old.id == new.id || old.is_called(&new.profile.name));
         let new = Vec::from_iter(lost.people.into_iter().filter(|person| !is_here(person)));
@@ -309,7 +308,7 @@ impl Browsers {
         self.person(id).is_some_and(|person| person.profile.role == PersonRole::Owner)
     }
 
-    /// The device's password makes an owner. So it ends when the person who set it is no owner any more.
+    /// The node's password makes an owner. So it ends when the person who set it is no longer an owner.
     fn end_password_of(&mut self, id: &str, by: &str) {
         if self.password_of.as_deref() == Some(id) {
             self.set_password(None, by);

@@ -1,4 +1,4 @@
-//! The certificate of `up --tls`: the device's own, or one that is given and may be renewed while the daemon runs.
+//! The certificate of `up --tls`: the node's own, or one that is given and may be renewed while the daemon runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub struct Certificate {
     /// The chain and the key.
     files: [PathBuf; 2],
     loaded: Mutex<(Written, Arc<ServerConfig>)>,
-    /// The SHA-256 of the whole certificate, as browsers show it. Only the device's own has to be compared.
+    /// The SHA-256 of the whole certificate, as browsers show it. Only the node's own has to be compared.
     pub fingerprint: Option<Digest>,
 }
 

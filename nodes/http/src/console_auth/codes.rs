@@ -1,4 +1,4 @@
-//! One-use sign-in codes. With one, a person who can run `zoneward ui` on the device signs a browser in without a
+//! One-use sign-in codes. With one, a person who can run `zoneward ui` on the node signs a browser in without a
 //! password.
 //!
 //! A code has 60 random bits and is valid for ten minutes. Only its hash is kept, in the daemon's memory, so codes end
@@ -17,7 +17,7 @@ const CODES_MAX: usize = 32;
 /// Without I, L, O and U, which people misread.
 const LETTERS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
-/// Why a code that this device made is not taken.
+/// Why a code that this node made is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpentCode {
     Used,
@@ -85,7 +85,7 @@ impl SignInCodes {
         self.0.iter().find(|code| code.hash == hash)?.person.clone()
     }
 
-    /// Uses a code up. `None` if it is none of this device's.
+    /// Consumes a code. `None` if this node did not make it.
     pub fn take(&mut self, typed: &str, now_ms: u64) -> Option<Result<(), SpentCode>> {
         let hash = hash(typed);
         let code = self.0.iter_mut().find(|code| code.hash == hash)?;

@@ -13,16 +13,16 @@ use zoneward_sectors::keys::keyfile::KdfCost;
 
 /// Its length in characters.
 pub const LENGTH: RangeInclusive<usize> = 12..=200;
-/// Characters of a password that must come as a surprise.
+/// Unpredictable characters that a password must have.
 const SURPRISES_MIN: usize = 8;
-/// Words that a guesser tries first. A longer one stands before its beginning.
+/// Words that a guesser tries first. A longer one comes before its prefix.
 const COMMON: &str = "password,passwort,passw0rd,p@ssw0rd,p@ssword,zoneward,backup,letmein,welcome,iloveyou,woaini,\
     administrator,admin,login,secret,changeme,master,monkey,dragon,football,baseball,sunshine,princess,superman,family,\
     computer,summer,winter,spring,autumn,trustno1,1qaz,2wsx,3edc,1q2w,3e4r,5201314";
 /// Orders along which people type.
 const ROWS: [&str; 5] = ["abcdefghijklmnopqrstuvwxyz", "01234567890", "qwertyuiop", "asdfghjkl", "zxcvbnm"];
 
-/// Why a password is not taken.
+/// Why a password is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WeakPassword {
     Length,

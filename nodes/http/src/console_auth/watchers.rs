@@ -13,7 +13,7 @@ const STREAMS_MAX: usize = 4;
 /// One stream. It counts until it is dropped.
 pub struct BrowserStream {
     browser: String,
-    /// Tells it to check whether it is still wanted.
+    /// Signals it to check whether it is still needed.
     pub woken: Notify,
 }
 
@@ -25,7 +25,7 @@ pub struct BrowserStreams {
 }
 
 impl BrowserStreams {
-    /// A browser's newest stream takes the place of its oldest: the server learns late that a page was closed.
+    /// A browser's newest stream replaces its oldest: the server learns late that a page was closed.
     pub fn enter(&self, browser: &str) -> Arc<BrowserStream> {
         let new = Arc::new(BrowserStream { browser: browser.to_owned(), woken: Notify::new() });
         let mut all = self.all.lock();
@@ -52,7 +52,7 @@ impl BrowserStreams {
         }
     }
 
-    /// Makes all pages look again, after a change that the zone's state may not show.
+    /// Makes all pages refresh, after a change that the zone's state may not show.
     pub fn changed(&self) {
         self.changes.fetch_add(1, Ordering::Relaxed);
     }

@@ -28,7 +28,6 @@ const STOP_S: u64 = 3;
 /// The time that a client gets to close its side of a connection.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
-/// A place at which a server listens.
 pub enum ListeningSocket {
     Unix(UnixListener),
     Tcp(TcpListener),
@@ -37,7 +36,6 @@ pub enum ListeningSocket {
 
 #[derive(Clone, Copy)]
 pub struct ServerLimits {
-    /// Threads that answer.
     pub workers: usize,
     /// Requests of one worker that block at once; more queue.
     pub blocking: usize,

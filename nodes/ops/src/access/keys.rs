@@ -92,7 +92,7 @@ pub fn open(
     Ok(UnlockedKeys { file, keys, passphrase, is_from_target: false })
 }
 
-/// Whether these keys open what is sealed for the zone's present key.
+/// Whether these keys open what is sealed for the zone's current key.
 fn holds_zones_key(zone: &Zone, keys: &OwnerKeys) -> bool {
     keys.previous().chain([keys.public().fingerprint()]).any(|key| key == zone.owner().fingerprint())
 }
@@ -177,7 +177,7 @@ pub fn open_with_words(
                  words. Nothing was changed",
             )
     };
-    // This device may have missed new words. After a disaster, only the targets' files count.
+    // This node may have missed new words. After a disaster, only the targets' files count.
     let mut opener = KeyFileOpener::new(OwnerSecret::Words(words));
     let at_home = opener.open(bytes);
     let is_in_doubt = !at_home.as_ref().is_ok_and(|own| sealed_key::of_other_words(zone, &own.file).is_empty());

@@ -1,10 +1,9 @@
-//! The recovery kit: what the owner prints and keeps outside the zone. 24 words and one target URL bring all back.
+//! The recovery kit: what the owner prints and keeps outside the zone. 24 words and one target URL recover everything.
 //!
-//! [`render_html`] makes one self-contained page, four A4 sheets in one language, and one more for [`credentials`].
-//! It holds the words in the clear, so the caller writes it with mode 0600.
-//! The third sheet holds the owner's key itself, for the day on which no target has a key file any more.
-//! The fourth is for a family that has only Windows or a Mac left, or no Zoneward.
-//! Names and URLs may come from strangers; nothing in them becomes markup or moves a terminal's cursor.
+//! [`render_html`] makes one self-contained page, four A4 sheets in one language, and one more for [`credentials`]. It
+//! holds the words in the clear, so the caller writes it with mode 0600. The third sheet holds the owner's key itself,
+//! in case no target has a key file any more. The fourth is for a family that has only Windows or a Mac left, or no
+//! Zoneward. Names and URLs may be untrusted; nothing in them becomes markup or moves a terminal's cursor.
 
 pub mod confirmation;
 pub mod credentials;
@@ -33,7 +32,6 @@ const QR_BYTES_MAX: usize = 400;
 /// The end of the line that counts the targets which do not fit. [`covers`] looks for it in the kits of all releases.
 const MORE: &str = ": <code>zoneward target ls</code></li>";
 
-/// The content of a recovery kit.
 #[derive(Clone, Copy, Debug)]
 pub struct KitInput<'a> {
     pub lang: Lang,
@@ -113,7 +111,7 @@ const ON_WINDOWS: [&str; 3] = [
     "py -3 rescue.py --target FOLDER --words --to NEW-FOLDER",
 ];
 
-/// The commands of a restore where a device of the zone still works.
+/// The commands of a restore where a node still works.
 const WITH_ZONEWARD: [&str; 2] = ["zoneward checkpoints", "zoneward restore latest --to NEW-FOLDER"];
 
 /// The targets that fit, and how many do not.
@@ -199,7 +197,7 @@ fn address_text(kit: &KitInput<'_>) -> String {
 
 /// A QR code as an SVG element, with a fifth of it allowed to be illegible.
 fn qr_svg(text: &str) -> Zeroizing<String> {
-    // Fails above 2,331 bytes. Only a login can be so long.
+    // Fails above 2,331 bytes. Only credentials can be so long.
     let Ok(code) = QrCode::with_error_correction_level(text, EcLevel::M) else { return Zeroizing::default() };
     let svg = Zeroizing::new(code.render::<svg::Color>().module_dimensions(1, 1).build());
     // Inside HTML there is no XML declaration.
@@ -218,8 +216,7 @@ pub fn grouped(fingerprint: &Digest) -> String {
     out
 }
 
-/// A text of strangers as one line: no control characters, none that turn the direction of writing or cannot be seen,
-/// and at most `chars` of it.
+/// Untrusted text as one line: no control characters, no bidirectional or invisible ones, and at most `chars` of it.
 fn shown(text: &str, chars: usize) -> String {
     let odd = |c: char| {
         c.is_control()
@@ -248,10 +245,10 @@ fn escape(text: &str) -> String {
     out
 }
 
-/// Puts values in the places `{{key}}` of a template, in one pass: a value that looks like a place stays as it is.
-/// Places without a value stay as they are too.
+/// Fills the placeholders `{{key}}` of a template, in one pass: a value that looks like one stays as it is. So do
+/// placeholders without a value.
 fn fill(template: &str, value: impl Fn(&str) -> Option<Zeroizing<String>>) -> Zeroizing<String> {
-    // Space for all of it at once: a text that grows leaves copies behind.
+    // Allocated at once: a string that grows leaves copies behind.
     let mut out = Zeroizing::new(String::with_capacity(template.len() + 131_072));
     let mut rest = template;
     while let Some((before, after)) = rest.split_once("{{") {

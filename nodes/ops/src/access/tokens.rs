@@ -40,24 +40,23 @@ impl TokenSecret {
         format!("{PREFIX}_{}_{}", self.id, hex(&self.secret))
     }
 
-    /// The hash that the zone stores.
     pub fn hash(&self) -> Digest {
         sha256(&[b"zoneward token\0", &self.id.0, &self.secret])
     }
 }
 
-/// The token that a secret belongs to, if it is one of the zone's and its time is not over.
+/// The token that a secret belongs to, if it is one of the zone's and has not expired.
 pub fn find<'a>(state: &'a State, secret: &TokenSecret, now_ms: u64) -> Option<&'a Token> {
     let token = state.tokens.get(&secret.id);
     // One that is not known takes as long as one that is.
     let known = token.map_or(Digest::default(), |t| t.hash);
     let same = same_secret(&known.0, &secret.hash().0);
-    // A clock that was put back brings no token back.
+    // Setting a clock back revives no token.
     let now = now_ms.max(state.last_time_ms);
     token.filter(|t| same && now < t.expires_ms)
 }
 
-/// Makes a token that lasts for so many days. With `may_set_up`, it may also add sources and targets on this device.
+/// Makes a token that lasts for so many days. With `may_set_up`, it may also add sources and targets on this node.
 pub fn create(
     cx: &OpContext,
     label: String,
@@ -75,7 +74,7 @@ pub fn create(
     Ok((secret, expires_ms))
 }
 
-/// Revokes the token with this label, or whose id begins so.
+/// Revokes the token with this label or id prefix.
 pub fn revoke(cx: &OpContext, text: &str) -> Result<(), Failure> {
     cx.propose(Command::RemoveToken { token: named(&cx.state(), text)? }).map(drop)
 }

@@ -29,7 +29,7 @@ use crate::errors::{Failure, exit, table};
 use crate::paths::stored_names::absolute;
 use crate::text::units::{local_time, show_path};
 
-/// A user by name, id, or the beginning of the id.
+/// A user by name, id, or id prefix.
 pub fn find_user<'s>(state: &'s State, text: &str) -> Result<&'s User, Failure> {
     if let Some(u) = state.users.values().find(|u| u.name == text) {
         return Ok(u);
@@ -118,7 +118,7 @@ pub struct NewKey<'a> {
     pub user: &'a str,
     pub kit: &'a Path,
     pub rsa: RsaSize,
-    /// It may take the place of a key that they have.
+    /// It may replace a key that they have.
     pub replaces: bool,
     /// Asked once nothing else is in the way.
     pub passphrase: &'a dyn Fn(&User) -> Result<Passphrase, Failure>,

@@ -1,7 +1,7 @@
-//! Begins a backup for a program or a browser: opens the checkpoints, one for each device, and does not wait for them.
+//! Begins a backup for a program or a browser: opens the checkpoints, one for each node, and does not wait for them.
 //!
-//! A schedule or another request may open a checkpoint at the same moment, so a request that loses this race is
-//! retried. All its checkpoint ids are derived from the first, so that a repeated request finds them again.
+//! A schedule or another request may open a checkpoint at the same time, so a request that loses this race is retried.
+//! All its checkpoint ids are derived from the first, so that a repeated request finds them again.
 
 use zoneward_base::message::Text;
 use zoneward_model::Refusal;
@@ -28,12 +28,12 @@ pub struct BeginBackup {
     /// Empty: all sources.
     pub sources: Vec<SourceId>,
     pub allow_empty: bool,
-    /// The reports that the caller has at hand. Asking anew takes a second if a device is off.
+    /// The reports that the caller already has. Asking anew takes a second if a node is offline.
     pub recent_reports: NodeReports,
 }
 
-/// Begins a backup. Sources of a busy other device are left out, unless the request names them. In a zone without
-/// a usable target, the backup waits for one.
+/// Begins a backup. Sources of another, busy node are left out, unless the request names them. In a zone without a
+/// usable target, the backup waits for one.
 pub fn begin(cx: &OpContext, request: BeginBackup) -> Result<OpOutcome<()>, Failure> {
     let state = cx.state();
     let sources = match &request.sources[..] {
@@ -66,7 +66,7 @@ fn try_to_begin(cx: &OpContext, request: &BeginBackup, sources: &[SourceId]) -> 
     let state = cx.confirmed_state()?;
     let all = openings(&state, sources, me, &seen(&state, &request.recent_reports, OFF_MS));
     let is_mine = |id: &SourceId| state.sources.get(id).is_some_and(|s| state.can_read(me, s));
-    // A blocked source of another device is left out, unless it was named or nothing else can begin.
+    // A blocked source of another node is left out, unless it was named or nothing else can begin.
     let needs_all = all.is_empty() || !request.sources.is_empty();
     let mut needed = sources.iter().filter(|id| needs_all || is_mine(id));
     match needed.find_map(|id| state.obstacle(*id)) {

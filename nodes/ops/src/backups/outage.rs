@@ -1,8 +1,9 @@
 //! A target that fails in the middle of a backup is often back in a minute, so a waiting command should not end at
 //! once.
 //!
-//! This file tracks which targets took data while the command watched, and since when they are away. Only those are
-//! waited for, up to [`LIMIT`]. A target that was away from the start is not, nor one that went off with its device.
+//! This file tracks which targets took data while the command watched, and since when they are unreachable. Only those
+//! are waited for, up to [`LIMIT`]. A target that was unreachable from the start is not, nor one that went offline with
+//! its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -20,9 +21,9 @@ pub const LIMIT: Duration = Duration::from_secs(180);
 pub struct Outages {
     /// The number of stored copies on each target at the last update.
     stored: Option<BTreeMap<TargetId, usize>>,
-    /// The targets that took data, and when each went away if it has taken none since.
+    /// The targets that took data, and when each failed if it has taken none since.
     took: BTreeMap<TargetId, Option<Instant>>,
-    /// The devices that could use each of them last.
+    /// The nodes that could use each of them last.
     holders: BTreeMap<TargetId, Vec<NodeId>>,
 }
 

@@ -1,8 +1,8 @@
-//! Follows a manual backup .
+//! Follows a manual backup.
 //!
 //! Each source is read by one checkpoint at a time. So a loop begins each source as soon as no earlier checkpoint reads
-//! it, follows a long backup from part to part, and ends when each source is stored or waits for its device. A
-//! checkpoint that began before the command was typed never counts as its result: it may have read the files too early.
+//! it, follows a long backup from part to part, and ends when each source is stored or waits for its node. A checkpoint
+//! that began before the command never counts as its result: it may have read the files too early.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -20,10 +20,9 @@ use crate::OpContext;
 use crate::errors::Failure;
 use crate::health::status::NodeStatus;
 
-/// The checkpoint of each source that was begun after the backup was typed.
+/// The checkpoint of each source that was begun after the command.
 type BegunCheckpoints = BTreeMap<SourceId, CheckpointId>;
 
-/// How far the backup of one source is.
 enum SourceStage<'a> {
     /// This checkpoint read it, or says why not.
     Took(CheckpointId),
@@ -33,12 +32,12 @@ enum SourceStage<'a> {
     Behind(&'a Checkpoint),
     /// It can be begun now.
     Free,
-    /// Its device cannot read it now.
+    /// Its node cannot read it now.
     Waits(Option<NodeId>, WaitReason),
 }
 
-/// Waits until each source was read, or waits for a device that cannot read it now. An earlier backup of another device
-/// may take days. It is waited for only briefly, unless its source was `named`.
+/// Waits until each source was read, or waits for a node that cannot read it now. An earlier backup of another node may
+/// take days. It is waited for only briefly, unless its source was `named`.
 pub fn follow(
     cx: &OpContext,
     watch: &mut BackupWatch,
@@ -183,7 +182,7 @@ fn stage_of<'a>(
     };
     let own = state.checkpoints.get(id).ok_or_else(given_up)?;
     if !own.reads().any(|read| read == source.id) {
-        // It was deferred. If its device is back by now, the leader begins it.
+        // It was deferred. If its node is back by now, the leader begins it.
         return Ok(absent.unwrap_or(SourceStage::Waits(source.nodes.first().copied(), WaitReason::Off)));
     }
     if part_in(state, own.id, source.id).is_some() {
@@ -222,7 +221,7 @@ fn stage_after_part<'a>(state: &'a State, source: &Source) -> Result<SourceStage
     })
 }
 
-/// The other checkpoint that keeps the source's device busy while `own` waits. A device has one packer.
+/// The other checkpoint that keeps the source's node busy while `own` waits. A node has one packer.
 fn packed_first<'a>(state: &'a State, source: &Source, own: &Checkpoint) -> Option<&'a Checkpoint> {
     let is_being_packed = |checkpoint: &Checkpoint| {
         state.leases.values().any(|lease| lease.packs(checkpoint.id) && state.can_read(lease.node, source))

@@ -1,8 +1,8 @@
-//! A typed `backup` beside a daemon must end, and must say truthfully what is stored, although others do the work.
+//! A manual `backup` beside a daemon must end, and must report accurately what is stored, although others do the work.
 //!
-//! The devices read their sources after the command was typed ([`super::parallel`]). The command then waits for the
-//! copies and heads that can be written now. All that is left is returned
-//! in words, so that an unfinished backup is never reported as done.
+//! The nodes read their sources after the command began ([`super::parallel`]). The command then waits for the copies
+//! and heads that can be written now. All that is left is returned as text, so that an unfinished backup is never
+//! reported as done.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,6 @@ use super::{WaitingSources, being_made, separate};
 use crate::errors::{Failure, table};
 use crate::{OpContext, OpOutcome};
 
-/// The result of a backup for each source.
 #[derive(Debug, Default)]
 pub struct BackupResult {
     /// The checkpoint that read each source, or says why not.
@@ -67,7 +66,7 @@ pub fn run(
         let absent = state.targets.keys().copied().filter(|id| reaching(*id, &status).next().is_none()).collect();
         finished.waits.extend(needed_targets(&state, &checkpoints, &absent));
     }
-    // A waiting source makes the backup incomplete only if it was named, or belongs to this device.
+    // A waiting source makes the backup incomplete only if it was named, or belongs to this node.
     for waiting in &finished.waiting {
         if named || waiting.device == Some(cx.me()) {
             finished.waits.push(waiting.text());

@@ -10,10 +10,10 @@ use super::all_accepted;
 use crate::errors::{Failure, table};
 use crate::{OpContext, OpOutcome};
 
-/// The checkpoints to give up.
+/// The checkpoints to abandon.
 #[derive(Debug)]
 pub enum StopSelection {
-    /// Those that read a source of this device, and a prune.
+    /// Those that read a source of this node, and a prune.
     Own,
     /// Those that read one of these sources.
     Sources(Vec<SourceId>),

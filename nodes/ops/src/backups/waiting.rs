@@ -1,5 +1,5 @@
-//! A backup does not wait for a device that is off or busy, but must say which sources it has left out. This file
-//! groups them by device and reason, and tells when each group will be backed up.
+//! A backup does not wait for a node that is offline or busy, but must say which sources it has left out. This file
+//! groups them by node and reason, and reports when each group will be backed up.
 
 use zoneward_base::message::Text;
 use zoneward_model::planning::backup_queue::WaitReason;
@@ -8,7 +8,7 @@ use zoneward_sectors::ids::NodeId;
 
 use crate::text::units::show_path;
 
-/// Sources that wait for a device.
+/// Sources that wait for a node.
 #[derive(Debug)]
 pub struct WaitingSources {
     pub device: Option<NodeId>,
@@ -17,12 +17,12 @@ pub struct WaitingSources {
     /// The number of an earlier, unfinished checkpoint of these sources. The zone then does not remember the request.
     pub behind: Option<u64>,
     pub paths: Vec<String>,
-    /// The paths, with their devices if several have them.
+    /// The paths, with their nodes if several have them.
     pub names: Vec<String>,
 }
 
 impl WaitingSources {
-    /// Adds a source to the group that waits for the same device, for the same reason.
+    /// Adds a source to the group that waits for the same node, for the same reason.
     pub fn add(all: &mut Vec<Self>, state: &State, device: Option<NodeId>, how: WaitReason, source: &Source) {
         Self::add_behind(all, state, device, how, source, None);
     }
@@ -49,7 +49,7 @@ impl WaitingSources {
         all.push(Self { device, name, how, behind, paths: vec![path], names: vec![full] });
     }
 
-    /// Says which device is waited for, and until when.
+    /// Says which node is waited for, and until when.
     pub fn text(&self) -> Text {
         let name = crate::errors::typed(&self.name);
         let said = self.how.text(&self.name);

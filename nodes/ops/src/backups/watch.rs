@@ -2,9 +2,9 @@
 //! and a copy for an unplugged disk may never come.
 //!
 //! [`BackupWatch`] polls the daemon and the state, shows the progress, and measures how long nothing has moved. After
-//! [`TIMEOUT`] it returns the remaining work in words, and leaves it to the daemons. An election, a daemon's restart
-//! or a short outage of a target must not count as a standstill. Backups of other sources must not count as progress,
-//! unless they are ahead on a target that is needed.
+//! [`TIMEOUT`] it returns the remaining work as text, and leaves it to the daemons. An election, a daemon's restart or
+//! a short outage of a target must not count as a stall. Backups of other sources must not count as progress, unless
+//! they are ahead on a target that is needed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,11 +37,11 @@ use crate::text::units::show_path;
 const POLL_MS: u64 = 250;
 /// The interval at which the state is polled while another request may take the next turn, ms.
 const QUICK_POLL_MS: u64 = 25;
-/// A device whose report is older did not answer the last poll, ms.
+/// A node whose report is older did not answer the last poll, ms.
 const MISSED_MS: u64 = 1_000;
-/// The number of polls before a device counts as silent.
+/// The number of polls before a node counts as silent.
 const POLLS: usize = 3;
-/// How often devices that hold work back are told that a person waits.
+/// How often nodes that defer work are notified that a person waits.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Work that makes no progress for this long is left to the daemons.
 pub const TIMEOUT: Duration = Duration::from_secs(8);
@@ -53,12 +53,11 @@ pub trait Observer {
     fn need_majority(&self) -> Result<(), Failure>;
     fn say(&self, line: &Text);
     fn warn(&self, line: &Text);
-    /// Names the current step.
     fn label(&self, label: Text);
     fn bytes(&self, done: u64, total: u64);
 }
 
-/// Polls the zone, shows the progress, and detects a standstill.
+/// Polls the zone, shows the progress, and detects a stall.
 pub struct BackupWatch {
     observer: Box<dyn Observer>,
     stop: Arc<AtomicBool>,
@@ -76,7 +75,7 @@ pub struct BackupWatch {
     copied: u64,
     /// The revision at the first poll. A later pause holds for this work too.
     first_revision: Option<u64>,
-    /// When the daemons were last told that a person waits.
+    /// When the daemons were last notified that a person waits.
     asked: Option<Instant>,
 }
 
@@ -126,13 +125,13 @@ impl BackupWatch {
                 self.observer.warn(&t!("stalled: target {name} is unreachable; waiting up to {limit} s for it"));
             }
             self.pause()?;
-            // After the outage the daemon may be between two steps, and that is no standstill yet.
+            // After the outage the daemon may be between two steps, and that is no stall yet.
             self.still_since = Instant::now();
         }
     }
 
-    /// Asks devices that hold work back to do the watched checkpoints. This is repeated, because those may be the
-    /// zone's own that come first, and because a daemon that restarts forgets all requests.
+    /// Asks nodes that defer work to do the watched checkpoints. This is repeated, because those may be the zone's own
+    /// that come first, and because a daemon that restarts forgets all requests.
     fn ask_for_watched(&mut self, cx: &OpContext, status: &NodeStatus) -> Result<(), Failure> {
         let revision = *self.first_revision.get_or_insert_with(|| cx.state().revision);
         let is_held = status.reports.values().filter(is_fresh).any(|r| r.held.is_some());
@@ -150,7 +149,7 @@ impl BackupWatch {
     }
 
     /// Work has no lease while a slow disk writes its claim, or during an election. A confirmed read queues behind
-    /// both, so its time is no standstill. If the read fails, the standstill goes on.
+    /// both, so its time is no stall. If the read fails, the stall continues.
     fn await_log(&mut self, cx: &OpContext) {
         let begun = Instant::now();
         let is_still = self.seen.is_some() && self.still_since.elapsed() > TIMEOUT / 2;
@@ -159,7 +158,7 @@ impl BackupWatch {
         }
     }
 
-    /// A target that has just gone away, and that the watched checkpoints may still need.
+    /// A target that has just failed, and that the watched checkpoints may still need.
     fn awaited(&mut self, state: &State, status: &NodeStatus) -> Option<TargetId> {
         let gone = self.outages.update(state, status);
         let any_is = |wanted: CheckpointState| {
@@ -193,7 +192,7 @@ impl BackupWatch {
         }
     }
 
-    /// Like [`poll`](Self::poll), but asks again if a device is silent: a busy one does not answer at once.
+    /// Like [`poll`](Self::poll), but asks again if a node is silent: a busy one does not answer at once.
     pub(super) fn poll_patiently(&mut self, cx: &OpContext) -> Result<NodeStatus, Failure> {
         let mut status = self.poll(cx)?;
         for _ in 1..POLLS {
@@ -262,7 +261,7 @@ impl BackupWatch {
         let is_at_work = |lease: &Lease| lease.work.iter().any(is_progress) && !is_asleep(lease);
         let before = std::mem::replace(&mut self.before, state.clone());
         let has_moved = scope.has_moved_since(&before);
-        // A new incarnation counts as a change, because the time in which the daemon was away is no standstill.
+        // A new incarnation counts as a change, because the daemon's downtime is no stall.
         let incarnation = status.reports.get(&status.node).map(|r| r.incarnation);
         let now = Some((left.clone(), incarnation));
         if has_moved || self.seen != now || state.leases.values().any(is_at_work) {
@@ -322,7 +321,7 @@ impl BackupWatch {
         }
     }
 
-    /// Waits until these checkpoints are done or stand still. Returns the remaining work in words.
+    /// Waits until these checkpoints are done or stalled. Returns the remaining work as text.
     pub(super) fn wait_until_done(
         &mut self,
         cx: &OpContext,
@@ -408,7 +407,7 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// Whether a report is recent enough to show that its device is on.
+/// Whether a report is recent enough to show that its node is online.
 pub(super) fn is_fresh(report: &&NodeReport) -> bool {
     now_ms().saturating_sub(report.at_ms) < SILENT_MS
 }
@@ -444,7 +443,7 @@ fn left(state: &State, id: CheckpointId, status: &NodeStatus) -> Vec<Text> {
     all
 }
 
-/// The reasons why devices hold back these checkpoints, or copies to these targets.
+/// The reasons why nodes defer these checkpoints, or copies to these targets.
 fn held_back(
     state: &State,
     status: &NodeStatus,
@@ -463,7 +462,7 @@ fn held_back(
     all
 }
 
-/// The devices that are heard, and can use a target by themselves.
+/// The online nodes that can use a target directly.
 pub(super) fn reaching(target: TargetId, status: &NodeStatus) -> impl Iterator<Item = NodeId> {
     status.reports.values().filter(is_fresh).filter(move |r| !r.away.contains_key(&target)).map(|r| r.node)
 }
@@ -489,7 +488,7 @@ fn lacks(state: &State, target: TargetId, status: &NodeStatus) -> Text {
     }
 }
 
-/// Says why a source is not packed yet. `up` has the devices that answer.
+/// Says why a source is not packed yet. `up` has the nodes that answer.
 fn waits_for(state: &State, source: &Source, task: &Task, up: &BTreeSet<NodeId>) -> Text {
     let path = show_path(&state.full_name(source));
     let name = |node: NodeId| node_name(state, node);

@@ -39,12 +39,12 @@ pub struct NewDisk {
     pub reserve: Option<u64>,
 }
 
-/// A disk of this device that comes, one that goes, or both.
+/// A disk of this node to add, one to remove, or both.
 #[derive(Debug)]
 pub struct DiskRequest {
     pub new: Option<NewDisk>,
     pub old: Option<PathBuf>,
-    /// A missing disk goes although it may have the only copy of some objects.
+    /// Removes a missing disk although it may have the only copy of some objects.
     pub lose: bool,
 }
 
@@ -55,7 +55,7 @@ pub struct Forecast {
     pub after: Outlook,
     /// An estimate.
     pub move_bytes: u64,
-    /// Further devices that need a disk.
+    /// Further nodes that need a disk.
     pub lacks_devices: usize,
 }
 
@@ -67,7 +67,7 @@ pub struct Outlook {
     pub limited_by: Option<String>,
 }
 
-/// A change that nothing speaks against.
+/// A change that passed all checks.
 pub struct DiskChangePlan {
     pub forecast: Forecast,
     change: StoreChange,
@@ -128,7 +128,7 @@ fn only_copy(what: impl Into<Text>) -> Failure {
         .why("no copy on another node has been verified")
 }
 
-/// Whether all objects are known to outlast the loss of a device's copy.
+/// Whether all objects are known to survive the loss of a node's copy.
 fn has_other_copy(store: &BucketStore, count: &StoreCensus<'_>, node: NodeId) -> bool {
     !store.may_hold_objects() || count.copies > u8::from(count.counted.contains(&node))
 }
@@ -229,7 +229,7 @@ fn refuse_place(cx: &OpContext, state: &State, folder: &Path, is_replaced: bool)
     Err(refused(t!("cannot use {} as a disk of the store", folder.display())).why(why))
 }
 
-/// The state after a change. Unless `is_forced`, it must have enough devices, and space for what is stored.
+/// The state after a change. Unless `is_forced`, it must have enough nodes, and space for what is stored.
 fn tried(
     state: &State,
     by: NodeId,
@@ -264,7 +264,7 @@ fn tried(
 }
 
 impl Forecast {
-    /// `changed` is the device whose engine is expected to run afterwards, whatever it does now.
+    /// `changed` is the node whose engine is expected to run afterwards, whatever it does now.
     fn of(
         state: &State,
         now: Option<&StoreView>,
@@ -303,10 +303,10 @@ impl Forecast {
     }
 }
 
-/// Garage 2.2 takes a block that a full disk has cut for whole, and then deletes the one that it was moving.
+/// Garage 2.2 treats a block truncated by a full disk as intact, and then deletes the one that it was moving.
 fn require_space(state: &State, after: &State, count: &StoreCensus<'_>, me: NodeId) -> Result<(), Failure> {
     for (node, disk, len) in moved(known(state)?, known(after)?, count.used_bytes()).filter(|(.., len)| *len > 0) {
-        // A device that is off reports nothing, and the change waits for it.
+        // An offline node reports nothing, and the change waits for it.
         let free = match node == me {
             true => Path::new(&disk.path).ancestors().find_map(disks::free_bytes),
             false => count.heard.get(&node).and_then(|report| report.free.get(&disk.path).copied()),
@@ -340,9 +340,9 @@ fn moved<'s>(
     })
 }
 
-/// Prepares the store for a device that leaves the zone. The copies of one that runs are first moved away.
+/// Prepares the store for a node that leaves the zone. The copies of one that runs are first moved away.
 ///
-/// `tell` hears the forecast. `lose`: a device that does not run may go with the only copy of some objects.
+/// `tell` receives the forecast. `lose`: an offline node may leave with the only copy of some objects.
 pub fn free_device(
     cx: &OpContext,
     seen: &Observations,

@@ -23,7 +23,7 @@ use crate::text::units::{bytes, utc_time};
 #[schema(as = Store)]
 pub struct StoreView {
     pub copies_wanted: u8,
-    /// The fewest copies that any object was found to have, on devices that answer.
+    /// The fewest copies that any object was found to have, on nodes that respond.
     pub copies_checked: u8,
     /// That holds for the objects that were stored before this time.
     pub checked: Option<String>,
@@ -38,13 +38,13 @@ pub struct StoreView {
     pub buckets: Vec<BucketView>,
 }
 
-/// A level of the store, why it is not better, and the next step.
+/// A rating of the store, why it is not better, and the next step.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct StoreLevel {
     /// 1 (best) … 7
     pub number: u8,
     pub name: String,
-    /// The reason and the advice in words, and as a kind of docs/dev/problems.md.
+    /// The reason and the advice as text, and as a kind from docs/dev/problems.md.
     #[schema(value_type = String)]
     pub reason: Text,
     pub kind: String,
@@ -64,7 +64,7 @@ pub struct DiskView {
     pub reserve_bytes: u64,
     /// Of its file system.
     pub free_bytes: Option<u64>,
-    /// Where its device serves S3.
+    /// Where its node serves S3.
     pub api: Option<String>,
 }
 
@@ -72,14 +72,14 @@ pub struct DiskView {
 #[serde(rename_all = "snake_case")]
 #[schema(as = StoreDiskState)]
 pub enum StoreDiskState {
-    /// The copy on its device counts.
+    /// The copy on its node counts.
     Checked,
     Unchecked,
     /// Its blocks are being moved elsewhere.
     Leaving,
     /// Its folder is not the one that was added.
     Missing,
-    /// Its device or its engine does not run.
+    /// Its node or its engine is not running.
     Off,
 }
 
@@ -89,10 +89,10 @@ pub struct BucketView {
     pub name: String,
     /// `null` if no source backs it up.
     pub source: Option<String>,
-    /// Both are `null` while no engine can tell.
+    /// Both are `null` while no engine reports them.
     pub objects: Option<u64>,
     pub bytes: Option<u64>,
-    /// The moment of its newest backup.
+    /// The time of its newest backup.
     pub backed_up: Option<String>,
 }
 
@@ -152,7 +152,7 @@ pub(super) fn reliability(state: &State, seen: &Observations, now_ms: u64) -> (u
 pub(super) fn availability(store: &BucketStore, down: usize, copies: u8, is_full: bool) -> u8 {
     let left = usize::from(store.copies).saturating_sub(down);
     match store.copies {
-        // With more devices than copies, some objects have all theirs on those that are left.
+        // With more nodes than copies, some objects have all their copies on the remaining nodes.
         _ if left < usize::from(store.read_quorum())
             && store.engines.len() >= down + usize::from(store.read_quorum()) =>
         {
@@ -211,7 +211,7 @@ impl StoreView {
         })
     }
 
-    /// Its first line, and both levels with their reasons and next steps. `me` is the reader's device.
+    /// Its first line, and both ratings with their reasons and next steps. `me` is the reader's node.
     pub fn lines(&self, me: &str) -> Vec<Text> {
         let checked = self.copies_checked;
         let wanted = self.copies_wanted;

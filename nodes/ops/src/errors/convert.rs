@@ -62,7 +62,6 @@ impl From<&HomeError> for Failure {
     }
 }
 
-/// Advice for a state directory without a zone.
 pub fn no_zone(home: &std::path::Path) -> Text {
     let help = "if the state directory was lost and other nodes remain: zoneward join. If no other node remains: \
          zoneward recover --target URL. To create a new zone: zoneward init --target URL. If the state directory is \
@@ -79,7 +78,6 @@ pub fn no_zone(home: &std::path::Path) -> Text {
     Text::from(help)
 }
 
-/// The number under which an error is explained.
 pub fn number(e: &ZoneError) -> u16 {
     Failure::from(e).code
 }
@@ -221,12 +219,11 @@ impl From<&ZoneError> for Failure {
 pub const OWNER_KEY: &str =
     "add --with-owner-key: it asks for the passphrase, or the 24 recovery words from the recovery kit";
 
-/// The warning for a reason why a journal or a backup cannot be read.
 pub fn doubt_text(why: &Text) -> Text {
     t!("some versions may be missing: {why}")
 }
 
-/// Sources that are half of one state and half of another are not backed up.
+/// Sources in an inconsistent, partly changed state are not backed up.
 pub fn in_maintenance(why: Text) -> Failure {
     Failure::new(table::IN_MAINTENANCE, "cannot run a backup now")
         .why(why)
@@ -244,7 +241,7 @@ fn refused(text: Text) -> Failure {
     Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows the zone's state")
 }
 
-/// Too few voters answer. `sent`: they went away while the command was under way.
+/// Too few voters respond. `sent`: they went offline while the command was in flight.
 pub fn no_majority(text: Text, sent: bool) -> Failure {
     let cure = "switch these nodes on and start zoneward up on them. If they are permanently lost: zoneward zone \
          recover-quorum";
@@ -287,7 +284,7 @@ fn of_command(e: &CommandError) -> Failure {
     }
 }
 
-/// A source's trouble.
+/// A source's error.
 pub fn of_source(e: &ZoneError) -> Failure {
     let text = chain(e);
     match e {
@@ -386,7 +383,7 @@ fn named(path: &Path) -> String {
     typed(&path.display().to_string())
 }
 
-/// A target's trouble.
+/// A target's error.
 pub fn from_target(e: &TargetError) -> Failure {
     let kind = match e {
         TargetError::Unplugged { .. } => table::TARGET_UNPLUGGED,
@@ -433,7 +430,7 @@ pub fn from_target(e: &TargetError) -> Failure {
     }
 }
 
-/// A place that was to become a target holds somebody's backups: perhaps those of a zone whose state directory burnt.
+/// A location that was to become a target holds existing backups, perhaps of a zone whose state directory was lost.
 fn taken(place: &str) -> Text {
     let place = typed(place);
     t!("if these backups are yours and their zone's state directory is lost: zoneward recover --target {place}. \

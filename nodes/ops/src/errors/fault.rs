@@ -27,9 +27,9 @@ pub enum RequestFault {
     Conflict { why: Text, field: Option<RefusedField> },
     /// The request is about a record that does not exist.
     Missing(Text),
-    /// Only the owner may do this, by typing `command`.
+    /// Only the owner may do this, by running `command`.
     Owner { why: Text, command: Text },
-    /// The request was in order, and the zone failed or refused.
+    /// The request was valid, and the zone failed or refused.
     Zone(Arc<ZoneError>),
 }
 
@@ -48,17 +48,14 @@ impl Failure {
         }
     }
 
-    /// Marks the failure as [`RequestFault::Value`].
     pub fn at(self, field: impl Into<String>, detail: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Value(RefusedField { name: field.into(), detail: detail.into() }))
     }
 
-    /// Marks the failure as [`RequestFault::Field`].
     pub fn in_field(self, field: impl Into<String>) -> Self {
         self.with_fault(RequestFault::Field(field.into()))
     }
 
-    /// Marks the failure as [`RequestFault::Conflict`].
     pub fn conflict(self, why: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Conflict { why: why.into(), field: None })
     }
@@ -69,12 +66,10 @@ impl Failure {
         self.with_fault(RequestFault::Conflict { why: why.into(), field })
     }
 
-    /// Marks the failure as [`RequestFault::Missing`].
     pub fn missing(self, why: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Missing(why.into()))
     }
 
-    /// Marks the failure as [`RequestFault::Owner`].
     pub fn for_owner(self, why: impl Into<Text>, command: impl Into<Text>) -> Self {
         self.with_fault(RequestFault::Owner { why: why.into(), command: command.into() })
     }

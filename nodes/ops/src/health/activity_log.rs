@@ -1,6 +1,6 @@
-//! This device's own list of what happened. The zone's state forgets checkpoints; the list keeps a line for each.
+//! This node's activity log. The zone's state forgets checkpoints; the log keeps a line for each.
 //!
-//! It is in the state directory, one JSON object a line. Losing it loses nothing else.
+//! It is in the state directory, one JSON object per line. Nothing else depends on it.
 
 pub mod days;
 mod repairs;
@@ -32,7 +32,7 @@ pub const DAYS_MAX: u64 = 400;
 const LEN_MAX: usize = ACTIVITY_LOG.len_max as usize / 2;
 /// Sources that the line of a backup names.
 const NAMES_MAX: usize = 3;
-/// Devices that it names: as many as a zone has.
+/// Nodes that it names: as many as a zone has.
 const DEVICES_MAX: usize = 7;
 
 /// How a backup or a restore ended.
@@ -40,9 +40,9 @@ const DEVICES_MAX: usize = 7;
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Done,
-    /// Some files or sources were left out.
+    /// Some files or sources were skipped.
     Partial,
-    /// It was stopped or given up.
+    /// It was stopped or abandoned.
     Stopped,
     Failed,
 }
@@ -58,7 +58,7 @@ pub enum ActivityEvent {
         /// The names of its first sources, and the number of the others.
         sources: Vec<String>,
         others: u64,
-        /// The first devices on which its sources lie.
+        /// The first nodes that its sources are on.
         #[serde(default)]
         devices: Vec<String>,
         /// New and changed files, and the bytes that they added.
@@ -75,14 +75,14 @@ pub enum ActivityEvent {
         files: u64,
         bytes: u64,
     },
-    /// Copies that were damaged or gone on a target were made again.
+    /// Damaged or missing copies on a target were rebuilt.
     Repair {
         /// The target's id.
         target: String,
         target_name: String,
         copies: u64,
     },
-    /// The level of reliability changed.
+    /// The safety rating changed.
     Level {
         from: Option<u8>,
         to: u8,
@@ -95,7 +95,7 @@ pub enum ActivityEvent {
     },
 }
 
-/// The names of the first devices on which these sources lie. A source that all devices share has none.
+/// The names of the first nodes that these sources are on. A source that all nodes share has none.
 pub fn devices_of<'a>(state: &State, sources: impl IntoIterator<Item = &'a Source>) -> Vec<String> {
     let nodes: BTreeSet<_> = sources.into_iter().flat_map(|s| &s.nodes).collect();
     let names: BTreeSet<_> = nodes.into_iter().filter_map(|id| state.device_name(*id)).collect();
@@ -103,7 +103,7 @@ pub fn devices_of<'a>(state: &State, sources: impl IntoIterator<Item = &'a Sourc
 }
 
 impl ActivityEvent {
-    /// The line of a checkpoint that has ended. One that only rewrote old data, or found all devices away, has none.
+    /// The line of a finished checkpoint. One that only rewrote old data, or found all nodes offline, has none.
     pub fn of_checkpoint(state: &State, c: &Checkpoint) -> Option<Self> {
         let read: Vec<_> = c.tasks.iter().filter(|t| t.state != TaskState::Carried).collect();
         let refused: Vec<_> = c.refused.iter().filter(|r| !r.was_away()).map(|r| r.source).collect();
@@ -135,7 +135,7 @@ impl ActivityEvent {
         })
     }
 
-    /// The id of a backup or a restore: each is noted once.
+    /// The id of a backup or a restore: each is logged once.
     fn id(&self) -> Option<&String> {
         match self {
             Self::Backup { id, .. } | Self::Restore { id, .. } => Some(id),
@@ -179,18 +179,18 @@ struct List {
     /// Oldest first.
     lines: Vec<ActivityLine>,
     ids: BTreeSet<String>,
-    /// Bytes of the file; `None` if it lacks lines or has a broken one, and has to be written anew.
+    /// The file's length; `None` if it lacks lines or has a corrupt one, and must be rewritten.
     len: Option<usize>,
-    /// Lines before this were dropped, and are not taken again.
+    /// Lines before this were dropped, and are not added again.
     floor_ms: u64,
-    /// The state whose checkpoints are all noted.
+    /// The revision whose checkpoints are all logged.
     revision: Option<u64>,
     /// Its checkpoints. Only those that have changed since are looked at again.
     noted: RecordTable<CheckpointId, Checkpoint>,
 }
 
 impl List {
-    /// The beginning of the day that lies so many days with lines before the newest.
+    /// The start of the day that is so many days with lines before the newest.
     fn day_back(&self, days: u64) -> Option<u64> {
         let mut all = self.lines.chunk_by(|a, b| a.at_ms / DAY_MS == b.at_ms / DAY_MS);
         Some(all.nth_back(days as usize)?.first()?.at_ms / DAY_MS * DAY_MS)
@@ -226,7 +226,6 @@ impl ActivityLog {
         self.with(|list| look(&list.lines))
     }
 
-    /// Notes something that happens now.
     pub fn note(&self, event: ActivityEvent) {
         self.note_all(vec![ActivityLine::new(now_ms(), event)]);
     }
@@ -235,7 +234,7 @@ impl ActivityLog {
         self.with(|list| self.add(list, lines));
     }
 
-    /// Notes the checkpoints and repairs that have ended since the last call, also those made without a daemon.
+    /// Logs the checkpoints and repairs that have ended since the last call, also those made without a daemon.
     pub fn catch_up(&self, state: &State) {
         self.with(|list| {
             if list.revision.replace(state.revision) != Some(state.revision) {
@@ -264,7 +263,7 @@ impl ActivityLog {
         let text: Vec<u8> = new.iter().flat_map(ActivityLine::text).collect();
         list.lines.extend(new);
         list.lines.sort_by_key(|line| line.at_ms);
-        // Old lines go a week's worth at a time, so that the file is seldom written anew.
+        // Old lines are dropped a week at a time, so that the file is rarely rewritten.
         let is_stale = list.day_back(DAYS_MAX + 7).is_some();
         let written = match list.len.map(|len| len + text.len()).filter(|len| *len <= self.len_max && !is_stale) {
             Some(len) => self.append(&text).map(|()| len),

@@ -1,9 +1,9 @@
-//! Ransomware encrypts files, and the next backup stores them faithfully. The zone then raises an *alarm* for that
+//! Ransomware encrypts files, and the next backup stores them as they are. The zone then raises an *alarm* for that
 //! source.
 //!
-//! This file warns whoever is about to get such files, and names the way to the good ones. It also runs `undo`, which
-//! gives only the corrupted files their last good versions. An undo ends the alarm only if no known damage and no doubt
-//! is left, because the alarm keeps the last good backup from being forgotten. The other answer to an alarm is
+//! This file warns whoever is about to get such files, and says how to get the good ones. It also runs `undo`, which
+//! restores the last good versions of only the corrupted files. An undo clears the alarm only if no known or suspected
+//! damage is left, because the alarm keeps the last good backup from being forgotten. The other answer to an alarm is
 //! [`that_was_me`](crate::retention::that_was_me).
 
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ use crate::text::time_input::exact;
 use crate::text::units::{count, show_path, shown};
 use crate::{OpContext, OpOutcome};
 
-/// The warnings for whoever gets these sources from a checkpoint. The checkpoint may stand for a moment.
+/// The warnings for whoever gets these sources from a checkpoint, which may stand for a recovery point.
 pub fn warnings(state: &State, me: NodeId, checkpoint: CheckpointId, sources: &[&Source]) -> Vec<Text> {
     let Some(checkpoint) = state.checkpoints.get(&checkpoint) else { return Vec::new() };
     let mut all = Vec::new();
@@ -44,7 +44,7 @@ pub fn warnings(state: &State, me: NodeId, checkpoint: CheckpointId, sources: &[
     all
 }
 
-/// Names the suspect files, and the way to the good ones.
+/// Names the suspect files, and how to get the good ones.
 pub fn warning(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Vec<Text> {
     let name = state.name_on(me, source);
     let shown = show_path(&name);
@@ -67,7 +67,7 @@ pub fn warning(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Vec
     lines
 }
 
-/// The warning for corrupted files that are in moments of the source `name`, and in no backup yet.
+/// The warning for corrupted files that are in recovery points of the source `name`, but in no backup yet.
 pub fn moments_warning(name: &[u8], ruin: &CorruptedMoments) -> Text {
     t!(
         "the recovery points of {} since {} have files that look encrypted or damaged, possibly by ransomware: {}",
@@ -84,7 +84,7 @@ pub fn last_good(state: &State, alarm: &Alarm) -> Option<LastGood> {
     if is_stored { Some(good) } else { None }
 }
 
-/// The command that gives all of a source as it was before an alarm. Words in capitals are for the reader to fill in.
+/// The command that restores a whole source as it was before an alarm. Words in capitals are placeholders.
 pub fn rollback_command(state: &State, me: NodeId, source: &Source, alarm: &Alarm) -> Option<Text> {
     let good = last_good(state, alarm)?;
     let backup = if good.is_moment { "latest".to_owned() } else { good.seq.to_string() };
@@ -172,7 +172,7 @@ pub fn undo(
     }
     let answer =
         Command::AnswerAlarm { source: found.source.id, until_seq: found.until_seq, is_undone: true, owner: None };
-    // The files are back, also if the other devices are still switched off.
+    // The files are restored, even if the other nodes are still off.
     match cx.propose(answer) {
         Ok(_) => outcome.value = true,
         Err(failure) => outcome.warnings.push(t!("the alarm stays open: {}", failure.what)),
@@ -180,7 +180,7 @@ pub fn undo(
     Ok(outcome)
 }
 
-/// Takes the row of a source's corrupted files off the list of what is not back yet.
+/// Removes the row of a source's corrupted files from the pending recovery list.
 pub fn note_undone(home: &Path, source: SourceId) {
     zoneward_zone::util::log::dropped("record that a source was restored", pending_items::note_undone(home, source));
 }
@@ -201,7 +201,6 @@ pub fn other_change_warnings(state: &State, me: NodeId, found: &Undo) -> Vec<Tex
     lines
 }
 
-/// The folders that hold the files which an undo has replaced.
 pub fn kept_folders(report: &RestoreReport) -> BTreeSet<String> {
     let mut all = BTreeSet::from_iter(report.left_by_cut.iter().map(|folder| show_path(folder)));
     for moved in &report.put_aside {

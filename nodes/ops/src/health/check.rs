@@ -1,7 +1,7 @@
 //! `check` reads the targets and returns a report. Nothing is repaired until the zone's state has those findings.
 //!
-//! This file turns them into commands: bad copies are marked, so that they are rebuilt, and whole ones count again. A
-//! copy with wrong bytes may count again only after a check that has read every byte.
+//! This file turns them into commands: bad copies are marked for rebuilding, and intact ones count again. A copy with
+//! wrong bytes may count again only after a check that has read every byte.
 
 use std::collections::BTreeMap;
 
@@ -22,13 +22,13 @@ use crate::errors::Failure;
 use crate::text::units::plural;
 
 /// Records the findings in the state, so that damage is shown and bad copies are rebuilt. A bad copy counts again if it
-/// is whole after all, or is needed to make whole ones.
+/// is intact after all, or is needed to rebuild intact ones.
 pub fn record(zone: &mut Zone, report: &CheckReport, depth: CheckDepth) -> Result<(), Failure> {
     let marks = new_copy_states(zone.state(), report, depth);
     let marks = marks.into_iter().map(|(copy, state)| Command::MarkCopy { copy, state });
     for command in marks.chain(report.of_journals.clone()) {
         match zone.propose(command) {
-            // Another copy took its place meanwhile.
+            // Another copy replaced it meanwhile.
             Err(ZoneError::Store(StoreError::Refused(_)) | ZoneError::Command(CommandError::Refused { .. })) => {}
             done => done?,
         }
@@ -46,7 +46,6 @@ pub fn record(zone: &mut Zone, report: &CheckReport, depth: CheckDepth) -> Resul
     Ok(())
 }
 
-/// The copies whose state the report changes.
 fn new_copy_states(state: &State, report: &CheckReport, depth: CheckDepth) -> BTreeMap<CopyId, CopyState> {
     let mut marks = BTreeMap::new();
     for finding in report.findings.iter().filter(|finding| finding.damage) {

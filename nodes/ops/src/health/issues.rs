@@ -1,7 +1,7 @@
-//! The list of problems behind `status`, `doctor`, notices, `/api/v1/troubles` and the metric `zoneward_trouble`.
+//! The list of problems behind `status`, `doctor`, notifications, `/api/v1/troubles` and the metric `zoneward_trouble`.
 //!
-//! [`troubles`] is pure. [`LocalObservations`] collects what it needs from this device, and `table.rs` has a row for
-//! every kind of problems. `docs/dev/troubles.md` lists them for users of the JSON.
+//! [`troubles`] is pure. [`LocalObservations`] collects its inputs from this node, and `table.rs` has a row for every
+//! kind of problem. `docs/dev/troubles.md` lists them for users of the JSON.
 
 mod blockers;
 mod causes;
@@ -99,7 +99,7 @@ impl Subject {
     }
 }
 
-/// One thing that is not as it should be.
+/// One problem.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HealthIssue {
     /// Unique in a list. It stays the same while the problem lasts, whichever node reports it.
@@ -109,11 +109,11 @@ pub struct HealthIssue {
     pub subject: Subject,
     /// When it began, if that is recorded.
     pub since_ms: Option<u64>,
-    /// The device on which to type the first command. `None` means any.
+    /// The node on which to run the first command. `None` means any.
     pub device: Option<String>,
     /// The key of the problem that explains this one.
     pub because: Option<String>,
-    /// A backup would repair it, and this is the key of the problem that keeps that backup from being made.
+    /// A backup would repair it, and this is the key of the problem that blocks that backup.
     pub hindered_by: Option<String>,
 }
 
@@ -136,7 +136,7 @@ impl HealthIssue {
         }
     }
 
-    /// Tells it apart from other problems of the same kind and subject.
+    /// Distinguishes it from other problems of the same kind and subject.
     pub fn part(self, part: impl std::fmt::Display) -> Self {
         Self { key: format!("{}#{part}", self.key), ..self }
     }
@@ -149,7 +149,7 @@ impl HealthIssue {
         Self { device: device.into(), ..self }
     }
 
-    /// The problem as it may be told outside the zone: `instead` replaces the words of errors and the names of files.
+    /// The problem as it may be reported outside the zone: `instead` replaces error messages and file names.
     pub fn without_details(&self, instead: &'static str) -> Self {
         let mut reported = self.clone();
         reported.kind.replace_private(instead);
@@ -174,8 +174,8 @@ pub struct HealthInputs<'a> {
 }
 
 impl HealthInputs<'_> {
-    /// Whether a device that is not heard has been silent for less than a night. If nobody heard it since this daemon
-    /// started, its silence counts from then.
+    /// Whether an unreachable node has been silent for less than a night. If it was not seen since this daemon started,
+    /// its silence counts from then.
     fn is_off_for_the_night(&self, device: &str) -> bool {
         let last = self.reports.values().find(|r| device_name(self.state, r.node) == device).map(|r| r.at_ms);
         let since = last.or_else(|| self.reports.get(&self.here.me).map(|r| r.started_ms));
@@ -183,20 +183,20 @@ impl HealthInputs<'_> {
     }
 }
 
-/// Lists the problems of a zone, the worst first. Among equals, what has happened comes before advice.
+/// Lists the problems of a zone, the worst first. Among equals, events come before advice.
 pub fn troubles(sight: HealthInputs<'_>) -> Vec<HealthIssue> {
     let mut all = causes::of_levels(sight);
     if !sight.here.refused_by.is_empty()
         || sight.reports.get(&sight.here.me).is_some_and(|r| r.signs.forked.contains(&r.node))
     {
-        // The zone has not lost its majority, and `recover-quorum` here would make a second one.
+        // The zone has not lost its quorum, and `recover-quorum` here would create a second one.
         all.retain(|t| {
             !matches!(t.kind, HealthIssueKind::Level(RatingCause::NoMajority { .. } | RatingCause::NodeDown { .. }))
         });
     }
     all.extend(rules::find(sight));
     all.sort_by_key(|t| Reverse(t.severity));
-    // Both levels may name the same cause.
+    // Both ratings may name the same cause.
     let mut keys = BTreeSet::new();
     all.retain(|t| keys.insert(t.key.clone()));
     let cause_of = |t| all.iter().find(|cause| explains(sight.state, cause, t)).map(|cause| cause.key.clone());
@@ -218,7 +218,7 @@ fn explains(state: &State, cause: &HealthIssue, effect: &HealthIssue) -> bool {
         (HealthIssueKind::NotBack { .. }, _) => pending_recovery::explains(cause, effect),
         (Level(NodeDown { node, .. }), Level(SourceWaits { node: reader, .. })) => node == reader,
         (Level(NodeDown { node, .. }), Level(TargetAway { target, .. })) => {
-            // A laptop that sleeps is no alarm, and must not hide that the others have lost a target.
+            // A sleeping laptop raises no alarm, and must not hide that the other nodes have lost a target.
             cause.severity > Severity::Info && holder(state, target).as_ref() == Some(node)
         }
         (Level(TargetAway { target, .. } | WrongTarget { target }), Level(Unreadable { target: Some(needed), .. })) => {
@@ -251,15 +251,15 @@ pub fn device_name(state: &State, id: NodeId) -> String {
     state.device_name(id).map_or_else(|| id.to_string(), str::to_owned)
 }
 
-/// Whether a device is of the kind that sleeps, as a laptop is.
+/// Whether a node often sleeps, as a laptop does.
 pub(crate) fn sleeps(report: &NodeReport) -> bool {
-    // A battery tells it before the habit does.
+    // A battery shows this before the uptime class does.
     let is_new = matches!(report.habit, None | Some(UptimeClass::New));
     matches!(report.habit, Some(UptimeClass::Sleeps | UptimeClass::Between))
         || (is_new && report.machine_load.on_battery.is_some())
 }
 
-/// The device that a target is attached to: the only one that could open it last.
+/// The node that a target is attached to: the only one that could open it last.
 fn holder(state: &State, target: &str) -> Option<String> {
     let by = &state.targets.values().find(|t| t.name == target)?.reached_by;
     if by.len() != 1 {
@@ -268,7 +268,7 @@ fn holder(state: &State, target: &str) -> Option<String> {
     by.first().map(|id| device_name(state, *id))
 }
 
-/// The device that reads a source, if there is only one.
+/// The node that reads a source, if there is only one.
 fn reader(state: &State, source: &Source) -> Option<String> {
     let [only] = source.nodes[..] else { return None };
     Some(device_name(state, only))

@@ -1,4 +1,4 @@
-//! Current observations of a zone's nodes and targets. Levels are computed from these and the state.
+//! Current observations of a zone's nodes and targets. Ratings are computed from these and the state.
 
 use std::collections::BTreeMap;
 
@@ -83,8 +83,8 @@ pub fn of_node(node: &RunningNode, state: &State, reports: &BTreeMap<NodeId, Nod
     }
 }
 
-/// A node finds the place of a new source or folder target some seconds later. Until then it may be on any disk of that
-/// node. A node of the first release never reports places, and is left as it is.
+/// A node locates a new source or folder target some seconds later. Until then it may be on any disk of that node. A
+/// node of the first release never reports locations, and is left as it is.
 fn with_unplaced(state: &State, mut all: AllFindings, me: NodeId) -> AllFindings {
     all.entry(me).or_default();
     let unknown = FoundLocation { distance: PlaceDistance::Device, ..FoundLocation::default() };
@@ -112,7 +112,7 @@ fn unsaved(reports: &BTreeMap<NodeId, NodeReport>, now_ms: u64) -> BTreeMap<Sour
     found.filter_map(|b| Some((b.source, b.bytes?.max(u64::from(b.files > 0))))).collect()
 }
 
-/// Whether another node that is heard and can hold data says that it can use a target.
+/// Whether another reachable node that can hold data reports that it can use a target.
 fn others_say(
     state: &State,
     reports: &BTreeMap<NodeId, NodeReport>,

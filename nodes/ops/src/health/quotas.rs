@@ -13,16 +13,16 @@ use zoneward_zone::util::clock::now_ms;
 use crate::health::status::NodeStatus;
 use crate::text::units::{bytes, parse_size, plural, utc_time};
 
-/// Places of an amount of money.
+/// Decimal places of an amount of money.
 const PLACES: u32 = 6;
-/// Millionths of a hundredth: amounts are shown so.
+/// Millionths in a cent, the unit in which amounts are shown.
 const CENT_MICROS: u64 = 10_000;
 
 /// A value that the user sets; an empty text removes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TermInput<T>(pub Option<T>);
 
-/// The terms with the values that were said; the others stay.
+/// The terms with the given values; the others stay.
 pub fn changed(
     old: TargetTerms,
     price: Option<TermInput<Price>>,
@@ -56,7 +56,7 @@ pub fn parse_price(text: &str) -> Result<TermInput<Price>, Text> {
     if price.is_valid() { Ok(TermInput(Some(price))) } else { Err(wrong()) }
 }
 
-/// Reads a day, `2027-03-01`: its first moment in UTC, ms since 1970.
+/// Parses a day, `2027-03-01`, to its start in UTC, ms since 1970.
 pub fn parse_day(text: &str) -> Result<TermInput<u64>, Text> {
     if text.is_empty() {
         return Ok(TermInput(None));
@@ -101,7 +101,7 @@ pub fn cost(micros: u64) -> String {
     amount(micros.div_ceil(CENT_MICROS).saturating_mul(CENT_MICROS))
 }
 
-/// For what a price is, as people write it.
+/// The unit of a price, as people write it.
 pub fn per(p: &Price) -> &'static str {
     match p.per {
         PriceUnit::Month => "month",
@@ -109,7 +109,7 @@ pub fn per(p: &Price) -> &'static str {
     }
 }
 
-/// The day of a moment, in UTC: as people gave it.
+/// The day of a timestamp, in UTC, as it was entered.
 pub fn day(ms: u64) -> String {
     utc_time(ms).split('T').next().unwrap_or_default().to_owned()
 }
@@ -186,7 +186,6 @@ fn price_json(p: &Price) -> serde_json::Value {
     serde_json::json!({"amount": amount(p.micros), "currency": p.currency, "per": per(p)})
 }
 
-/// The fields that `target ls --json` has of it.
 pub fn json(o: &TargetOutlook) -> serde_json::Value {
     let cost = |p: &Price| serde_json::json!({"amount": cost(o.cost_micros.unwrap_or(0)), "currency": p.currency});
     serde_json::json!({
@@ -198,7 +197,7 @@ pub fn json(o: &TargetOutlook) -> serde_json::Value {
     })
 }
 
-/// Who says until when a target is paid for.
+/// The origin of a target's paid-until date.
 pub fn from(o: &TargetOutlook) -> &'static str {
     if o.paid_is_said { "person" } else { "target" }
 }

@@ -13,7 +13,7 @@ use zoneward_model::records::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::keys::head_code::HeadCode;
 
-/// How the node and the zone do.
+/// The status of the node and the zone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub node: NodeId,
@@ -22,7 +22,7 @@ pub struct NodeStatus {
     /// All its addresses, the best first. Daemons without a network send none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
-    /// It has just lost the other nodes, and has not tried all ways to find them yet.
+    /// It has just lost the other nodes, and has not yet tried every way to find them.
     #[serde(default)]
     pub searching: bool,
     pub version: String,
@@ -39,7 +39,7 @@ pub struct NodeStatus {
     pub actors: BTreeMap<String, WorkerHealth>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, WorkerHealth>,
-    /// The last run of each chore.
+    /// The last run of each maintenance task.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chores: Vec<ChoreReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,4 +1,4 @@
-//! Advice with two commands of which a person types only one, and what each is for. All other commands are steps.
+//! Advice with two alternative commands, and what each is for. All other commands are steps.
 
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::NextStep;

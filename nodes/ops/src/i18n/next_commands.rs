@@ -28,7 +28,7 @@ pub fn path_text(bytes: &[u8]) -> String {
     }
 }
 
-/// The commands, in order. Words in capitals are for the reader to fill in.
+/// The commands, in order. Words in capitals are placeholders.
 pub fn commands(next: &NextStep) -> Vec<Text> {
     match next {
         NextStep::Prove => vec![t!("zoneward check --read-data")],

@@ -17,7 +17,6 @@ pub(crate) fn is_measured_in_percent(name: &str) -> bool {
     })
 }
 
-/// A mass change in words.
 pub(crate) fn mass_change_text(path: &str, seq: u64, files: u64, of: u64) -> Text {
     if is_measured_in_percent(path) {
         return t!("in checkpoint {seq}, {files} percent of the data in {path} was changed or deleted at once");
@@ -25,7 +24,7 @@ pub(crate) fn mass_change_text(path: &str, seq: u64, files: u64, of: u64) -> Tex
     t!("in checkpoint {seq}, {files} of {of} files in {path} were changed or deleted at once")
 }
 
-/// The mass changes that an alarm of corruption stands for. Scripts look for these sentences among the `concerns` of
+/// The mass changes that a corruption alarm stands for. Scripts look for these sentences among the `concerns` of
 /// `status`.
 pub fn changes_under_corruption(state: &State) -> Vec<Text> {
     let mut all = Vec::new();
@@ -57,7 +56,7 @@ pub fn hold_text(state: &State, hold: &RetentionHold) -> Text {
     }
 }
 
-/// The command after which the zone's own rules go on.
+/// The command after which the zone's retention policy resumes.
 pub fn way_on(hold: &RetentionHold) -> Text {
     Text::from(if matches!(hold, RetentionHold::LastVerified(_)) { CHECK } else { CONFIRM })
 }

@@ -1,9 +1,9 @@
 //! A mirror follows backups, but a continuous source has newer work in its journal. A takeover should not lose that
 //! work (decision 0305).
 //!
-//! So the mirror is brought on to the last moment on the targets. A moment in which the folder is emptied is left out,
-//! and so is a corrupted one unless the person asks for it. The live device is lost, so a journal that cannot be read
-//! only gives a warning.
+//! So the mirror is advanced to the last recovery point on the targets. One in which the folder is emptied is skipped,
+//! and so is a corrupted one unless the user asks for it. The live node is lost, so an unreadable journal only gives a
+//! warning.
 
 use zoneward_backup::repack::readers::ReaderLock;
 use zoneward_base::message::Text;
@@ -24,7 +24,7 @@ use crate::{OpContext, OpOutcome};
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct TakeoverMoment {
-    /// Its time, if the mirror is brought to it.
+    /// Its time, if the mirror is advanced to it.
     pub at_ms: Option<u64>,
     /// The files that look corrupted in it.
     pub ruined: u64,
@@ -34,17 +34,17 @@ struct CatchUp<'a, 'c> {
     cx: &'a OpContext<'c>,
     watch: &'a MirrorObserver<'a>,
     source: SourceId,
-    /// The backup that the mirror goes on from.
+    /// The backup that the mirror starts from.
     backup: MirrorVersion,
-    /// The mirror's folder, as a word of a command. After the takeover it is the source's name.
+    /// The mirror's folder, as a command argument. After the takeover it is the source's name.
     folder: String,
     takes_corruption: bool,
     ruined: u64,
     warnings: Vec<Text>,
 }
 
-/// Brings a mirror from a backup to the last moment on the targets; to a corrupted one only with `takes_ruin`. Without
-/// `trees` it is a dry run. The warnings name what is left out.
+/// Advances a mirror from a backup to the last recovery point on the targets; to a corrupted one only with
+/// `takes_ruin`. Without `trees` it is a dry run. The warnings name what is skipped.
 pub(super) fn catch_up(
     cx: &OpContext,
     (source, backup): (SourceId, MirrorVersion),
@@ -103,7 +103,7 @@ impl CatchUp<'_, '_> {
                 left_out = Some(t!("the recovery point {time} is therefore skipped"));
             }
         } else if taken.iter().any(|taken| taken.is_emptied) {
-            // A dying device or a mistake may have emptied the folder.
+            // A dying node or a mistake may have emptied the folder.
             left_out = Some(t!("the recovery point {time} is skipped, because most files are missing from it"));
         }
         if let Some(why) = left_out {
@@ -120,8 +120,8 @@ impl CatchUp<'_, '_> {
         Ok(Some(at_ms))
     }
 
-    /// Writes the moment into the mirror. The zone gets no report, because it knows no such version. If the takeover
-    /// fails, the next update notices the difference, and reads the files.
+    /// Writes the recovery point into the mirror. The zone gets no report, because it knows no such version. If the
+    /// takeover fails, the next update detects the difference, and reads the files.
     fn update(
         &self,
         own: &Zone,

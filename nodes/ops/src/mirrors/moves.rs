@@ -1,9 +1,9 @@
 //! A *move* makes a mirror the live folder of its source. The program that writes the folder must never run on two
-//! devices, and no write may be lost unseen (decision 0150).
+//! nodes, and no write may be lost silently (decision 0150).
 //!
-//! A [`switch`] is typed on the live device. It updates the mirror while the program runs, then stops the program,
-//! backs up the last changes, and moves only when the mirror has them. A [`takeover`] is typed on the mirror's device
-//! when the live one is lost, and goes on from the newest backup or moment that it can get.
+//! A [`switch`] is run on the live node. It updates the mirror while the program runs, then stops the program, backs up
+//! the last changes, and moves only when the mirror has them. A [`takeover`] is run on the mirror's node when the live
+//! one is lost, and continues from the newest available backup or recovery point.
 //!
 //! Both end in one command that names the source's *turn*. The zone refuses it if the turn has changed since.
 
@@ -33,18 +33,18 @@ use crate::health::alarms;
 use crate::text::units::{plural, show_path};
 use crate::{OpContext, OpOutcome};
 
-/// How long a mirror may fail before a switch gives up: it may have to wait for a copy on a target that it reaches.
+/// How long a mirror may fail before a switch aborts: it may have to wait for a copy on a target that it reaches.
 const FAILING: Duration = Duration::from_secs(30);
-/// The interval at which the other device is asked whether it is still there.
+/// The interval between liveness checks of the other node.
 const ASK: Duration = Duration::from_secs(3);
 
-/// One source at its new place.
+/// One source at its new location.
 #[derive(Debug)]
 pub struct MovedSource {
     pub source: SourceId,
     pub path: Vec<u8>,
     pub version: MirrorVersion,
-    /// The time of the moment after that backup to which a takeover has brought the folder.
+    /// The time of the recovery point after that backup to which a takeover has advanced the folder.
     pub moment_ms: Option<u64>,
     /// Only a takeover sets it.
     pub suspect: Option<SuspectFiles>,
@@ -64,15 +64,15 @@ impl MovedSource {
 #[derive(Debug)]
 pub struct Takeover {
     pub sources: Vec<SourceId>,
-    /// `None`: the newest that can be had, and the moments after it.
+    /// `None`: the newest available, and the recovery points after it.
     pub checkpoint: Option<CheckpointId>,
-    /// Takes the moments also if they look corrupted.
+    /// Uses the recovery points even if they look corrupted.
     pub newest: bool,
     /// Without it, the result only says what would be done.
     pub apply: bool,
 }
 
-/// Whether a device answers. One question may go unanswered on a busy machine.
+/// Whether a node responds. A busy machine may miss one request.
 fn answers(cx: &OpContext, node: NodeId) -> bool {
     for _ in 0..3 {
         if let Some(reports) = cx.reports()
@@ -88,7 +88,7 @@ fn not_moved(why: impl Into<Text>) -> Failure {
     Failure::new(table::NOT_MOVED, "the source was not moved").why(why)
 }
 
-/// The steps of one move that wait for the zone. Each gives up when the new device no longer answers.
+/// The steps of one move that wait for the zone. Each aborts when the new node stops responding.
 struct MoveWaiter<'a, 'c> {
     cx: &'a OpContext<'c>,
     watch: &'a MirrorObserver<'a>,
@@ -97,7 +97,7 @@ struct MoveWaiter<'a, 'c> {
 }
 
 impl MoveWaiter<'_, '_> {
-    /// Polls the state until `is_done`, and returns that state. The inner error says why it gave up.
+    /// Polls the state until `is_done`, and returns that state. The inner error says why it aborted.
     fn until(
         &self,
         deadline: Option<Instant>,
@@ -125,7 +125,7 @@ impl MoveWaiter<'_, '_> {
         }
     }
 
-    /// Makes a new backup of the sources, and fails unless it holds each of them whole.
+    /// Makes a new backup of the sources, and fails unless it is complete for each.
     fn back_up(&self, deadline: Option<Instant>) -> Result<(Arc<State>, CheckpointId), Failure> {
         let checkpoint = CheckpointId::random();
         let sources = self.sources.to_vec();
@@ -167,7 +167,7 @@ impl MoveWaiter<'_, '_> {
         Ok((state.clone(), checkpoint))
     }
 
-    /// Waits until all mirrors on the new device have the newest backup.
+    /// Waits until all mirrors on the new node have the newest backup.
     fn mirrors(&self, deadline: Option<Instant>) -> Result<Arc<State>, Failure> {
         let mut failing_since: Option<Instant> = None;
         let are_ready = |state: &State| {
@@ -192,7 +192,7 @@ impl MoveWaiter<'_, '_> {
         self.until(deadline, are_ready)?.map_err(not_moved)
     }
 
-    /// Waits until the new device has run its `--start`.
+    /// Waits until the new node has run its `--start`.
     fn started(&self) -> Result<(), Failure> {
         let is_started = |state: &State| {
             Ok(self.sources.iter().filter_map(|id| state.sources.get(id)).all(|s| s.mirrors.is_started))
@@ -254,7 +254,7 @@ impl MoveWaiter<'_, '_> {
         Ok(())
     }
 
-    /// Locks the mirror's trees of each source on this device.
+    /// Locks the mirror's trees of each source on this node.
     fn lock_trees(&self) -> Result<Vec<MirrorTrees>, Failure> {
         let mut all = Vec::new();
         for id in self.sources {
@@ -263,7 +263,7 @@ impl MoveWaiter<'_, '_> {
         Ok(all)
     }
 
-    /// The sources as their mirrors on the new device hold them.
+    /// The sources as their mirrors on the new node hold them.
     fn moved(&self, state: &State) -> Vec<MovedSource> {
         let one = |id: &SourceId| {
             let mirror = state.sources.get(id)?.mirror_on(self.to)?;
@@ -279,14 +279,14 @@ impl MoveWaiter<'_, '_> {
     }
 }
 
-/// A source that a switch takes from this device.
+/// A source that a switch moves off this node.
 struct LiveFolder<'a> {
     id: SourceId,
     path: &'a Path,
     records: MirrorRecords,
 }
 
-/// Hands live sources of this device to their mirrors on another, with all their writes. Sources must be sorted.
+/// Hands live sources of this node to their mirrors on another, with all their writes. Sources must be sorted.
 pub fn switch(
     cx: &OpContext,
     (sources, to, how): (&[SourceId], NodeId, MoveReason),
@@ -332,7 +332,7 @@ pub fn switch(
     Ok(OpOutcome::with_warnings(moved, warnings))
 }
 
-/// Fails if the new device could not back a source up. Returns warnings of what will not work there.
+/// Fails if the new node could not back a source up. Returns warnings of what will not work there.
 fn check_new_device(
     cx: &OpContext,
     state: &State,
@@ -351,7 +351,7 @@ fn check_new_device(
             return Err(not_moved(why));
         }
         let own = records.settings()?;
-        // If the device has not reported on this mirror, assume the best.
+        // If the node has not reported on this mirror, assume the best.
         let (keeps_rights, starts) = match ready {
             Some(ready) => (ready.as_stored, ready.starts),
             None => (true, true),
@@ -440,7 +440,7 @@ fn is_unreadable(state: &State, id: SourceId) -> bool {
     last.refused.iter().any(|refusal| refusal.source == id && is_gone(refusal.code))
 }
 
-/// Makes this device's mirrors live, because their live device is lost. Sources must be sorted.
+/// Makes this node's mirrors live, because their live node is lost. Sources must be sorted.
 pub fn takeover(
     cx: &OpContext,
     request: &Takeover,
@@ -454,7 +454,7 @@ pub fn takeover(
     for id in &request.sources {
         let source = known(&state, *id)?;
         let path = own_mirror(&state, source, me)?.path.clone();
-        // A device that has lost its folder has no work to lose, even if it answers.
+        // A node that has lost its folder has no work to lose, even if it responds.
         if let Some(live) = source.live_device()
             && !is_unreadable(&state, *id)
             && answers(cx, live)
@@ -473,7 +473,7 @@ pub fn takeover(
                 )
             })?,
         };
-        // The live device is lost, so an obstacle is only a warning here.
+        // The live node is lost, so an obstacle is only a warning here.
         let ready = Readiness::of(cx.home(), source, path_of(own_mirror(&state, source, me)?))?;
         warnings.extend(portability::obstacle(&state, source, me, ready));
         planned.push(MovedSource { source: *id, path, version, moment_ms: None, suspect: None });
@@ -506,7 +506,7 @@ pub fn takeover(
     })?;
     drop(locked);
     waiter.finish(&moved, &mut warnings)?;
-    // Until the next backup, `latest` and the other mirrors would have the files that were turned down.
+    // Until the next backup, `latest` and the other mirrors would have the rejected files.
     if request.checkpoint.is_some()
         && let Err(failure) = waiter.back_up(Some(Instant::now() + program::LIMIT))
     {
@@ -516,10 +516,10 @@ pub fn takeover(
     Ok(OpOutcome::with_warnings(moved, warnings))
 }
 
-/// Brings a mirror to the backup that a takeover has `planned`. Returns the warnings.
+/// Updates a mirror to the backup that a takeover has `planned`. Returns the warnings.
 ///
-/// The targets may have died with the live device. Then the mirror keeps the files that it has, unless the person has
-/// named a backup.
+/// The targets may have died with the live node. Then the mirror keeps its current files, unless the user has named a
+/// backup.
 fn fetch_backup(
     cx: &OpContext,
     request: &Takeover,
@@ -547,8 +547,8 @@ fn fetch_backup(
     Ok(warnings)
 }
 
-/// Goes on from a takeover's backup to the last moment, unless the person has named a backup. Notes in `one` whether
-/// the files are suspect, and returns the warnings. Without `trees` it changes no file.
+/// Advances from a takeover's backup to the last recovery point, unless the user has named a backup. Records in `one`
+/// whether the files are suspect, and returns the warnings. Without `trees` it changes no file.
 fn add_last_moment(
     cx: &OpContext,
     state: &State,

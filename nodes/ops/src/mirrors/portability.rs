@@ -1,5 +1,5 @@
-//! A source that works on one device may not work on the next: its commands need consent there, its snapshots need a
-//! file system, and special rights or subvolumes are not mirrored. These checks find that out before a move.
+//! A source that works on one node may not work on another: its commands need consent there, its snapshots need a file
+//! system, and special permissions or subvolumes are not mirrored. These checks detect that before a move.
 
 use std::path::Path;
 
@@ -23,7 +23,7 @@ fn some(names: &PathSample) -> String {
     shown.join(", ")
 }
 
-/// Why a device could not back the source up.
+/// Why a node could not back the source up.
 pub(super) fn obstacle(state: &State, source: &Source, to: NodeId, ready: Readiness) -> Option<Text> {
     let device = state.label(to);
     let name = word(&state.full_name(source));
@@ -42,7 +42,7 @@ pub(super) fn obstacle(state: &State, source: &Source, to: NodeId, ready: Readin
     None
 }
 
-/// The warnings about what a mirror does not get. `live` is the source's folder, if that is on this device.
+/// The warnings about what a mirror does not get. `live` is the source's folder, if that is on this node.
 pub(super) fn losses(cx: &OpContext, source: &Source, to: NodeId, as_stored: bool, live: Option<&Path>) -> Vec<Text> {
     let extras = match cx.read_zone(|zone| Ok(MirrorExtras::of(zone, source)?)) {
         Ok(extras) => extras,

@@ -17,7 +17,7 @@ pub(super) const LIMIT: Duration = Duration::from_secs(HOOK_S as u64);
 /// The longest time for `--check`.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
 
-/// The record of a program that runs since this machine's last start.
+/// The record of a program that was started since this machine's last boot.
 pub(super) fn running() -> ProgramState {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     ProgramState::Running { boot: boot.trim().to_owned() }

@@ -1,5 +1,5 @@
-//! A mirror follows ransomware's work too, and a move would make that work live. So each move asks whether an alarm
-//! doubts its files, and which backup was the last good one.
+//! A mirror replicates ransomware damage too, and a move would make that live. So each move checks whether an alarm
+//! covers its files, and which backup was the last good one.
 
 use zoneward_base::message::Text;
 use zoneward_model::records::{Source, State};
@@ -12,9 +12,9 @@ use crate::health::alarms;
 /// Why the files that a takeover was asked for are suspect.
 #[derive(Clone, Debug)]
 pub struct SuspectFiles {
-    /// The alarm that doubts the backup.
+    /// The alarm that covers the backup.
     pub alarm: Option<Alarm>,
-    /// The files of that backup that look corrupted in the moments after it.
+    /// The files of that backup that look corrupted in later recovery points.
     pub corrupted_in_moments: u64,
     /// The last good backup, unless it was deleted.
     pub good: Option<MirrorVersion>,
@@ -37,7 +37,7 @@ impl SuspectFiles {
     }
 }
 
-/// The alarm of corruption or of a mass change that doubts a version.
+/// The corruption or mass change alarm that covers a version.
 pub(super) fn alarm_in(state: &State, source: SourceId, version: MirrorVersion) -> Option<Alarm> {
     let all = state.alarms_in(state.checkpoints.get(&version.checkpoint)?);
     all.into_iter().find(|alarm| alarm.source == source && doubts_files(alarm))
@@ -53,7 +53,7 @@ fn version_before(state: &State, alarm: &Alarm) -> Option<MirrorVersion> {
     state.version_at(alarm.source, seq)
 }
 
-/// The version that stays beside a mirror while such an alarm stands.
+/// The version that is kept beside a mirror while such an alarm is open.
 pub(super) fn last_good(state: &State, source: SourceId) -> Option<MirrorVersion> {
     let alarm = state.alarm_of(source)?;
     if !doubts_files(&alarm) {

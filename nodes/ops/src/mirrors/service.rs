@@ -1,12 +1,12 @@
 //! The daemon's service for mirrors. It keeps them up to date, runs a source's program only while its folder is live,
-//! and takes over from a silent device if `--auto` is set (decision 0150).
+//! and takes over from an unresponsive node if `--auto` is set (decision 0150).
 //!
-//! The program must never run on two devices. So the live device holds a lease, the [`ProgramPermit`], and stops the
-//! program when that ends. A mirror waits twice as long before it takes over.
+//! The program must never run on two nodes. So the live node holds a lease, the [`ProgramPermit`], and stops the
+//! program when that expires. A mirror waits twice as long before it takes over.
 //!
 //! Each folder has three threads: for its `files`, for the `supervision` of its program, and for the `failover`. Each
-//! job can block for long, and none may hold up another. Above all, the program is stopped on time while the zone does
-//! not answer.
+//! job can block for long, and none may delay another. Above all, the program is stopped on time while the zone does
+//! not respond.
 
 mod failover;
 mod files;
@@ -41,10 +41,9 @@ const TICK: Duration = Duration::from_millis(100);
 const LOOK_FOR_FOLDERS: Duration = Duration::from_millis(500);
 /// The pause after a failure begins at the first value, and doubles up to the second.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
-/// The interval between two runs of `--check`, and between two pings of the live device.
+/// The interval between two runs of `--check`, and between two pings of the live node.
 const PROBE: Duration = Duration::from_secs(5);
 
-/// The service of mirrors.
 #[derive(Clone)]
 pub struct MirrorKeeper {
     pub home: PathBuf,
@@ -67,7 +66,7 @@ impl Service for MirrorKeeper {
         while stop.nap(node, LOOK_FOR_FOLDERS) {
             look();
         }
-        // A folder that came during the last pause may have a program to stop.
+        // A folder that was added during the last pause may have a program to stop.
         look();
         folders.end(|_| true);
         Ok(())
@@ -113,7 +112,7 @@ impl MirrorBackoff {
         match work() {
             Ok(()) => *self = Self::new(),
             Err(e) => {
-                // Without a majority, the work is due as soon as that is back, so the pause does not grow.
+                // Without a quorum, the work is due as soon as that is back, so the pause does not grow.
                 let lacks_majority = e.is(table::NO_LEADER) || e.is(table::OUTCOME_UNKNOWN);
                 if lacks_majority {
                     self.not_before = Instant::now() + RETRY.0;
@@ -131,7 +130,7 @@ impl MirrorBackoff {
     }
 }
 
-/// This device's folder of one source, and all that its three threads share.
+/// This node's folder of one source, and all that its three threads share.
 struct FolderKeeper {
     node: Arc<RunningNode>,
     home: PathBuf,
@@ -199,7 +198,7 @@ impl FolderKeeper {
         }
     }
 
-    /// True if a takeover or a check may become due by time alone, so that the threads must not doze.
+    /// True if a takeover or a check may become due by time alone, so that the threads must not go idle.
     fn has_deadlines(&self) -> bool {
         if self.node.cluster.view().sources.get(&self.id).is_some_and(|source| source.auto_s(self.me()).is_some()) {
             return true;
@@ -210,7 +209,7 @@ impl FolderKeeper {
         }
     }
 
-    /// Begins a new turn, and renews the permit by it. `false` if the folder is no longer live.
+    /// Begins a new turn, which renews the lease. `false` if the folder is no longer live.
     fn hold(&self, cx: &OpContext) -> Result<bool, Failure> {
         let asked_ms = steady_ms();
         let state = match change(cx, self.id, MirrorChange::Hold {}) {

@@ -1,10 +1,10 @@
-//! Adds, changes and removes a device's mirror of a source.
+//! Adds, changes and removes a node's mirror of a source.
 //!
-//! Each update rewrites the mirror's folder, and puts aside whatever else it finds there. So a new folder must be empty
-//! unless it is adopted, and must not overlap a state directory, a target, another source or another mirror.
+//! Each update rewrites the mirror's folder, and moves aside whatever else it finds there. So a new folder must be
+//! empty unless it is adopted, and must not overlap a state directory, a target, another source or another mirror.
 //!
-//! The commands of a folder are stored only in the state directory. Its `--auto` time is in the state directory and in
-//! the zone, and while it changes, this device must obey the shorter one.
+//! The commands of a folder are stored only in the state directory. Its `--auto` time is stored there and in the zone,
+//! and while it changes, this node must obey the shorter one.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -132,7 +132,7 @@ pub(super) fn refuse_overlap(cx: &OpContext, state: &State, source: &Source, pat
     Err(refused(t!("{} cannot be a mirror", path.display())).why(why))
 }
 
-/// Refuses a target in a mirror of this device: the next update would put it aside.
+/// Refuses a target in a mirror of this node: the next update would move it aside.
 pub fn refuse_target(cx: &OpContext, target: &Path) -> Result<(), Failure> {
     let state = cx.state();
     let followers = state.sources.values().filter(|source| !source.is_live_on(cx.me()));
@@ -142,7 +142,7 @@ pub fn refuse_target(cx: &OpContext, target: &Path) -> Result<(), Failure> {
     Err(refused(t!("{} cannot be a target", target.display())).why(t!("it overlaps the mirror {}", mirror.display())))
 }
 
-/// Makes a folder of this device follow a source. Returns its path. A daemon fills it.
+/// Makes a folder of this node follow a source. Returns its path. A daemon fills it.
 pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Result<OpOutcome<PathBuf>, Failure> {
     let state = cx.confirmed_state()?;
     let me = cx.me();
@@ -203,7 +203,7 @@ pub fn add(cx: &OpContext, request: &AddMirror, watch: &MirrorObserver) -> Resul
     Ok(OpOutcome::with_warnings(path, warnings))
 }
 
-/// Gives this device the folder that a lost one had, with its settings. The daemon starts the program of a live one.
+/// Gives this node the folder that a lost one had, with its settings. The daemon starts the program of a live one.
 pub fn inherit(
     cx: &OpContext,
     (id, path): (SourceId, &Path),
@@ -235,7 +235,7 @@ pub fn inherit(
     Ok(OpOutcome::with_warnings((), warnings))
 }
 
-/// Warnings of all that could keep this device from taking over.
+/// Warnings of all that could keep this node from taking over.
 fn weaknesses(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Result<Vec<Text>, Failure> {
     let mut all = Vec::new();
     let live = live_device(source)?;
@@ -264,7 +264,7 @@ fn weaknesses(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Re
     Ok(all)
 }
 
-/// Changes the settings of this device's folder, which may be the live one. A live folder's program is assumed to run.
+/// Changes the settings of this node's folder, which may be the live one. A live folder's program is assumed to run.
 pub fn set(
     cx: &OpContext,
     id: SourceId,
@@ -293,7 +293,7 @@ pub fn set(
     if is_live && (own.is_none() || records.program()?.is_none()) {
         records.set_program(&program::running())?;
     }
-    // This device must stop its program before any mirror's wait is over, by the old time and by the new one.
+    // This node must stop its program before any mirror's wait is over, by the old time and by the new one.
     let shorter = shorter_auto_s(old.auto_s, new.auto_s);
     records.set_settings(&MirrorSettings { auto_s: shorter, stop: new.stop.clone().or(old.stop), ..new.clone() })?;
     drop(program);
@@ -315,7 +315,7 @@ pub fn set(
     Ok(OpOutcome::with_warnings((), warnings))
 }
 
-/// Ends a device's mirror. Its files stay. Returns its path.
+/// Removes a node's mirror. Its files stay. Returns its path.
 pub fn remove(
     cx: &OpContext,
     id: SourceId,

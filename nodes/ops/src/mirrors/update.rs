@@ -1,8 +1,8 @@
-//! A mirror is of use only while it equals a backup. This file brings this device's mirror to the newest one, and
+//! A mirror is useful only while it equals a backup. This file updates this node's mirror to the newest one, and
 //! reports to the zone which version it holds. A move relies on that report.
 //!
-//! It also lets a folder *rejoin* that was live until another device took over. Such a folder may have writes that are
-//! in no backup. Those are put aside, never deleted, and its program is stopped first.
+//! It also lets a folder *rejoin* that was live until another node took over. Such a folder may have writes that are in
+//! no backup. Those are moved aside, never deleted, and its program is stopped first.
 
 use std::path::Path;
 
@@ -32,7 +32,7 @@ pub(super) fn newest(state: &State, source: &Source) -> Result<MirrorVersion, Fa
     })
 }
 
-/// The number of the first checkpoint that an alarm doubts; 0 if there is none.
+/// The number of the first checkpoint that an alarm covers; 0 if there is none.
 fn first_mass_change(state: &State, source: SourceId) -> u64 {
     let Some(alarm) = state.alarm_of(source) else { return 0 };
     match alarm.good {
@@ -72,7 +72,8 @@ pub fn update(
     Ok(OpOutcome::with_warnings(Some(value), warnings))
 }
 
-/// Puts the last good version beside the mirror, if an alarm stands. A move does not do this, because it may take long.
+/// Puts the last good version beside the mirror, if an alarm is open. A move does not do this, because it may take
+/// long.
 pub(super) fn keep_good(
     cx: &OpContext,
     trees: &mut MirrorTrees,
@@ -82,7 +83,7 @@ pub(super) fn keep_good(
     let _reader = ReaderLock::in_home(cx.home());
     let Some(good) = last_good(&cx.newest_state(), id) else { return Ok(()) };
     let kept = cx.read_zone(|zone| Ok(trees.keep_beside(zone, &request(cx, zone, id, good)?, watch.progress)?));
-    // The zone is told also if that has failed.
+    // Report to the zone even if that failed.
     let reported = report_aside(cx, trees, id);
     kept?;
     reported
@@ -100,7 +101,7 @@ pub(super) fn report_aside(cx: &OpContext, trees: &MirrorTrees, id: SourceId) ->
     Ok(())
 }
 
-/// A finished update, and whether the zone could be told of it.
+/// A finished update, and whether it could be reported to the zone.
 type Brought = (MirrorVersion, MirrorUpdate, Result<(), Failure>);
 
 pub(super) fn outcome((version, updated, reported): Brought) -> OpOutcome<(MirrorVersion, MirrorUpdate)> {
@@ -114,7 +115,6 @@ pub(super) fn outcome((version, updated, reported): Brought) -> OpOutcome<(Mirro
     OpOutcome::with_warnings((version, updated), warnings)
 }
 
-/// An update to a version, with the mirror's settings.
 pub(super) fn request(
     cx: &OpContext,
     zone: &Zone,
@@ -128,7 +128,7 @@ pub(super) fn request(
     Ok(UpdateRequest { version, keep, as_stored: settings.as_stored, threads })
 }
 
-/// Brings the mirror to a version, or else to the newest, and tells the zone how that went.
+/// Updates the mirror to a version, or else to the newest, and reports the outcome to the zone.
 pub(super) fn bring(
     cx: &OpContext,
     trees: &mut MirrorTrees,
@@ -163,7 +163,7 @@ pub(super) fn bring(
     Ok((version, done?, reported))
 }
 
-/// This device's folder, if it was live when another device took over.
+/// This node's folder, if it was live when another node took over.
 fn apart(source: &Source, me: NodeId) -> Result<&MirrorFolder, Failure> {
     match source.mirrors.folders.get(&me) {
         Some(folder) if folder.is_apart => Ok(folder),
@@ -172,14 +172,13 @@ fn apart(source: &Source, me: NodeId) -> Result<&MirrorFolder, Failure> {
     }
 }
 
-/// The backup that the takeover from a device went on with. Later backups of that device are no part of the live
-/// folder.
+/// The backup that the takeover from a node continued with. Later backups of that node are not part of the live folder.
 fn parted_at(state: &State, source: &Source, me: NodeId) -> Option<MirrorVersion> {
     let seq = source.mirrors.moves.iter().rfind(|moved| moved.from == me)?.seq;
     state.version_at(source.id, seq)
 }
 
-/// Fails if a folder that is apart cannot become a mirror.
+/// Fails if a diverged folder cannot become a mirror.
 fn check_rejoin(cx: &OpContext, state: &State, source: &Source, path: &Path) -> Result<(), Failure> {
     refuse_overlap(cx, state, source, path)?;
     MirrorTrees::check_place(path).map_err(|e| {
@@ -205,7 +204,7 @@ pub fn divergence(cx: &OpContext, id: SourceId, watch: &MirrorObserver) -> Resul
     Ok(OpOutcome::with_warnings(found, alarms::warnings(&state, cx.me(), newest.checkpoint, &[source])))
 }
 
-/// Makes a folder that is apart a mirror. Its own changes are put aside.
+/// Makes a diverged folder a mirror. Its own changes are moved aside.
 pub fn rejoin(
     cx: &OpContext,
     id: SourceId,

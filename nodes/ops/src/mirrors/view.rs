@@ -1,4 +1,4 @@
-//! The folders of a source and its moves, as all fronts show them.
+//! The folders of a source and its moves, as all front ends show them.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::text::units::{local_time, show_path, utc_time};
 #[serde(rename_all = "snake_case")]
 #[schema(as = MirrorState)]
 pub enum FolderState {
-    /// It has no whole version yet.
+    /// It has no complete version yet.
     Filling,
     /// It holds the newest backup.
     Current,
@@ -59,16 +59,16 @@ pub struct MirrorView {
     pub why: Option<Text>,
     /// The number of the checkpoint that it holds. For a folder that is live or apart: of its last backup.
     pub seq: Option<u64>,
-    /// The moment that this checkpoint is of.
+    /// The point in time of this checkpoint.
     #[schema(format = DateTime)]
     pub as_of: Option<String>,
     #[serde(skip)]
     pub as_of_ms: Option<u64>,
-    /// Older versions on the same device, newest first.
+    /// Older versions on the same node, newest first.
     pub kept: Vec<KeptView>,
-    /// Folders on that device with files that were in no backup.
+    /// Folders on that node with files that were in no backup.
     pub put_aside: Vec<String>,
-    /// The time of `--auto` on that device.
+    /// The time of `--auto` on that node.
     pub auto_seconds: Option<u32>,
 }
 
@@ -91,13 +91,13 @@ pub struct MoveView {
     pub at_ms: u64,
     pub from: String,
     pub to: String,
-    /// `switch`, `check` (a switch after `--check` had failed), `takeover`, or `auto` (a takeover without a person).
+    /// `switch`, `check` (a switch after `--check` had failed), `takeover`, or `auto` (an automatic takeover).
     pub how: String,
     /// The number of the checkpoint that the new folder held.
     pub seq: u64,
 }
 
-/// Whether a device has just answered.
+/// Whether a node has just responded.
 pub fn is_reachable(reports: &BTreeMap<NodeId, NodeReport>, node: NodeId) -> bool {
     reports.get(&node).is_some_and(|report| now_ms().saturating_sub(report.at_ms) < SILENT_MS)
 }
@@ -139,7 +139,7 @@ impl MirrorView {
             Some(_) if is_current => FolderState::Current,
             Some(_) => FolderState::Updating,
         };
-        // A backup without changes makes no version, and the files are as good for its moment.
+        // A backup without changes creates no version, so the files are current as of its time too.
         let holds = if is_live { state.newest_version(source.id) } else { report.holds };
         let has_layer = |c: &&Checkpoint| holds.zip(c.version_of(source.id)).is_some_and(|(a, b)| a.layer == b.layer);
         let last =

@@ -1,8 +1,8 @@
-//! Whoever restores a moment wants the one just before a mistake, and rarely knows its time.
+//! Users want the recovery point just before a mistake, and rarely know its time.
 //!
 //! So this file lists when a continuous source changed: the saves and deletions in a folder, or the growth of a
-//! database's log. The wanted stretch is cut into slots, and all changes in a slot are summed up, so the list stays
-//! short. The time that it offers before a change is never in a gap.
+//! database's log. The requested time range is divided into slots, and all changes in a slot are summed up, so the list
+//! stays short. The time that it offers before a change is never in a gap.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
@@ -20,13 +20,13 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::text::units::{show_path, utc_time};
 
-/// The number of slots in a stretch. All changes in one slot are shown as one.
+/// The number of slots in a time range. All changes in one slot are shown as one.
 const SLOTS: u64 = 120;
 const NAMES_MAX: usize = 3;
 /// The most names whose last save is cached, to recognise a repeated one.
 const REMEMBERED_MAX: usize = 400_000;
 
-/// One change, or several that lie close together.
+/// One change, or several that are close together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = SourceChange)]
 pub struct ChangeView {
@@ -53,7 +53,7 @@ struct Slot {
     change: ChangeView,
 }
 
-/// Sums up the changes of one stretch.
+/// Sums up the changes in one time range.
 pub struct ChangeTally<'a> {
     covered: &'a [TimeSpan],
     stretch: TimeSpan,
@@ -67,7 +67,7 @@ impl<'a> ChangeTally<'a> {
         Self { covered, stretch: TimeSpan { from_ms, until_ms }, slots: BTreeMap::new() }
     }
 
-    /// Widens the slot of a change at `at_ms`, and returns its sums. `None` outside the stretch.
+    /// Widens the slot of a change at `at_ms`, and returns its sums. `None` outside the range.
     fn slot(&mut self, before_ms: u64, at_ms: u64) -> Option<&mut ChangeView> {
         if !self.stretch.holds(at_ms) {
             return None;
@@ -103,7 +103,7 @@ impl<'a> ChangeTally<'a> {
         }
     }
 
-    /// Counts all changes that can be read. The history must have the source's moments.
+    /// Counts all changes that can be read. The history must have the source's recovery points.
     pub fn read(
         &mut self,
         zone: &Zone,

@@ -1,9 +1,9 @@
 //! A continuous source can be restored at any time that its journals cover, but journals have gaps, and their newest
-//! part may be only on the device itself.
+//! part may be only on the node itself.
 //!
 //! This file joins the covered spans from the zone's state, the state directory's journals and the daemons' reports,
-//! without asking a target. It must not promise a time that would be lost with the device: it warns of changes that are
-//! held up, and leaves out the times of a journal that the targets have lost.
+//! without asking a target. It must not promise a time that would be lost with the node: it warns of delayed changes,
+//! and omits the times of a journal that the targets have lost.
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -22,7 +22,7 @@ use crate::i18n::next_commands;
 use crate::text::time_input::exact;
 use crate::text::units::{plural, show_path, utc_time};
 
-/// The warning for a source whose journal is whole on no target.
+/// The warning for a source whose journal is intact on no target.
 const JOURNAL_LOST: &str =
     "no target has a complete journal of its newest recovery points. Run a backup on its node to protect them again";
 
@@ -52,8 +52,8 @@ pub struct CoveredTimes {
 }
 
 impl CoveredTimes {
-    /// The state directory may still have the `recorded` times of a journal that the targets have lost. A fire would
-    /// take them.
+    /// The state directory may still have the `recorded` times of a journal that the targets have lost. They would be
+    /// lost with the node.
     pub fn of(state: &State, source: SourceId, mut recorded: Vec<TimeSpan>) -> Self {
         if has_lost_changes(state, source) {
             return Self { spans: stored_times(state, source), warning: Some(JOURNAL_LOST) };
@@ -63,7 +63,7 @@ impl CoveredTimes {
     }
 }
 
-/// Whether a source is continuous, or a kept backup may have moments of it.
+/// Whether a source is continuous, or a kept backup may have recovery points of it.
 pub fn has_moments(state: &State, source: &Source) -> bool {
     source.continuous || (state.has_moments() && !state.bases(source.id).is_empty())
 }
@@ -80,7 +80,7 @@ pub fn in_seconds(span: TimeSpan) -> TimeSpan {
 #[schema(as = Coverage)]
 pub struct CoverageView {
     pub source: String,
-    /// The ends of the newest stretch without a gap; `null` if no moment is known.
+    /// The ends of the newest span without a gap; `null` if no recovery point is known.
     #[schema(format = DateTime)]
     pub covered_since: Option<String>,
     #[schema(format = DateTime)]
@@ -148,7 +148,7 @@ impl CoverageView {
         }
     }
 
-    /// The lines of `status`. A time that only the state directory covers is lost with the device.
+    /// The lines of `status`. A time that only the state directory covers is lost with the node.
     pub fn lines(&self) -> impl Iterator<Item = Text> {
         let mut lines = vec![self.text()];
         if let Some(since_ms) = self.unsent_since_ms

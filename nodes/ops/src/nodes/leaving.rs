@@ -38,7 +38,7 @@ pub trait Membership {
     fn collect_mandates(&self, of: Vec<NodeId>, voters: BTreeSet<NodeId>) -> Result<(), Failure>;
 }
 
-/// Counts only nodes that answer now. One that went off a moment ago is still heard, but decides nothing.
+/// Counts only nodes that respond now. One that just went off still counts as online, but cannot vote.
 pub fn ask_votes(state: &State, client: &dyn Membership) -> Result<ZoneVotes, Failure> {
     let asked_ms = now_ms();
     let mut tries = 1..ASK_TRIES;
@@ -52,8 +52,8 @@ pub fn ask_votes(state: &State, client: &dyn Membership) -> Result<ZoneVotes, Fa
     }
 }
 
-/// Prepares steps that the owner does not sign. The nodes that are heard give a mandate to the voters after them, so
-/// that `recover` can tell those from a thief. The steps may follow without that.
+/// Prepares steps that the owner does not sign. The reachable nodes give a mandate to the next voters, so that
+/// `recover` can distinguish those from a thief. The steps may proceed without that.
 pub fn mandate(
     votes: &ZoneVotes,
     reporter: &dyn Reporter,
@@ -131,7 +131,7 @@ fn drain(zone: &mut Zone, reporter: &dyn Reporter, id: NodeId) -> Result<(), Fai
     ended(zone, reporter, |s| s.leases.values().any(|l| l.node == id))
 }
 
-/// Restores the node's standing after a failed removal. If that fails too, the help names the command for it.
+/// Restores the node's member state after a failed removal. If that fails too, the help names the command for it.
 fn taken_back(zone: &mut Zone, id: NodeId, node: &str, before: MemberState, failed: Failure) -> Failure {
     let back = set_member_state(&OpContext::of_zone(zone, || None), id, before);
     match back {
@@ -168,7 +168,7 @@ pub struct Departure<'a> {
 }
 
 impl Departure<'_> {
-    /// Drains a node that is heard, and takes its vote and its links. If that fails, a member gets its standing back.
+    /// Drains a reachable node, and removes its vote and its links. If that fails, a member gets its former state back.
     pub fn carry_out(&self, reporter: &dyn Reporter, client: &dyn Membership, zone: &mut Zone) -> Result<(), Failure> {
         let before = zone.state().nodes.get(&self.id).map(|n| n.standing).unwrap_or_default();
         let leave = |zone: &mut Zone| {
@@ -191,7 +191,7 @@ impl Departure<'_> {
     }
 }
 
-/// A device that has left the zone and still has sources. Its successor may have its name.
+/// A node that has left the zone and still has sources. Its successor may have its name.
 pub fn former_device(state: &State, text: &str, successor: NodeId) -> Option<NodeId> {
     let called = state.device_called(text)?;
     if called != successor {
@@ -203,7 +203,7 @@ pub fn former_device(state: &State, text: &str, successor: NodeId) -> Option<Nod
     if all.next().is_none() { Some(first) } else { None }
 }
 
-/// The device of this name that has left the zone, and the name that it had.
+/// The node of this name that has left the zone, and the name that it had.
 pub fn lost_device(zone: &Zone, name: &str) -> Result<(NodeId, String), Failure> {
     let state = zone.state();
     let mut lost = lost_devices(state, &DeviceRecords::read(zone.home.dir())).into_iter();

@@ -1,4 +1,4 @@
-//! Plans how a node leaves, so that the remaining voters can always decide.
+//! Plans how a node leaves, so that the remaining voters always have a quorum.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,12 @@ pub fn is_reachable(status: &NodeStatus, node: NodeId) -> bool {
     status.node == node || status.reports.get(&node).is_some_and(|r| now_ms().saturating_sub(r.at_ms) < SILENT_MS)
 }
 
-/// A node that was not heard for this long is shown as silent, ms.
+/// A node that has not responded for this long is shown as silent, ms.
 pub const SILENT_MS: u64 = zoneward_model::health::safety_rating::SILENT_MS;
 
-/// The zone's votes, for planning how a node leaves.
 pub struct ZoneVotes {
     pub voters: BTreeSet<NodeId>,
-    /// Nodes that are heard.
+    /// Reachable nodes.
     pub heard: BTreeSet<NodeId>,
     /// Nodes that could be given a vote.
     pub able: BTreeSet<NodeId>,
@@ -37,12 +36,12 @@ impl ZoneVotes {
         Self { voters, heard, able, leader: status.leader }
     }
 
-    /// Whether these voters can decide: each step needs a majority of those before and of those after.
+    /// Whether these voters have a quorum: each step needs a majority of the old voters and of the new ones.
     pub fn decide(&self, voters: &BTreeSet<NodeId>) -> bool {
         voters.intersection(&self.heard).count() > voters.len() / 2
     }
 
-    /// Whether all steps can be decided, one after another.
+    /// Whether each step, in order, has a quorum.
     pub fn works(&self, steps: &[MemberChange]) -> bool {
         (0..=steps.len()).all(|done| self.decide(&self.after(&steps[..done])))
     }
@@ -64,8 +63,8 @@ impl ZoneVotes {
         now
     }
 
-    /// The membership changes that take a node out. `None` if the remaining voters would have no majority, not even to
-    /// undo it. The number of voters stays odd, because two votes are worse than one.
+    /// The membership changes that remove a node. `None` if the remaining voters would have no quorum, not even to undo
+    /// it. The number of voters stays odd, because two are worse than one.
     pub fn way_out(&self, node: NodeId, last: MemberChange) -> Option<Vec<MemberChange>> {
         if !self.voters.contains(&node) {
             return Some(match last {

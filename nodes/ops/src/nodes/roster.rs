@@ -1,4 +1,4 @@
-//! Changes the list of devices, with the owner's signature if they are there.
+//! Changes the list of nodes, with the owner's signature if available.
 
 use zoneward_backup::journal::survey;
 use zoneward_base::message::Text;
@@ -13,7 +13,7 @@ use zoneward_zone::util::paths::typed;
 
 use crate::errors::{Failure, table};
 
-/// Signs the list that the person was `shown`. Another one is not signed, however long they took.
+/// Signs the list that the user was `shown`, and never another one, however long they took.
 pub fn sign(zone: &mut Zone, shown: &State, owner: &dyn Signer) -> Result<(), Failure> {
     let signed = by_owner(shown, owner, zone.node(), None).map_err(|e| changed(Text::of(&e)))?;
     zone.propose(signed).map_err(|e| if e.is_refusal() { changed(Text::of(&e)) } else { e.into() })
@@ -25,14 +25,14 @@ fn changed(why: Text) -> Failure {
         .help("review it again: zoneward node confirm")
 }
 
-/// The fate of a device's last moments, if no target answers that has them.
+/// What happens to a node's last recovery points if no target that has them responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastMomentsPolicy {
     Keep,
     Lose,
 }
 
-/// Takes a node out of the state. Its vote must have gone before. Returns a warning.
+/// Removes a node from the state. It must no longer be a voter. Returns a warning.
 pub fn remove(
     zone: &mut Zone,
     node: NodeId,
@@ -53,8 +53,8 @@ pub fn wipe(zone: &mut Zone, node: &Node, owner: Option<&dyn Signer>) -> Result<
     change(zone, Command::WipeNode { node: node.id }, owner).map(|()| warning)
 }
 
-/// Records how far the journals of a device go, because nothing counts that it appends later. Fails if none of their
-/// targets answers, and returns a warning if some do not.
+/// Records the length of a node's journals, because later appends do not count. Fails if none of their targets
+/// responds, and returns a warning if some do not.
 pub fn measure_journals(zone: &mut Zone, node: NodeId, moments: LastMomentsPolicy) -> Result<Option<Text>, Failure> {
     let state = zone.shared_state();
     let is_read_last = |source: &&Source| state.bases(source.id).last().is_some_and(|last| last.2.node == node);

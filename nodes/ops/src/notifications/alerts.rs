@@ -1,9 +1,9 @@
-//! Notices: tells people of the [problems](crate::health::issues), once for the zone.
-//! `docs/dev/decisions/interfaces.md` has the rules.
+//! Alerts: notifies people of the [problems](crate::health::issues), once per zone. `docs/dev/decisions/interfaces.md`
+//! has the rules.
 //!
-//! A round has two pure steps. [`tracking`] enters the problems into the state, and [`delivery`] finds what each
-//! channel is owed. [`changes`] of settings are cases too. No message is queued: a message that did not arrive is made
-//! anew from the state. [`Notifier`] runs the rounds of a daemon, and [`ServerNotifier`] those of a target server.
+//! A round has two pure steps. [`tracking`] records the problems in the state, and [`delivery`] finds what is due for
+//! each channel. [`changes`] of settings are cases too. No message is queued: an undelivered one is rebuilt from the
+//! state. [`Notifier`] runs the rounds of a daemon, and [`ServerNotifier`] those of a target server.
 
 pub(crate) mod changes;
 pub mod channel_editor;

@@ -1,8 +1,8 @@
-//! Channels: the ways by which people get notices. `docs/notices.md` describes them.
+//! Channels through which people get notifications. `docs/notices.md` describes them.
 //!
 //! Their settings hold secrets, so no type here can be printed, and none is part of the zone's state. Each state
-//! directory keeps them in its [`delivery_state`], daemons [`exchange`] states, and each checkpoint's system data holds
-//! one.
+//! directory keeps them in its [`delivery_state`], daemons [`exchange`] states, and each checkpoint's zone metadata
+//! holds one.
 
 mod answer;
 mod chat;
@@ -29,7 +29,7 @@ pub struct Channel {
     pub name: String,
     /// A [`Lang::code`], such as `en`.
     pub language: String,
-    /// The device on which it was added. That one sends if it can, and only that one runs a command.
+    /// The node on which it was added. That one sends if it can, and only that one runs a command.
     pub device: NodeId,
     pub added_ms: u64,
     pub way: ChannelKind,
@@ -44,19 +44,17 @@ pub enum ChannelKind {
     Webhook(WebEndpoint),
     Ping(WebEndpoint),
     Chat(Chat),
-    /// A program and its arguments.
     Command {
         words: Vec<String>,
     },
 }
 
-/// Why a message did not arrive.
 #[messages]
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("{why}")]
 pub struct Undelivered {
     pub why: Text,
-    /// Some of the channel's readers got it.
+    /// Some of the channel's recipients got it.
     pub in_part: bool,
 }
 
@@ -79,7 +77,7 @@ impl Channel {
         device == self.device || !matches!(self.way, ChannelKind::Command { .. })
     }
 
-    /// Whether both would give the same reader the same notices.
+    /// Whether both would send the same notifications to the same recipient.
     pub fn leads_where(&self, other: &Self) -> bool {
         match (&self.way, &other.way) {
             (ChannelKind::Mail(a), ChannelKind::Mail(b)) => a.to == b.to,
@@ -131,7 +129,7 @@ impl ChannelKind {
     }
 }
 
-/// Whether a host is this device itself, without asking a name server.
+/// Whether a host is this node itself, without a DNS lookup.
 fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
 }

@@ -1,4 +1,4 @@
-//! Names that are at different places on different nodes.
+//! Names that map to different paths on different nodes.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Patterns as a person types them, led to the source that they are for.
+//! Patterns as a user types them, resolved against their source.
 
 pub mod resolver;
 
@@ -12,14 +12,12 @@ use zoneward_sectors::scan::glob::PatternError;
 use zoneward_zone::errors::ZoneError;
 use zoneward_zone::mounts::probe::Shares;
 
-/// Help for a pattern that cannot be used.
 pub const HELP: &str = "docs/excludes.md explains patterns; nothing was changed";
-/// Characters that mean more than themselves.
+/// Glob metacharacters.
 const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
-/// Links on one way; the kernel follows as many.
+/// The most links in one path, the same as the kernel's limit.
 const LINKS_MAX: usize = 40;
 
-/// Why patterns are not taken.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum PatternRefusal {
@@ -29,9 +27,8 @@ pub enum PatternRefusal {
     Zone(#[from] ZoneError),
 }
 
-/// Leads patterns to one source.
 pub struct LinkResolver {
-    /// Where it lies, if this device reads it: of what others see, its links tell nothing.
+    /// Its real path, if this node reads it: its links say nothing about what other nodes see.
     source: Option<PathBuf>,
     shares: Shares,
 }
@@ -44,8 +41,8 @@ impl LinkResolver {
         Self { source: here.then(|| path.to_owned()), shares: Shares::new(crate::process::interrupt::stop()) }
     }
 
-    /// An absolute pattern whose way down to the source leads through links, as the way without them. No scan follows a
-    /// link inside the source, so what comes there stays as it was typed.
+    /// Resolves the links above the source in an absolute pattern. No scan follows a link inside the source, so that
+    /// part stays as it was typed.
     pub fn led(&mut self, pattern: &str) -> Result<String, ZoneError> {
         Ok(self.way(pattern)?.unwrap_or_else(|| pattern.to_owned()))
     }
@@ -102,7 +99,7 @@ impl LinkResolver {
     }
 }
 
-/// The name that a component stands for, if it stands for one alone.
+/// The name that a component matches, if it matches only one.
 fn name(component: &str) -> Option<String> {
     let mut out = String::new();
     let mut chars = component.chars();

@@ -28,8 +28,8 @@ pub fn no_source(shown: &str) -> Failure {
         .missing("no source has this id")
 }
 
-/// The path under which a source is kept, and what a person should know of that. Links above it are followed now, and
-/// its own at each backup, unless others could change it.
+/// The path under which a source is stored, and a warning about it. Links above it are followed now, and its own at
+/// each backup, unless others could change it.
 pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, Option<Text>), Failure> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     refuse_silent(&absolute, &|_| true, true, &crate::process::interrupt::stop()).map_err(ZoneError::from)?;
@@ -77,14 +77,14 @@ pub fn targets_met(state: &State, path: &Path, available: impl Fn(TargetId) -> b
     state.targets.values().filter(|t| available(t.id)).filter(meets).map(|t| t.name.clone()).collect()
 }
 
-/// The link that a path itself is, with the links above it followed. Those of `/proc` are of the moment.
+/// The path if it is itself a link, with the links above it followed. Those of `/proc` are transient.
 fn own_link(path: &Path) -> Option<PathBuf> {
     let link = path.parent()?.canonicalize().ok()?.join(path.file_name()?);
     (link.is_symlink() && !link.starts_with("/proc")).then_some(link)
 }
 
-/// A source by a path that leads to it: its own, one with links above it, or that of the place where it lies now.
-/// The result has one for each device among these sources that has the path.
+/// Finds a source by its own path, one with links above it, or its current real path. The result has one for each node
+/// among these sources that has the path.
 pub fn find<'s>(among: &[&'s Source], path: &Path) -> Option<Vec<&'s Source>> {
     let sources_at = |path: &Path| {
         let all: Vec<_> = among.iter().copied().filter(|s| s.path == path.as_os_str().as_bytes()).collect();
@@ -115,8 +115,8 @@ pub fn find<'s>(among: &[&'s Source], path: &Path) -> Option<Vec<&'s Source>> {
     })
 }
 
-/// Further names under which a path may be stored: without the links in it, and in sources that are links to where it
-/// lies.
+/// Further names under which a path may be stored: with its links resolved, and in sources that are links to its
+/// location.
 pub fn other_names(state: &State, path: &Path) -> Vec<PathBuf> {
     let place = |path: &Path| if path.is_absolute() { follow(path).ok().map(|led| led.path) } else { None };
     // A link in a source is stored as one, and so comes before what it leads to.

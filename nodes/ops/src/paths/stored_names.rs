@@ -1,5 +1,5 @@
-//! Finds the stored names of typed paths and patterns. A typed path may go through links, or lie behind a source that
-//! is a link.
+//! Finds the stored names of typed paths and patterns. A typed path may go through links, or be behind a source that is
+//! a link.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -27,7 +27,7 @@ use crate::paths::patterns::resolver::PatternResolver;
 use crate::paths::source_paths::other_names;
 use crate::text::units::{show_path, shown};
 
-/// A typed name with its kind in lower case: `SMB://ann` is `smb://ann`, also behind a device or a backup.
+/// A typed name with its scheme in lower case: `SMB://ann` is `smb://ann`, also after a node or a backup.
 pub fn lower_scheme(typed: &[u8]) -> Vec<u8> {
     let Some(end) = typed.windows(3).position(|three| three == b"://") else { return typed.to_vec() };
     let start = typed[..end].iter().rposition(|byte| *byte == b':').map_or(0, |colon| colon + 1);
@@ -67,13 +67,12 @@ pub fn as_stored(path: &std::path::Path) -> Result<PathBuf, Failure> {
     Ok(plain)
 }
 
-/// Splits `laptop:/home/ann` into the device and the path. Text that names no device is a path as it is.
+/// Splits `laptop:/home/ann` into the node and the path. Text that names no node is a path as it is.
 pub fn device_and_path<'t>(state: &State, text: &'t [u8]) -> (Option<NodeId>, &'t [u8]) {
     let known = split(text).and_then(|(label, path)| Some((Some(state.device_called(label)?), path)));
     known.unwrap_or((None, text))
 }
 
-/// The sources that these checkpoints hold.
 pub fn held<'s>(state: &'s State, checkpoints: &[CheckpointId]) -> Vec<&'s Source> {
     let tasks = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| &c.tasks);
     let mut seen = std::collections::BTreeSet::new();
@@ -83,7 +82,6 @@ pub fn held<'s>(state: &'s State, checkpoints: &[CheckpointId]) -> Vec<&'s Sourc
         .collect()
 }
 
-/// Names for a message.
 pub fn listed<'n>(names: impl IntoIterator<Item = &'n Vec<u8>>) -> Text {
     Text::join(names.into_iter().map(|name| show_path(name)), ", ")
 }
@@ -94,13 +92,13 @@ impl From<AmbiguousPath> for Failure {
     }
 }
 
-/// The device that a typed path names, if any, and the path as checkpoints spell it.
+/// The node that a typed path names, if any, and the path as checkpoints spell it.
 pub fn typed(zone: &Zone, text: &Path) -> Result<(Option<NodeId>, Vec<u8>), Failure> {
     let (device, path) = device_and_path(zone.state(), text.as_os_str().as_bytes());
     Ok((device, as_stored(Path::new(OsStr::from_bytes(path)))?.into_os_string().into_vec()))
 }
 
-/// The names that a typed path means in these checkpoints: the files of one device. There is at least one.
+/// The names that a typed path means in these checkpoints: the files of one node. There is at least one.
 pub fn meant(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Result<Vec<Vec<u8>>, Failure> {
     let (device, path) = typed(zone, text)?;
     Ok(zone.state().names_of(zone.node(), &held(zone.state(), checkpoints), device, &path)?)
@@ -118,12 +116,12 @@ pub fn one_name(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Resul
         .help(t!("specify one: {}", listed(&names))))
 }
 
-/// The part of a listing that a typed path asks for. A path without a device lists the files of all devices.
+/// The part of a listing that a typed path asks for. A path without a node lists the files of all nodes.
 #[derive(Clone)]
 pub struct ListedPath {
-    /// The path, without its device.
+    /// The path, without its node.
     pub path: Vec<u8>,
-    /// Its names, if a device was typed.
+    /// Its names, if a node was typed.
     pub names: Option<Vec<Vec<u8>>>,
 }
 
@@ -154,7 +152,6 @@ impl ListedPath {
         }
     }
 
-    /// The path for a message.
     pub fn text(&self) -> Text {
         listed(self.names.as_deref().unwrap_or(std::slice::from_ref(&self.path)))
     }
@@ -205,7 +202,6 @@ pub fn refuse_database(zone: &Zone, checkpoint: CheckpointId, name: &[u8]) -> Re
     Ok(())
 }
 
-/// Whether one of these checkpoints holds a path.
 pub fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &[u8]) -> Result<bool, Failure> {
     let wanted = [path.to_vec()];
     for checkpoint in checkpoints {
@@ -252,12 +248,12 @@ pub fn patterns(zone: &Zone, given: &[String]) -> Vec<String> {
     all
 }
 
-/// The devices whose files a path means, unless it names one.
+/// The nodes whose files a path means, unless it names one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DeviceScope {
     One,
     All,
-    /// Like `One`, and without any path only this device's folders.
+    /// Like `One`, and without any path only this node's folders.
     InPlace,
 }
 
@@ -277,7 +273,7 @@ pub fn touched<'z>(
         if reach == DeviceScope::All && device.is_none() {
             names.extend(every.iter().map(|s| labelled(split(&state.name_on(me, s)).map(|(label, _)| label), &path)));
         } else {
-            // The command itself refuses a path that several devices had at that time.
+            // The command itself refuses a path that several nodes had at that time.
             names.extend(state.names_of(me, &every, device, &path).unwrap_or_else(|several| several.0));
         }
         if device.is_none() && path != b"/" {
@@ -296,7 +292,7 @@ pub fn touched<'z>(
 /// Help for a path that no checkpoint in question holds.
 pub const FIND: &str = "zoneward find PATTERN searches all checkpoints";
 
-/// The moment that holds typed paths at a time, or at their newest. `None`: the checkpoint itself is meant.
+/// The recovery point that holds typed paths at a time, or at their newest. `None`: the checkpoint itself is meant.
 pub fn view_of(
     zone: &Zone,
     checkpoint: CheckpointId,

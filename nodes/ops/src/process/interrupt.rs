@@ -17,12 +17,12 @@ pub fn is_set() -> bool {
     STOP.get().is_some_and(|stop| stop.load(Ordering::Relaxed))
 }
 
-/// The flag that the first signal sets. Signals are taken over when this is first called.
+/// The flag that the first signal sets. The handlers are installed at the first call.
 pub fn stop() -> Arc<AtomicBool> {
     let take_over = || {
         let stop = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
-            // Where a signal cannot be taken over it ends the process, as without this. The order matters: the first
+            // A signal whose handler cannot be installed ends the process, as usual. The order matters: the first
             // signal must find the flag unset.
             let second = flag::register_conditional_default(signal, stop.clone());
             if second.is_ok() {

@@ -1,4 +1,4 @@
-//! Ports that this process wanted and did not get. Backups need none of them, so the node runs all the same.
+//! Ports that this process could not bind. Backups need none of them, so the node runs anyway.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use zoneward_base::message::Text;
 
-/// A node that has just ended may hold its port for a moment. It is asked for so often, with this pause.
+/// A node that has just exited may hold its port briefly. Binding is tried this often, with this pause.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(100);
 

@@ -1,12 +1,11 @@
-//! The id by which the log finds all that a request brought about.
+//! The id that links a request to all log entries that it caused.
 
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::hex;
 
-/// The header with the id of a request.
 pub const REQUEST_ID: &str = "x-request-id";
 
-/// An id for a request: what it brings about is found by it.
+/// A new request id, by which its effects can be traced.
 pub fn request_id() -> String {
     let mut bytes = [0; 8];
     fill_random(&mut bytes);

@@ -1,4 +1,4 @@
-//! Which home a command uses if none is named: the user's own, or that of the system's service (decision 0075).
+//! Which state directory a command uses by default: the user's own, or that of the system service (decision 0075).
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -8,7 +8,7 @@ use zoneward_zone::home::{files, is_being_wiped, real};
 
 /// The state directory of `zoneward.service`. The package makes the folder.
 pub const SERVICE: &str = "/var/lib/zoneward";
-/// A user's own home, in their home folder.
+/// A user's own state directory, in their home directory.
 pub const OWN: &str = ".zoneward";
 
 /// Somebody who types a command, or whom a unit runs as.
@@ -59,7 +59,7 @@ pub fn holds_zone(home: &Path) -> Option<bool> {
     }
 }
 
-/// A link counts even if it leads nowhere: its disk may be away.
+/// A dangling link counts too: its disk may be disconnected.
 fn may_hold_zone(home: &Path) -> bool {
     home.is_symlink() || holds_zone(home) != Some(false)
 }

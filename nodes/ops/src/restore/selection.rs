@@ -21,7 +21,6 @@ fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     })
 }
 
-/// The files to restore, by name.
 pub struct FileSelection {
     paths: Vec<Vec<u8>>,
     include: Excludes,
@@ -55,7 +54,7 @@ impl FileSelection {
         Self { paths, include: Excludes::default(), exclude: Excludes::default() }
     }
 
-    /// Whether a pattern matches the path, or a directory above it. An absolute pattern matches on every device.
+    /// Whether a pattern matches the path, or a directory above it. An absolute pattern matches on every node.
     fn fits(rules: &Excludes, path: &[u8], is_dir: bool) -> bool {
         for (end, byte) in path.iter().enumerate().skip(1) {
             if *byte == b'/' && rules.matches(&path[1..end], &path[..end], true) {

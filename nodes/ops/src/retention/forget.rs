@@ -1,10 +1,10 @@
-//! `forget` and `undelete`: a person gives checkpoints up, by number or by rules, and may take that back.
+//! `forget` and `undelete`: a user forgets checkpoints, by number or by retention policy, and may undo that.
 //!
 //! [`plan`] is the dry run that chooses them. [`forget`] checks them again and marks them, in batches that fit a
 //! command. Only a later prune deletes data.
 //!
-//! The newest backup is never forgotten. A checkpoint that is taken back gets a tag first if the zone's rules would
-//! forget it again.
+//! The newest backup is never forgotten. An undeleted checkpoint gets a tag first if the zone's policy would forget it
+//! again.
 
 use std::collections::BTreeSet;
 
@@ -30,25 +30,23 @@ use crate::{OpContext, OpOutcome};
 
 const LIST_FORGOTTEN: &str = "zoneward checkpoints --forgotten lists the forgotten checkpoints";
 
-/// The checkpoints that are to go.
 pub enum ForgetSelection {
     Named(Vec<CheckpointId>),
-    /// All that these rules do not keep. Rules that keep nothing mean that the zone's own apply.
+    /// All that this policy does not keep. If it keeps nothing, the zone's own applies.
     Unkept(RetentionPolicy),
     OlderHalf,
 }
 
-/// The effect that [`forget`] would have.
 pub struct ForgetPlan {
     pub checkpoints: Vec<CheckpointId>,
-    /// The judgement of each checkpoint, if rules chose them.
+    /// The verdict on each checkpoint, if a policy chose them.
     pub judged: Vec<JudgedCheckpoint>,
     /// The reason why the owner must confirm it.
     pub needs_owner: Option<Text>,
 }
 
-/// Finds the checkpoints of a selection, and changes nothing. With `now`, rules also choose those that are in their
-/// grace period.
+/// Finds the checkpoints of a selection, and changes nothing. With `now`, a policy also chooses those in their grace
+/// period.
 pub fn plan(cx: &OpContext, selection: ForgetSelection, now: bool) -> Result<OpOutcome<ForgetPlan>, Failure> {
     let state = cx.state();
     let mut warnings = Vec::new();
@@ -74,7 +72,7 @@ pub fn plan(cx: &OpContext, selection: ForgetSelection, now: bool) -> Result<OpO
     Ok(OpOutcome::with_warnings(ForgetPlan { checkpoints, judged, needs_owner }, warnings))
 }
 
-/// The checkpoints that the rules do not keep, and the judgement of each one that is not forgotten yet.
+/// The checkpoints that the policy does not keep, and the verdict on each one that is not forgotten yet.
 fn by_rules(
     state: &State,
     given: RetentionPolicy,
@@ -129,14 +127,13 @@ pub fn can_forget(checkpoint: &Checkpoint, now: bool) -> bool {
     }
 }
 
-/// A request to forget checkpoints.
 #[derive(Default)]
 pub struct ForgetRequest<'a> {
     pub checkpoints: Vec<CheckpointId>,
     /// Skips the grace period, or ends one that is running. This needs the owner.
     pub now: bool,
     pub owner: Option<OwnerKeyPrompt<'a>>,
-    /// If the request names one checkpoint: the hash of its settings, as the asker saw them.
+    /// If the request names one checkpoint: the hash of its settings, as the caller saw them.
     pub seen: Option<Digest>,
 }
 
@@ -199,7 +196,7 @@ fn batches(ids: &[CheckpointId]) -> Vec<&[CheckpointId]> {
     }
 }
 
-/// Takes forgotten checkpoints back. Returns those that got a tag, because the zone's rules would forget them again.
+/// Undeletes forgotten checkpoints. Returns those that got a tag, because the zone's policy would forget them again.
 pub fn undelete(
     cx: &OpContext,
     ids: &[CheckpointId],

@@ -1,4 +1,4 @@
-//! Backups share data, so their sizes do not tell how much space forgetting them frees.
+//! Backups share data, so their sizes do not show how much space forgetting them frees.
 //!
 //! This file estimates it by a preview of the prune that would follow their grace period. If the catalogs cannot be
 //! read, it counts only the sectors that no other checkpoint needs, and says that the real figure may be higher.

@@ -56,7 +56,7 @@ pub fn find_where(
     Ok(ids)
 }
 
-/// An end is a number or `latest`, and never the beginning of an id.
+/// An end is a number or `latest`, and never an id prefix.
 fn end_of_range(state: &State, word: &str) -> Result<u64, NoSuchCheckpoint> {
     let seq = state.find_checkpoint(word)?.seq;
     let is_its_number = word.parse() == Ok(seq);

@@ -1,8 +1,8 @@
-//! A target is full, and a person needs space today without working out rules: `forget --older-half`.
+//! A target is full, and a user needs space today without designing a retention policy: `forget --older-half`.
 //!
-//! The choice is made by the usual judge, with a "keep the last N" rule, so the newest backup, tagged ones and those
-//! that alarms or mirrors need still stay. The exception is moments: a backup does not stay merely because moments
-//! build on it, unless the journal belongs to an absent device.
+//! The usual retention logic chooses, with a "keep the last N" rule, so the newest backup, tagged ones and those that
+//! alarms or mirrors need still stay. But a backup does not stay merely because recovery points build on it, unless the
+//! journal belongs to an offline node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,18 +16,19 @@ use zoneward_zone::Zone;
 
 use super::in_grace;
 
-/// The rules that keep the newer half. Hourly folds of journals are many, so they are halved apart from other backups.
+/// The policy that keeps the newer half. Hourly journal compactions are many, so they are halved apart from other
+/// backups.
 struct RetentionHalves {
-    /// How many backups and how many folds stay.
+    /// How many backups and how many compactions stay.
     backups: usize,
     folds: usize,
-    /// The tags that keep a backup: those of the zone's own rules, and those that at most half of the backups have.
+    /// The tags that keep a backup: those of the zone's own policy, and those that at most half of the backups have.
     tags: BTreeSet<String>,
     /// See [`under_absent`].
     under_absent: BTreeSet<CheckpointId>,
 }
 
-/// The checkpoints that go, and the judgement of each. With `now`, also those that are in their grace period.
+/// The checkpoints to forget, and the verdict on each. With `now`, also those in their grace period.
 pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<JudgedCheckpoint>) {
     let halves = RetentionHalves::of(zone);
     let unkept =
@@ -36,7 +37,7 @@ pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<JudgedChe
     let mut ids = unkept(&judged);
     if now {
         let waiting = BTreeSet::from_iter(in_grace(zone.state()));
-        // Judge them as if they had been taken back.
+        // Evaluate them as if they had been undeleted.
         let mut back = zone.state().clone();
         for checkpoint in back.checkpoints.values_mut() {
             if waiting.contains(&checkpoint.id) {
@@ -48,7 +49,7 @@ pub(super) fn older(zone: &Zone, now: bool) -> (Vec<CheckpointId>, Vec<JudgedChe
     (ids, judged)
 }
 
-/// The checkpoints on which the journals of absent devices build. Such a journal cannot restart on a newer one.
+/// The checkpoints on which the journals of offline nodes build. Such a journal cannot restart on a newer one.
 fn under_absent(zone: &Zone) -> BTreeSet<CheckpointId> {
     let state = zone.state();
     let mut held = state.under_journals();
@@ -100,7 +101,7 @@ impl RetentionHalves {
     }
 
     fn judge(&self, mut state: State) -> Vec<JudgedCheckpoint> {
-        // Without folds and bases, the judge sees no moments to keep backups for.
+        // Without compactions and bases, retention sees no recovery points to keep backups for.
         for checkpoint in state.checkpoints.values_mut() {
             checkpoint.folds.clear();
             for task in checkpoint.tasks.iter_mut() {
@@ -108,7 +109,7 @@ impl RetentionHalves {
             }
         }
         let mut all = self.keep_last(&state, self.backups);
-        // Without their tag, folds count like any other backup.
+        // Without their tag, compactions count like any other backup.
         let mut folds = BTreeSet::new();
         for checkpoint in state.checkpoints.values_mut() {
             if checkpoint.tags.remove(FOLD) {

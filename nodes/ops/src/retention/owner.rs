@@ -1,7 +1,7 @@
-//! Some changes let data be deleted sooner, and no device may decide them alone: it may be stolen.
+//! Some changes let data be deleted sooner, and no node may decide them alone: it may be stolen.
 //!
-//! Their commands carry an [`OwnerApproval`]: the owner's signature of that one act, valid for ten minutes. The owner's
-//! keys are unlocked only by the command line, and never travel over HTTP.
+//! Their commands carry an [`OwnerApproval`]: the owner's signature of that one action, valid for ten minutes. The
+//! owner's keys are unlocked only by the command line, and never travel over HTTP.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -32,7 +32,7 @@ pub(super) fn ask_owner(
     cx.read_zone(|zone| owner_word(&unlock(zone)?, zone.state(), act))
 }
 
-/// Lets grace periods and rules go on without a device, until it is back.
+/// Lets grace periods and retention proceed without a node, until it is back.
 pub fn excuse(cx: &OpContext, node: NodeId, unlock: OwnerKeyPrompt<'_>) -> Result<OpOutcome<()>, Failure> {
     let state = cx.state();
     if node == cx.me() {

@@ -1,8 +1,8 @@
-//! `retention set`: changes the zone's retention policy, its grace period, how long moments stay, and whether it prunes
-//! by itself.
+//! `retention set`: changes the zone's retention policy, its grace period, how long recovery points stay, and automatic
+//! pruning.
 //!
-//! A change that keeps less is a way to destroy history. A shorter grace period needs the owner's signature. Shorter
-//! rules or moments are accepted without one, but the former ones then stay in force for a while (decision 0391).
+//! A change that keeps less can destroy history. A shorter grace period needs the owner's signature. Shorter retention
+//! of backups or recovery points does not, but the former settings then stay in force for a while (decision 0391).
 //!
 //! One request becomes several commands, so all values are checked before the first is proposed.
 
@@ -30,16 +30,16 @@ use crate::{OpContext, OpOutcome};
 /// Changes to the zone's retention. Settings that are `None` stay.
 #[derive(Default)]
 pub struct SetRetention<'a> {
-    /// `Some(None)` removes the rules, so that every checkpoint is kept.
+    /// `Some(None)` removes the policy, so that every checkpoint is kept.
     pub rules: Option<Option<RetentionPolicy>>,
     pub grace_s: Option<u32>,
     pub auto_prune: Option<bool>,
     pub keep_moments_s: Option<u32>,
-    /// Prompts the owner. Required for a shorter grace period. If given, it also lets shorter rules apply at once.
+    /// Prompts the owner. Required for a shorter grace period. If given, it also lets a shorter policy apply at once.
     pub owner: Option<OwnerKeyPrompt<'a>>,
-    /// A passphrase that needs no prompt. It signs shorter policy, but never a shorter grace period.
+    /// A passphrase that needs no prompt. It signs a shorter policy, but never a shorter grace period.
     pub available: Option<OwnerKeyPrompt<'a>>,
-    /// The hash of the settings that the asker saw. The zone refuses the change if they differ by then.
+    /// The hash of the settings that the caller saw. The zone refuses the change if they differ by then.
     pub seen: Option<Digest>,
 }
 
@@ -178,7 +178,7 @@ fn check_grace(state: &State, grace_s: u32, has_owner: bool) -> Result<bool, Fai
     Ok(is_shorter)
 }
 
-/// The command that sets for how long moments are kept.
+/// The command that sets how long recovery points are kept.
 fn keep_moments(seconds: u32) -> Result<Command, Failure> {
     let (least, most) = KEEP_RANGE_S.into_inner();
     if !KEEP_RANGE_S.contains(&seconds) {
@@ -189,7 +189,7 @@ fn keep_moments(seconds: u32) -> Result<Command, Failure> {
     Ok(Command::KeepMoments { seconds })
 }
 
-/// New rules bring nothing back: a person may have forgotten a checkpoint on purpose.
+/// A new policy undeletes nothing: a user may have forgotten a checkpoint on purpose.
 fn forgotten_warning(state: &State, rules: Option<&RetentionPolicy>) -> Option<Text> {
     let forgotten = in_grace(state);
     let kept = match rules {

@@ -1,7 +1,7 @@
-//! Anyone who controls a device can set rules that keep less, or take a kept tag off a backup. So without the owner's
-//! signature, the former settings stay in force for a waiting period (decision 0391).
+//! Anyone who controls a node can set a policy that keeps less, or remove a kept tag from a backup. So without the
+//! owner's signature, the former settings stay in force for a waiting period (decision 0391).
 //!
-//! The state machine keeps those waits. This file words them for a person, with the commands that confirm and undo each
+//! The state machine tracks those periods. This file describes them, with the commands that confirm and undo each
 //! change, and ends them when the owner signs.
 
 use zoneward_backup::retention::kept_by_former;
@@ -20,13 +20,13 @@ use crate::OpContext;
 use crate::errors::{Failure, typed};
 use crate::text::units::span;
 
-/// The rules that keep a number of backups, each with the word of its option. Those that are 0 are left out.
+/// The rules that keep a number of backups, each with the name of its option. Those that are 0 are omitted.
 pub fn counts(rules: &RetentionPolicy) -> impl Iterator<Item = (u32, &'static str)> {
     let all = [rules.last, rules.hourly, rules.daily, rules.weekly, rules.monthly, rules.yearly];
     all.into_iter().zip(["last", "hourly", "daily", "weekly", "monthly", "yearly"]).filter(|(n, _)| *n > 0)
 }
 
-/// The rules as options of a command line.
+/// The policy as command-line options.
 pub fn options(rules: &RetentionPolicy) -> Text {
     let mut all: Vec<Text> = counts(rules).map(|(n, what)| t!("--keep-{what} {n}")).collect();
     if rules.within_s > 0 {
@@ -72,7 +72,7 @@ pub fn left_s(state: &State, until_ms: u64) -> u64 {
     until_ms.saturating_sub(credit_ms).next_multiple_of(DAY_MS) / 1000
 }
 
-/// The changes that wait, each with the commands that confirm and undo it.
+/// The pending changes, each with the commands that confirm and undo it.
 pub fn lines(state: &State) -> Vec<Text> {
     let former = &state.policy.former;
     let left = |until_ms| span(left_s(state, until_ms));

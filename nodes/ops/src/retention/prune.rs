@@ -46,7 +46,7 @@ pub fn is_given_up(state: &State, checkpoint: CheckpointId) -> bool {
     !state.checkpoints.get(&checkpoint).is_some_and(|c| c.is_running() || c.is_complete())
 }
 
-/// One sentence for each device whose reading keeps freed files on the targets.
+/// One sentence for each node whose reads keep freed files on the targets.
 pub fn awaited_readers(cx: &OpContext) -> Vec<Text> {
     let state = cx.state();
     let reading: Vec<NodeId> = match cx.reports() {

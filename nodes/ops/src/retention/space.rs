@@ -1,5 +1,5 @@
-//! A zone without retention rules keeps every backup, so its targets fill up. These lines of `status` say when: in days
-//! if that can be forecast, or else in backups of the usual size.
+//! A zone without a retention policy keeps every backup, so its targets fill up. These lines of `status` say when: in
+//! days if that can be forecast, or else in backups of the usual size.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::text::units::{bytes, count, plural};
 /// The usual size of a backup is the mean of this many recent ones.
 const RECENT: usize = 5;
 
-/// Lines for `status`. There are none if the zone has rules, or no backup.
+/// Lines for `status`. There are none if the zone has a retention policy, or no backup.
 pub fn lines(state: &State, outlooks: &BTreeMap<TargetId, TargetOutlook>) -> Vec<Text> {
     if state.policy.retention.is_some() || state.newest().is_none() {
         return Vec::new();

@@ -1,7 +1,8 @@
-//! The zone's rules can keep every backup that has a certain tag, so changing tags can save a backup or lose it.
+//! The retention policy can keep every backup that has a certain tag, so changing tags can save a backup or lose it.
 //!
-//! Adding a kept tag takes a forgotten checkpoint back. Taking one off is signed by the owner if a passphrase is at
-//! hand, and reported in a notice if not (decision 0391). A misspelled tag keeps nothing, so near misses get a warning.
+//! Adding a kept tag undeletes a forgotten checkpoint. Removing one is signed by the owner if a passphrase is
+//! available, and reported in a notification if not (decision 0391). A misspelled tag keeps nothing, so near misses get
+//! a warning.
 //!
 //! The answer "that was me" to an alarm is here too. A tag can give it, and in an older zone it is only a tag.
 
@@ -55,7 +56,6 @@ pub fn check_new_tags(tags: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A change of tags.
 pub enum TagChange {
     /// These replace all others.
     Exactly(BTreeSet<String>),
@@ -75,8 +75,8 @@ impl TagChange {
     }
 }
 
-/// Changes the tags of checkpoints, after checking all of them. A new tag that the zone's rules keep takes a forgotten
-/// checkpoint back. Returns the checkpoints that are back.
+/// Changes the tags of checkpoints, after checking all of them. A new tag that the zone's policy keeps undeletes a
+/// forgotten checkpoint. Returns the undeleted checkpoints.
 pub fn tag(
     cx: &OpContext,
     ids: &[CheckpointId],
@@ -86,7 +86,7 @@ pub fn tag(
     tag_as_owner(cx, ids, tags, seen, None)
 }
 
-/// Like [`tag`]. A passphrase that is at hand signs the loss of a kept tag, and the answer to an alarm.
+/// Like [`tag`]. An available passphrase signs the removal of a kept tag, and the answer to an alarm.
 pub fn tag_as_owner(
     cx: &OpContext,
     ids: &[CheckpointId],
@@ -211,7 +211,7 @@ fn similar<'a>(all: impl IntoIterator<Item = &'a String>, tag: &str) -> Option<&
     all.into_iter().find(|other| *other != tag && other.trim().to_lowercase() == tag.trim().to_lowercase())
 }
 
-/// Warns of a new tag that the zone's rules almost keep.
+/// Warns of a new tag that the zone's policy almost keeps.
 fn near_miss_warning(state: &State, tag: &str) -> Option<Text> {
     let rules = state.policy.retention.as_ref()?;
     if rules.tags.contains(tag) {
@@ -221,7 +221,7 @@ fn near_miss_warning(state: &State, tag: &str) -> Option<Text> {
     Some(t!("the retention policy keeps the tag {}, but not {}", typed(kept), typed(tag)))
 }
 
-/// Warns of tags in rules that no checkpoint has, or that some spell differently.
+/// Warns of tags in a policy that no checkpoint has, or that some spell differently.
 pub(super) fn unused_tag_warnings(state: &State, kept: &BTreeSet<String>) -> Vec<Text> {
     let used: BTreeSet<&String> = state.complete().into_iter().flat_map(|c| &c.tags).collect();
     let mut warnings = Vec::new();
@@ -238,7 +238,7 @@ pub(super) fn unused_tag_warnings(state: &State, kept: &BTreeSet<String>) -> Vec
     warnings
 }
 
-/// Warns of checkpoints that go although the zone's own rules keep a tag of theirs.
+/// Warns of checkpoints that are forgotten although the zone's policy keeps a tag of theirs.
 pub(super) fn kept_tag_warnings(state: &State, ids: &[CheckpointId]) -> Vec<Text> {
     let Some(rules) = own_rules(state) else { return Vec::new() };
     let warning = |checkpoint: &Checkpoint| {

@@ -82,7 +82,7 @@ pub fn cancel(cx: &OpContext) -> Result<OpOutcome<u64>, Failure> {
     Ok(OpOutcome::new(count))
 }
 
-/// The nodes that answer now. Fails if one of them has backups that the zone has yet to adopt.
+/// The nodes that respond now. Fails if one of them has backups that the zone has yet to import.
 fn present_nodes(cx: &OpContext) -> Result<BTreeSet<NodeId>, Failure> {
     let asked_ms = now_ms();
     let mut answers = BTreeMap::from([(cx.me(), offline_state::has_kept(&StateDir::guest(cx.home())))]);

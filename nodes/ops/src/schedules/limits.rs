@@ -68,7 +68,6 @@ fn check_count(count: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks the limit at index `i` of a request.
 fn checked(i: usize, new: &NewLimit) -> Result<WorkLimit, Failure> {
     let NewLimit { window, upload_bytes_s, download_bytes_s, cpu_percent } = new;
     let wrong = |field: &str, detail| Err(Failure::out_of_range("a limit").at(format!("/limits/{i}/{field}"), detail));
@@ -110,7 +109,6 @@ fn lifted(old: &[WorkLimit], new: &WorkLimit) -> Vec<Text> {
         .collect()
 }
 
-/// The values of a limit, in words.
 pub fn text(l: &WorkLimit) -> Text {
     let mut what = Vec::new();
     what.extend(l.upload_bytes_s.map(|n| t!("upload at most {}/s", bytes(n))));

@@ -1,8 +1,8 @@
 //! `source add`, and `backup PATH`: makes a path a source, or finds the source that it is already.
 //!
-//! The same path on two devices is usually two folders with different files, and those must not become one source. The
-//! exception is a network share that both have mounted. Only a path of this device is looked up on its disk. Naming a
-//! path here also counts as this device's consent to read it, if the asker is trusted.
+//! The same path on two nodes is usually two folders with different files, and those must not become one source. The
+//! exception is a network share that both have mounted. Only a path of this node is looked up on its disk. Naming a
+//! path here also counts as this node's consent to read it, if the caller is trusted.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -27,47 +27,46 @@ use crate::{OpContext, OpOutcome};
 pub struct AddSource {
     /// The id of the source, if it is new.
     pub id: SourceId,
-    /// A path or a dfs name. A path that is not resolved on this device must be absolute, without `.` and `..`.
+    /// A path or a dfs name. A path that is not resolved on this node must be absolute, without `.` and `..`.
     pub path: PathBuf,
     pub readers: SourceReaders,
     pub settings: SourceSettings,
     pub if_known: IfKnown,
     pub shared_path: SharedPath,
-    /// Changes only what [`undo`](super::undo) can take back.
+    /// Changes only what [`undo`](super::undo) can revert.
     pub dry_run: bool,
 }
 
-/// The devices that read a source.
+/// The nodes that read a source.
 #[derive(Debug)]
 pub enum SourceReaders {
-    /// A known source keeps its readers. A new one gets this device, or all devices if it has a dfs name.
+    /// A known source keeps its readers. A new one gets this node, or all nodes if it has a dfs name.
     Default,
-    /// Like `Default`, for the path on this named device.
+    /// Like `Default`, for the path on this named node.
     Device(NodeId),
-    /// Exactly these; all devices if the list is empty.
+    /// Exactly these; all nodes if the list is empty.
     These(Vec<NodeId>),
 }
 
-/// The answer to a path that is a source already.
+/// What to do with a path that is already a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfKnown {
-    /// Changes that source and allows it on this device. Another device's source on the same network share counts too.
+    /// Changes that source and allows it on this node. Another node's source on the same network share counts too.
     Change,
-    /// The same, but refuses the workload of another device: two servers may both be called `main` by mistake.
+    /// The same, but refuses the workload of another node: two servers may both be called `main` by mistake.
     ChangeOwn,
     Refuse,
 }
 
-/// The treatment of a path that both this device and others read.
+/// The treatment of a path that both this node and others read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SharedPath {
-    /// It must exist here, and the links above it are followed, like a path of this device alone.
+    /// It must exist here, and the links above it are followed, like a path of this node alone.
     Resolve,
-    /// It is stored as it is given. Any device may answer a request, also one on which the share is not mounted.
+    /// It is stored as it is given. Any node may answer a request, even one on which the share is not mounted.
     Literal,
 }
 
-/// Makes a path a source.
 pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource>, Failure> {
     let state = cx.state();
     let me = cx.me();
@@ -81,7 +80,7 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
         SourceReaders::Device(device) => vec![*device],
         SourceReaders::These(nodes) => checked_readers(&state, nodes)?,
     };
-    // Another device's path is not looked up on this disk.
+    // Another node's path is not looked up on this disk.
     let is_here = !is_named && (asked.is_empty() || asked.contains(&me));
     let is_resolved = is_here && (asked == [me] || request.shared_path == SharedPath::Resolve);
     let (path, link_warning) = if is_workload {
@@ -132,7 +131,7 @@ pub fn add(cx: &OpContext, request: AddSource) -> Result<OpOutcome<ChangedSource
     };
     let put = SourcePut { settings: &request.settings, dry_run: request.dry_run, seen: None, notes };
     let mut change = put.run(cx, old.cloned(), source)?;
-    // Naming a source that another device added allows it too. A dfs name does not: it may lead anywhere by now.
+    // Naming a source that another node added allows it too. A dfs name does not: it may lead anywhere by now.
     let state = cx.state();
     if let Some(consent) = cx.consent(&state)
         && !is_named
@@ -162,7 +161,7 @@ fn dfs_path(state: &State, name: SourceName<'_>, typed: &Path) -> Result<Vec<u8>
         .at("/path", "this dfs name is not defined in the zone"))
 }
 
-/// The stored path of a folder on this device, and a warning if it is a link that is not followed later.
+/// The stored path of a folder on this node, and a warning if it is a link that is not followed later.
 fn resolved(state: &State, me: NodeId, typed: &Path) -> Result<(Vec<u8>, Option<Text>), Failure> {
     let (path, warning) = source_paths::kept(state, me, typed).map_err(|e| {
         let detail = t!("this node cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
@@ -190,7 +189,7 @@ fn refuse_known(state: &State, new: &Source, link_warning: Option<&Text>) -> Res
     Err(Failure::new(table::CONFLICT, what).conflict(why))
 }
 
-/// The source that the readers of `new` have at its path already. Another device's folder may hold other files.
+/// The source that the readers of `new` have at its path already. Another node's folder may hold other files.
 fn known<'s>(
     state: &'s State,
     me: NodeId,
@@ -211,7 +210,7 @@ fn known<'s>(
         }
         return Ok(Some(old));
     }
-    // Another device's source of this path has the same files if both have mounted the same share.
+    // Another node's source of this path has the same files if both have mounted the same share.
     let may_be_shared = !are_named && new.nodes == [me] && !there.is_empty();
     if may_be_shared
         && let Some(share) = share_of(Path::new(OsStr::from_bytes(&new.path)))

@@ -1,6 +1,5 @@
 //! A browser must be able to add a database, a Compose project or a machine, but must not choose the address that this
-//! device connects to. So this device discovers its running applications, and the asker only picks one of them by its
-//! id.
+//! node connects to. So this node discovers its running applications, and the caller only picks one of them by its id.
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -20,7 +19,7 @@ pub struct Application {
     pub kind: ApplicationKind,
     /// The name that its source would get.
     pub path: String,
-    /// The way to a database server.
+    /// How to reach a database server.
     pub from: Option<String>,
     /// A folder or a project that is a source has this server's files.
     pub in_other_source: bool,
@@ -50,7 +49,7 @@ pub fn find(state: &State, me: NodeId) -> Vec<Application> {
     servers.chain(projects).chain(machines).collect()
 }
 
-/// Tries, allows and adds an application. The asker only picks it: this device supplies its name and its address.
+/// Probes, allows and adds an application. The caller only picks it: this node supplies its name and its address.
 pub fn add(cx: &OpContext, application: &str, id: SourceId) -> Result<OpOutcome<ChangedSource>, Failure> {
     cx.require_setup()?;
     let gone = "no such application is running on this node, or it is already a source";

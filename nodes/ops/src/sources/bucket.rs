@@ -11,7 +11,7 @@ use zoneward_zone::util::log::chain;
 use crate::errors::{Failure, table};
 use crate::{OpContext, OpOutcome};
 
-/// The bucket must answer to these credentials. A known name gets the new URL and credentials.
+/// The bucket must accept these credentials. A known name gets the new URL and credentials.
 pub fn map(cx: &OpContext, name: &str, url: &S3Url, credentials: &Credentials) -> Result<OpOutcome<()>, Failure> {
     let state = cx.state();
     let stop = cx.stop();

@@ -1,11 +1,10 @@
 //! Changes and removes sources. Adding one ends in the same steps, [`SourcePut`].
 //!
-//! A change touches two places: the zone's state, and this device's list of what it allows. The consent is noted first,
-//! because a backup may begin as soon as the zone knows the source. It is noted only if the asker is trusted on this
-//! device.
+//! A change touches two places: the zone's state, and this node's allowlist. The consent is recorded first, because a
+//! backup may begin as soon as the zone knows the source. It is recorded only if the caller is trusted on this node.
 //!
-//! Removing a source keeps its backups. A removal, and a change that leaves more files out, are reported in a notice:
-//! both are ways to end the protection of data unseen.
+//! Removing a source keeps its backups. A removal, and a change that excludes more files, are reported in a
+//! notification: both can silently end the protection of data.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -39,14 +38,13 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct ChangeSource {
     pub id: SourceId,
-    /// The new readers; all devices if the list is empty.
+    /// The new readers; all nodes if the list is empty.
     pub readers: Option<Vec<NodeId>>,
     pub settings: SourceSettings,
     /// The settings that the change is based on. The zone refuses the change if they differ by then.
     pub seen: Option<Digest>,
 }
 
-/// The result of adding or changing a source.
 #[derive(Debug)]
 pub struct ChangedSource {
     /// The source with its new settings.
@@ -57,24 +55,24 @@ pub struct ChangedSource {
     pub pattern_notes: PatternNotes,
     /// Whether [`Command::PutSource`] was proposed.
     was_put: bool,
-    /// The path that the change put on this device's list.
+    /// The path that the change put on this node's allowlist.
     pub(super) allowed: Option<PathBuf>,
 }
 
-/// A finding about a source's path. Each front words it.
+/// A finding about a source's path. Each front end words it.
 #[derive(Debug)]
 pub enum SourceNote {
     /// The folder holds files of the target of this name.
     HoldsTarget(String),
-    /// The path is another device's source on the same network share, and that source was taken. The text names both.
+    /// The path is another node's source on the same network share, and that source was used. The text names both.
     SameShare(Text),
-    /// Another device has a source of this path too. The text names both.
+    /// Another node has a source of this path too. The text names both.
     SamePath(Text),
     /// A finding about a workload's server or containers. The text is the whole warning.
     Workload(Text),
     /// A consequence of its choice of targets. The text is the whole note.
     Choice(Text),
-    /// The source has become continuous. `is_missing`: it is this device's, and no daemon runs here.
+    /// The source has become continuous. `is_missing`: it is this node's, and no daemon runs here.
     NeedsDaemon { is_missing: bool },
 }
 
@@ -85,13 +83,11 @@ impl ChangedSource {
         Self { source, before: None, notes: Vec::new(), pattern_notes, was_put: true, allowed: None }
     }
 
-    /// Whether [`undo`] has anything to take back.
     pub fn is_undoable(&self) -> bool {
         self.was_put || self.allowed.is_some()
     }
 }
 
-/// Changes the readers and settings of a source.
 pub fn change(cx: &OpContext, request: ChangeSource) -> Result<OpOutcome<ChangedSource>, Failure> {
     let state = cx.state();
     let old = known(&state, request.id)?;
@@ -163,7 +159,7 @@ fn release(cx: &OpContext, before: &Source) -> Vec<Text> {
     zoneward_sources::release(here, before).iter().map(|e| chain(e)).collect()
 }
 
-/// Takes back the readers, settings and consent that a backup or a dry run gave to a source.
+/// Reverts the readers, settings and consent that a backup or a dry run gave to a source.
 pub fn undo(cx: &OpContext, change: ChangedSource) -> Result<OpOutcome<()>, Failure> {
     if change.was_put {
         cx.propose(match change.before {
@@ -179,7 +175,7 @@ pub fn undo(cx: &OpContext, change: ChangedSource) -> Result<OpOutcome<()>, Fail
     Ok(OpOutcome::new(()))
 }
 
-/// Gives a source of a device that leaves to its successor. Returns the changed source.
+/// Gives a source of a leaving node to its successor. Returns the changed source.
 pub fn hand_over(cx: &OpContext, id: SourceId, from: NodeId, to: NodeId) -> Result<OpOutcome<Source>, Failure> {
     let state = cx.state();
     let mut source = known(&state, id)?.clone();
@@ -207,7 +203,7 @@ pub fn forget_older_keys(cx: &OpContext, id: SourceId) -> Result<OpOutcome<()>, 
     Ok(OpOutcome::new(()))
 }
 
-/// Fails if this device is to read a source, and may not or cannot.
+/// Fails if this node is to read a source, and may not or cannot.
 pub(super) fn check_here(cx: &OpContext, state: &State, source: &Source) -> Result<(), ZoneError> {
     if !state.can_read(cx.me(), source) {
         return Ok(());
@@ -243,7 +239,7 @@ pub(super) struct SourcePut<'a> {
 }
 
 impl SourcePut<'_> {
-    /// Applies the settings to `source`, checks it, notes the consent, and tells the zone. `before` is `None` for a new
+    /// Applies the settings to `source`, checks it, records the consent, and proposes it. `before` is `None` for a new
     /// one.
     pub fn run(mut self, cx: &OpContext, before: Option<Source>, mut source: Source) -> Result<ChangedSource, Failure> {
         if before.is_none() {
@@ -263,7 +259,7 @@ impl SourcePut<'_> {
         }
         continuous::check(cx, &source)?;
         self.notes.extend(continuous::switch_on(cx, before.as_ref(), &source)?);
-        // A dry run takes a new source back, and needs no drills for it.
+        // A dry run removes a new source again, and needs no drills for it.
         let is_new = before.is_none() && !self.dry_run;
         let switch = drills::switch(is_new, &source, self.settings.auto_drill, &mut self.notes)?;
         devices::make_way(cx, &source)?;
@@ -325,7 +321,7 @@ impl SourcePut<'_> {
         Ok(ChangedSource { source, before, notes: self.notes, pattern_notes, was_put, allowed: None })
     }
 
-    /// Notes whether a person on this device wants the source write-only. A change of other settings says nothing of
+    /// Records whether a user on this node wants the source write-only. A change of other settings says nothing of
     /// that.
     fn note_secrecy(&self, here: ReadingDevice<'_>, before: Option<&Source>, source: &Source) -> Result<(), ZoneError> {
         if !source.is_on(here.node) {
@@ -340,7 +336,7 @@ impl SourcePut<'_> {
         }
     }
 
-    /// Proposes the source. If another device has just added the same path, this waits until that source is known here,
+    /// Proposes the source. If another node has just added the same path, this waits until that source is known here,
     /// and retries once.
     fn propose(&mut self, cx: &OpContext, source: &Source) -> Result<(), Failure> {
         let seen = self.seen;

@@ -1,8 +1,8 @@
-//! Any device can add a source for another one, so a stolen device could have it read any file, or run any command.
+//! Any node can add a source for another one, so a stolen node could have it read any file, or run any command.
 //!
-//! Each device therefore keeps its own list of allowed paths, commands and workloads, outside the zone's state. These
-//! two operations, `source allow` and its reverse, edit that list. Commands are allowed only exactly as they are now,
-//! and only for a caller that has shown them.
+//! Each node therefore keeps its own list of allowed paths, commands and workloads, outside the zone's state. These two
+//! operations, `source allow` and its reverse, edit that list. Commands are allowed only exactly as they are now, and
+//! only for a caller that has shown them.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use crate::{OpContext, OpOutcome};
 #[derive(Debug)]
 pub struct AllowRequest {
     pub source: Option<SourceId>,
-    /// The folder that is allowed if there is no source, or if this device does not read it.
+    /// The folder that is allowed if there is no source, or if this node does not read it.
     pub folder: Option<PathBuf>,
     /// Allows the source's commands too, as they are now. Only the command line does, which shows them.
     pub with_commands: bool,
@@ -31,7 +31,7 @@ pub struct Allowed {
     pub commands: bool,
 }
 
-/// Lets the zone read a source or a folder on this device. The front checks that the asker may decide that.
+/// Lets the zone read a source or a folder on this node. The front end checks that the caller may decide that.
 pub fn allow(cx: &OpContext, request: AllowRequest) -> Result<OpOutcome<Allowed>, Failure> {
     let state = cx.state();
     let source = match request.source {
@@ -70,7 +70,7 @@ fn not_a_reader() -> Failure {
     Failure::new(table::CONFLICT, why).conflict(why)
 }
 
-/// Takes a typed path, or that of the source which it means, off this device's list. Returns the listed path.
+/// Removes a typed path, or that of the source which it means, from this node's allowlist. Returns the listed path.
 pub fn disallow(cx: &OpContext, typed: &Path, source: Option<SourceId>) -> Result<OpOutcome<PathBuf>, Failure> {
     let state = cx.state();
     let consent = cx.consent(&state).ok_or_else(not_a_reader)?;

@@ -32,14 +32,14 @@ pub(super) fn check(cx: &OpContext, source: &Source) -> Result<(), Failure> {
         .at("/continuous", why))
 }
 
-/// The notes for a source that becomes continuous. A database that this device has allowed is tried first, and again
+/// The notes for a source that becomes continuous. A database that this node has allowed is probed first, and again
 /// when its patterns change.
 pub(super) fn switch_on(cx: &OpContext, before: Option<&Source>, source: &Source) -> Result<Vec<SourceNote>, Failure> {
     let mut notes = Vec::new();
     if !source.continuous || before.is_some_and(|old| old.continuous && old.excludes == source.excludes) {
         return Ok(notes);
     }
-    // A new address is tried like that of any workload. The command before a backup may be what starts the server.
+    // A new address is probed like that of any workload. The command before a backup may be what starts the server.
     let is_known = before.is_some_and(|old| old.reading.access().eq(source.reading.access()));
     let can_try = is_known && source.is_database() && source.is_on(cx.me()) && source.reading.before.is_none();
     if can_try && allowed::has_workload(cx.home(), source, allowed::WorkloadUse::Read)? {

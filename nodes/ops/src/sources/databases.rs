@@ -7,7 +7,7 @@ use super::ChangedSource;
 use crate::OpContext;
 use crate::errors::Failure;
 
-/// Makes a source of each server in these folders that this device can read.
+/// Makes a source of each server in these folders that this node can read.
 pub fn add_found(cx: &OpContext, folders: &[SourceId]) -> Result<Vec<ChangedSource>, Failure> {
     let state = cx.state();
     let here = ReadingDevice { home: cx.home(), state: &state, node: cx.me() };

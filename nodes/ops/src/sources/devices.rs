@@ -1,4 +1,4 @@
-//! Paths that several devices have: whether the zone can take one more.
+//! Paths that several nodes have: whether the zone can accept one more.
 
 use zoneward_base::message::Text;
 use zoneward_model::commands::Command;
@@ -11,7 +11,7 @@ use crate::errors::{Failure, table};
 use crate::i18n::next_commands;
 use crate::text::units::show_path;
 
-/// Checks a source against those of other devices, before it is added or gets other readers.
+/// Checks a source against those of other nodes, before it is added or gets other readers.
 pub(super) fn make_way(cx: &OpContext, source: &Source) -> Result<(), Failure> {
     let state = cx.state();
     check(&state, source).map_err(|e| {
@@ -48,13 +48,13 @@ fn check(state: &State, source: &Source) -> Result<(), Failure> {
 /// A source whose stored files would mix with those of `old`, if that got the readers of `new`.
 fn mixed_with<'s>(state: &'s State, old: &Source, new: &Source) -> Option<&'s Source> {
     let is_stored = |s: &Source| state.layers.values().any(|l| l.source == s.id);
-    // Nested sources of one device move one after the other.
+    // Nested sources of one node move one after the other.
     let same_reader = |s: &Source| old.grounds.len() == 1 && s.grounds.keys().eq(old.grounds.keys());
     let mut met = state.sources.values().filter(|s| s.clashes(old) && !s.clashes(new));
     met.find(|s| is_stored(old) && is_stored(s) && !same_reader(s))
 }
 
-/// The next step for a device that took over a source with backups. `before` are the earlier readers.
+/// The next step for a node that took over a source with backups. `before` are the earlier readers.
 pub fn restore_step(state: &State, source: &Source, before: &[NodeId]) -> Option<Text> {
     if source.workload().is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! The rules for the drills that a database gets without being asked.
+//! The rules for the drills that a database gets automatically.
 
 use zoneward_model::commands::Command;
 use zoneward_model::records::Source;

@@ -1,4 +1,4 @@
-//! Moves the old backups of another program in, with their dates (decision 0353).
+//! Imports the old backups of another program, with their dates (decision 0353).
 //!
 //! Each is a folder. A source stands for all of one series, and reads one after another.
 
@@ -41,7 +41,7 @@ pub struct OldBackup {
     /// As it was typed, and with the links above the backup followed.
     pub folder: PathBuf,
     place: PathBuf,
-    /// Counted from 1. The rules count each series by itself.
+    /// Counted from 1. Retention treats each series separately.
     pub series: usize,
     /// The folders that must stay as they are while it is read.
     stamps: Vec<FolderStamp>,
@@ -69,7 +69,7 @@ fn date_at(text: &str, zone: &TimeZone) -> Option<u64> {
         return None;
     }
     let date = civil::Date::new(number(0, 4)?, small(5)?, small(8)?).ok()?;
-    // The hour, and then minutes and seconds with or without a mark before them.
+    // The hour, and then minutes and seconds with or without a separator.
     let mut at = 10;
     let mut time = [0; 3];
     for (n, part) in time.iter_mut().enumerate() {
@@ -99,7 +99,7 @@ fn date_at(text: &str, zone: &TimeZone) -> Option<u64> {
     Some(ms + u64::from(further.unwrap_or(0)))
 }
 
-/// The first date in the name of a folder, after the place where it begins.
+/// The first date in the name of a folder, preceded by its offset.
 fn first_date(name: &str) -> Option<(usize, u64)> {
     name.char_indices().find_map(|(at, _)| Some((at, date_at(&name[at..], &TimeZone::system())?)))
 }
@@ -144,8 +144,8 @@ fn split(given: &Path) -> Result<(PathBuf, Option<u64>), Failure> {
     Ok((whole, time.map(|time| time_input::parse(&time).map_err(unfit)).transpose()?))
 }
 
-/// The outermost folder of a path that belongs to an old backup: it has a date in its name, or tells that one from the
-/// others.
+/// The outermost folder of a path that belongs to an old backup: it has a date in its name, or distinguishes that one
+/// from the others.
 fn top_of<'a>(path: &'a Path, all: &[PathBuf]) -> &'a Path {
     let is_dated = |above: &Path| above.file_name().and_then(date_in).is_some();
     let is_own = |above: &Path| all.iter().any(|other| !other.starts_with(above));
@@ -211,7 +211,7 @@ pub fn dated(given: &[PathBuf], dates: Dates) -> Result<Vec<OldBackup>, Failure>
     Ok(all)
 }
 
-/// Borg's mount hides ACLs. Without its ACL, a file gives its group the rights of the ACL's mask, which may be far
+/// Borg's mount hides ACLs. Without its ACL, a file gives its group the permissions of the ACL's mask, which may be far
 /// more.
 pub fn refuse_borg_mount(all: &[OldBackup]) -> Result<(), Failure> {
     let mounts = mounts().map_err(unreadable(Path::new("/proc/self/mountinfo")))?;
@@ -223,7 +223,7 @@ pub fn refuse_borg_mount(all: &[OldBackup]) -> Result<(), Failure> {
         .help("import the archives with borg extract, as docs/moving-in.md shows. If no file has an ACL, add --without-acls"))
 }
 
-/// The stored form of the name under which they are kept. It must be of no living source.
+/// The stored form of the name under which they are kept. No active source may have it.
 pub fn name(state: &State, typed_name: &Path) -> Result<Vec<u8>, Failure> {
     let is_plain = typed_name.is_absolute() && typed_name.components().all(|part| part != Component::ParentDir);
     let path = PathBuf::from_iter(typed_name.components());

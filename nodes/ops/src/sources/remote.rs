@@ -1,5 +1,5 @@
-//! A source on another computer or a cloud drive has an address and a login. This file checks both, and seals the login
-//! for the zone's state. A stored login must never be sent to a new address, so changing the address drops it.
+//! A source on another computer or a cloud drive has an address and credentials. This file checks both, and seals the
+//! credentials for the zone's state. They must never be sent to a new address, so changing the address drops them.
 
 use zoneward_base::message::Text;
 use zoneward_model::records::Source;
@@ -42,7 +42,7 @@ pub fn require_login(protocol: Protocol, has_one: bool) -> Result<(), Failure> {
         .in_field("/credentials"))
 }
 
-/// Writes the address in its one spelling, and seals the credentials for it. Another address needs them anew.
+/// Normalizes the address, and seals the credentials for it. Another address needs new ones.
 pub(super) fn complete(
     cx: &OpContext,
     before: Option<&Source>,
@@ -75,7 +75,7 @@ pub(super) fn complete(
     Ok(zoneward_sources::check(here, source)?)
 }
 
-/// Whether a person in this device's console has given the login of another computer. That counts as consent, because
+/// Whether a user of this node's console has given the credentials of another computer. That counts as consent, because
 /// reading it runs no program of their choice.
 pub(super) fn is_given_in_console(cx: &OpContext, login: Option<&Credentials>) -> bool {
     matches!(cx.caller, Caller::Browser) && login.is_some()

@@ -28,13 +28,13 @@ pub struct SourceSettings {
     pub one_file_system: Option<bool>,
     pub write_only: Option<bool>,
     pub continuous: Option<bool>,
-    /// Whether a database is drilled without being asked.
+    /// Whether a database gets drills automatically.
     pub auto_drill: Option<bool>,
     /// Seconds within which a new or changed file is expected. 0 ends that.
     pub expect_every_s: Option<u32>,
     /// The date of the old backup that an import reads next.
     pub taken_ms: Option<u64>,
-    /// Only the command line sets its commands: they may run on this device from then on.
+    /// Only the command line sets its commands: they may run on this node from then on.
     pub reading: ReadChange,
 }
 
@@ -59,7 +59,7 @@ pub struct ReadChange {
     pub password_file: Option<String>,
     pub credentials: Option<Credentials>,
     pub drill: Option<String>,
-    /// This device has found the workload and its address by itself.
+    /// This node has discovered the workload and its address itself.
     pub is_found: bool,
 }
 
@@ -187,7 +187,7 @@ impl ReadChange {
     }
 }
 
-/// The readers of a request as the state keeps them: sorted, and each once. A device that has left still counts.
+/// The readers of a request as the state keeps them: sorted and deduplicated. A node that has left still counts.
 pub(super) fn checked_readers(state: &State, asked: &[NodeId]) -> Result<Vec<NodeId>, Failure> {
     if let Some((i, id)) = asked.iter().enumerate().find(|(_, id)| state.device_name(**id).is_none()) {
         let failure = Failure::new(table::NO_SUCH_NODE, t!("there is no node named {:?}", id.to_string()));

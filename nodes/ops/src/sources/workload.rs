@@ -1,8 +1,8 @@
-//! A *workload* is a source that is no folder, such as a database, a disk or a machine. Its settings name a server, a
-//! password file or a command, so they decide what this device connects to and runs.
+//! A *workload* is a source that is not a folder, such as a database, a disk or a machine. Its settings name a server,
+//! a password file or a command, so they decide what this node connects to and runs.
 //!
-//! [`check`] refuses settings that do not apply to the source's kind. [`admit`] notes this device's consent and tries
-//! the connection, but only for settings that were given on this device: otherwise a token could have any file sent to
+//! [`check`] refuses settings that do not apply to the source's kind. [`admit`] records this node's consent and tries
+//! the connection, but only for settings that were given on this node: otherwise a token could have any file sent to
 //! its own server.
 
 use zoneward_base::message::Text;
@@ -63,7 +63,7 @@ pub(super) fn complete_path(cx: &OpContext, source: &mut Source) {
     }
 }
 
-/// Whether a source has files, databases, volumes or disks that a pattern can leave out.
+/// Whether a source has files, databases, volumes or disks that a pattern can exclude.
 pub fn has_parts(source: &Source) -> bool {
     matches!(
         source.workload(),
@@ -126,10 +126,10 @@ pub(super) fn check(state: &State, source: &Source) -> Result<(), Failure> {
     }
 }
 
-/// Tries and allows a workload before the zone learns of it, and returns warnings.
+/// Probes and allows a workload before the zone learns of it, and returns warnings.
 ///
-/// That is done only for settings that were typed, found or allowed on this device. Otherwise a token or another
-/// device could have the first line of any file sent to its own server.
+/// That is done only for settings that were typed, found or allowed on this node. Otherwise a token or another node
+/// could have the first line of any file sent to its own server.
 pub(super) fn admit(
     cx: &OpContext,
     before: Option<&Source>,
@@ -138,7 +138,7 @@ pub(super) fn admit(
 ) -> Result<Vec<Text>, Failure> {
     let is_password_file_typed = typed.password_file.is_some() || source.reading.password_file.is_none();
     let is_all_typed = typed.from.is_some() && is_password_file_typed;
-    // Settings that stay from before may have come from another device.
+    // Unchanged settings may have come from another node.
     let is_known_here = match before {
         Some(old) if !is_all_typed => allowed::has_workload(cx.home(), old, allowed::WorkloadUse::Read)?,
         _ => true,
@@ -166,7 +166,7 @@ pub(super) fn admit(
         Ok(warnings)
     };
     let tried = if can_try { probe() } else { Ok(Vec::new()) };
-    // The probe needs the consent. A failure or a rehearsal must not leave a new one behind.
+    // The probe needs the consent. A failure or a dry run must not leave a new one behind.
     if (tried.is_err() || cx.is_rehearsal()) && !was_allowed {
         allowed::disallow_workload(cx.home(), source)?;
     }
@@ -174,7 +174,6 @@ pub(super) fn admit(
     Ok(warnings.iter().map(|warning| t!("{}: {warning}", show_path(&source.path))).collect())
 }
 
-/// The failure of a workload that was tried.
 pub(super) fn unusable(e: ZoneError) -> Failure {
     let help = match e {
         ZoneError::Workload { source: WorkloadError::Unreached(..), .. } => return Failure::from(e),

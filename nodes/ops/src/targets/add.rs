@@ -18,7 +18,7 @@ use crate::errors::{Failure, table};
 use crate::text::units::plural;
 use crate::{OpContext, OpOutcome};
 
-/// A new target whose address, name and domain are in order. No server has been contacted yet.
+/// A new target whose address, name and domain are valid. No server has been contacted yet.
 #[derive(Clone, Debug)]
 pub struct TargetCandidate {
     pub address: TargetAddress,
@@ -36,7 +36,7 @@ impl TargetCandidate {
             crate::mirrors::refuse_target(cx, folder)?;
         }
         if let Some(t) = state.targets.values().find(|t| t.url == url.to_string()) {
-            // Scripts know these numbers: a place with backups is refused as taken, unless it is to be shared.
+            // Scripts rely on these numbers: a location with backups is refused as taken, unless it is to be shared.
             let is_emptied = matches!(url, Url::File(folder) if !folder.join(MARKER_NAME).exists());
             let is_taken = t.pointer.is_some() && !is_emptied;
             let kind = if is_taken && !address.shared { table::OTHER_TARGET } else { table::CHANGE_REFUSED };
@@ -76,7 +76,7 @@ impl TargetCandidate {
     }
 }
 
-/// The doubts about a new target, if it is a folder. This may wait for a disk.
+/// The warnings about a new target, if it is a folder. This may wait for a disk.
 pub fn doubts(cx: &OpContext, url: &Url) -> Result<Vec<FolderWarning>, Failure> {
     let Url::File(at) = url else { return Ok(Vec::new()) };
     check_answers(cx, url)?;
@@ -95,7 +95,7 @@ pub struct AddedTarget {
     pub has_old_copies: bool,
 }
 
-/// Makes the target, and records it in the zone.
+/// Creates the target, and records it in the zone.
 pub fn add(cx: &OpContext, new: TargetCandidate) -> Result<OpOutcome<AddedTarget>, Failure> {
     if cx.is_rehearsal() {
         return rehearse(cx, new).map(OpOutcome::new);
@@ -113,7 +113,7 @@ pub fn add(cx: &OpContext, new: TargetCandidate) -> Result<OpOutcome<AddedTarget
     Ok(OpOutcome::with_warnings(added, warnings))
 }
 
-/// Records a target that is not made.
+/// Records a target without creating it.
 fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<AddedTarget, Failure> {
     let TargetCandidate { address: TargetAddress { access, shared, .. }, name, domain } = new;
     let id = TargetId::random();
@@ -127,7 +127,7 @@ fn rehearse(cx: &OpContext, new: TargetCandidate) -> Result<AddedTarget, Failure
     Ok(AddedTarget { id, has_old_copies: false })
 }
 
-/// The way to have old copies count.
+/// How to make old copies count.
 pub const OLD_COPIES_WAIT: &str = "this target was previously removed from this zone, and still has its copies. To \
      use them again: zoneward check --with-owner-key";
 

@@ -25,7 +25,7 @@ pub struct Balance {
     pub account: Option<String>,
     pub given_bytes: Option<u64>,
     pub given_quota: Option<u64>,
-    /// Why this device does not know the use of that account.
+    /// Why this node does not know the use of that account.
     pub given_unknown: Option<Text>,
     /// The space that this zone will use there in a year, as far as its growth is known.
     pub give_bytes: u64,
@@ -70,7 +70,7 @@ fn usage(data: &Path, account: &str) -> Result<(u64, Option<u64>), Text> {
     Ok((used, known.quota_bytes))
 }
 
-/// Checks an account of a server on this device.
+/// Checks an account of a server on this node.
 pub(super) fn in_return(cx: &OpContext, account: &str, data: &Path) -> Result<ReciprocalAccount, Failure> {
     let data = zoneward_zone::home::real(data).display().to_string();
     usage(Path::new(&data), account).map_err(|why| {

@@ -1,10 +1,10 @@
 //! Changes, evacuates and removes the zone's targets.
 //!
 //! A target may hold the only copy of a sector or of a journal. So [`remove`] refuses it, or begins to *evacuate* it,
-//! which makes those copies elsewhere, unless the person has agreed to lose them. It deletes no file.
+//! which makes those copies elsewhere, unless the user has agreed to lose them. It deletes no file.
 //!
 //! One [`change`] becomes several commands, so all values are checked first. Moving, pausing, evacuating and removing a
-//! target are reported in a notice, because each can end the backups there unseen.
+//! target trigger a notification, because each can silently end the backups there.
 
 use zoneward_backup::journal::survey;
 use zoneward_model::commands::Command;
@@ -34,7 +34,7 @@ const QUOTA_PLAUSIBLE_MIN: u64 = 1 << 20;
 /// Changes to a target. Settings that are `None` stay.
 #[derive(Debug, Default)]
 pub struct TargetChange {
-    /// The hash of the settings that the asker saw. The zone refuses the change if they differ by then.
+    /// The hash of the settings that the caller saw. The zone refuses the change if they differ by then.
     pub seen: Option<Digest>,
     pub name: Option<String>,
     /// The same target must be there. Only the command line sets this, because the stored credentials are sent there.
@@ -51,11 +51,11 @@ pub struct TargetChange {
     pub quota: Option<TermInput<u64>>,
     /// Bytes that audits may read in a month.
     pub audit_budget: Option<TermInput<u64>>,
-    /// The account of the target's owner on a server of this device, and that server's folder.
+    /// The account of the target's owner on a server of this node, and that server's folder.
     pub in_return: Option<TermInput<(String, std::path::PathBuf)>>,
-    /// Seconds between two swaps of a disk that is used in turns with others.
+    /// Seconds between two swaps of a disk that is rotated with others.
     pub swap: Option<TermInput<u32>>,
-    /// Whether a folder of this device keeps parity beside new sectors. The folder itself remembers that.
+    /// Whether a folder of this node keeps parity beside new sectors. The folder itself stores that setting.
     pub parity: Option<bool>,
 }
 
@@ -267,7 +267,7 @@ fn open_with(cx: &OpContext, target: TargetId, credentials: Credentials) -> Resu
     })?
 }
 
-/// The fate of the copies on a target that is to be removed.
+/// What happens to the copies on a target that is to be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopiesPolicy {
     /// All must have been made again elsewhere. Until then the target is evacuated instead of removed.
@@ -289,7 +289,7 @@ pub fn remove(
     before_leaving(&state, known(&state, target)?)?;
     let may_lose = copies == CopiesPolicy::Lose;
     if !may_lose && state.has_moments() && !cx.is_rehearsal() {
-        // A device may have added to its journal on this target since it last told the zone.
+        // A node may have appended to its journal on this target since its last report to the zone.
         cx.with_zone(survey::record_all)?;
     }
     let state = cx.state();

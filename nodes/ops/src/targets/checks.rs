@@ -32,11 +32,11 @@ pub enum TargetTestEvent {
     Begun(ProbeStep),
     Passed(ProbeStep, ProbeFinding),
     Failed(ProbeStep, TargetError),
-    /// Like `Begun(ProbeStep::Content)`, with the zones that are in the way.
+    /// Like `Begun(ProbeStep::Content)`, with the zones that occupy the location.
     Occupied(Vec<ZoneAlias>),
 }
 
-/// Tests a place as [`add`](super::add()) would make it, and adds nothing.
+/// Tests a location as [`add`](super::add()) would create it, and adds nothing.
 pub fn test_new(
     cx: &OpContext,
     new: &TargetCandidate,
@@ -78,7 +78,7 @@ pub fn test_known(
                     .why(why.unwrap_or_default())
                     .help("zoneward target ls shows details"))
             }
-            // Only the device that lends it can log in.
+            // Only the node that lends it can log in.
             (Some(lent), true) if lent.connection().through().is_some() => {
                 run.step(ProbeStep::Reach, || lent.list_zones().map(|_| ProbeFinding::Nothing))?;
                 Ok(run.probe(&**lent)?)
@@ -100,7 +100,6 @@ fn other_zones(zone: &Zone, target: &dyn Target) -> Result<Vec<ZoneAlias>, Targe
     Ok(target.list_zones()?.into_iter().filter(|alias| *alias != own).collect())
 }
 
-/// One test under way.
 struct TargetTestRun<'a> {
     zone: &'a Zone,
     test: TargetTest<'a>,
@@ -138,7 +137,7 @@ impl TargetTestRun<'_> {
         }
     }
 
-    /// Names the step at which a new target failed, and the zones that are in its way.
+    /// Names the step at which a new target failed, and the zones that occupy it.
     fn not_made(&self, TargetAccess { url, credentials }: &TargetAccess, e: &ZoneError) {
         let ZoneError::Target(e) = e else { return };
         self.unopened(url, e);

@@ -1,4 +1,4 @@
-//! The text that names a target: a path, a URL, or a code that another device has shown.
+//! The text that names a target: a path, a URL, or a code that another node has shown.
 
 use zoneward_base::message::Text;
 use zoneward_sectors::ids::TargetId;
@@ -17,7 +17,7 @@ pub struct TargetAddress {
     pub access: TargetAccess,
     /// The text was a code, so other zones may use the target too.
     pub shared: bool,
-    /// The text held a login.
+    /// The text held credentials.
     pub is_secret: bool,
 }
 

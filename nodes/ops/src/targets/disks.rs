@@ -1,4 +1,4 @@
-//! The disks that are plugged in to this device, as `lsblk` knows them. Those of the running system are left out.
+//! The disks that are attached to this node, as `lsblk` lists them. Those of the running system are omitted.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -11,11 +11,11 @@ use zoneward_zone::util::log::chain;
 
 use crate::text::units::bytes;
 
-/// The folder of a disk in which its backups lie.
+/// The folder on a disk that holds its backups.
 const FOLDER: &str = "zoneward";
 /// A disk with one of these mount points runs the system. A container has its host's disk at the last.
 const OF_SYSTEM: [&str; 6] = ["/", "/boot", "/boot/efi", "/usr", "/home", "/etc/hosts"];
-/// Content that takes no files.
+/// Content types that cannot hold files.
 const UNFIT: [&str; 6] = ["swap", "squashfs", "iso9660", "LVM2_member", "linux_raid_member", "zfs_member"];
 /// Smaller partitions are for firmware and boot loaders.
 const PARTITION_LEN_MIN: u64 = 1 << 30;
@@ -43,7 +43,7 @@ pub enum MountState {
 }
 
 impl AttachedDisk {
-    /// The place for a target on it.
+    /// The folder for a target on it.
     pub fn folder(&self) -> Option<PathBuf> {
         self.point().map(|point| point.join(FOLDER))
     }
@@ -52,7 +52,6 @@ impl AttachedDisk {
         if let MountState::Mounted { point, .. } = &self.state { Some(point) } else { None }
     }
 
-    /// A name for that target.
     pub fn target_name(&self) -> String {
         let words: Vec<_> = self.name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
         Some(words.join("-")).filter(|name| (1..=64).contains(&name.len())).unwrap_or_else(|| "disk".into())

@@ -1,4 +1,4 @@
-//! Doubts about a folder that is to become a target. It may pass every test, and yet lie on the wrong disk.
+//! Warnings about a folder that is to become a target. It may pass every test, and yet be on the wrong disk.
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +25,7 @@ const FSTAB_LEN_MAX: u64 = 1 << 20;
 pub enum FolderWarning {
     /// `/etc/fstab` names this mount point above the folder, and nothing is mounted there.
     NotMounted(String),
-    /// The folder is in this place for disks, and on none that is mounted there.
+    /// The folder is in this mount directory, but on no disk that is mounted there.
     NoDisk(String),
     /// This folder above it is missing too.
     NoParent(String),
@@ -59,12 +59,12 @@ impl FolderWarning {
     }
 }
 
-/// The doubts about a folder's own place. This may wait for its disk.
+/// The warnings about a folder's own location. This may wait for its disk.
 pub fn of_place(folder: &Path) -> Vec<FolderWarning> {
     let folder = real(folder);
     // Without these tables there is nothing to compare.
     let fstab = fsx::read_limited(Path::new("/etc/fstab"), FSTAB_LEN_MAX).unwrap_or_default();
-    // A look into a folder mounts it, if it is mounted on demand. So the list of mounts is read afterwards.
+    // Accessing a folder triggers an automount. So the list of mounts is read afterwards.
     let missing = folder.ancestors().take_while(|above| !above.join(".").exists()).last();
     let mounted = mounts().ok().and_then(|all| mount_of(&all, &folder)).map(|mount| mount.point);
     let unmounted = mounted.and_then(|point| unmounted(&folder, &point, &String::from_utf8_lossy(&fstab), &real));
@@ -73,7 +73,7 @@ pub fn of_place(folder: &Path) -> Vec<FolderWarning> {
     unmounted.into_iter().chain(missing).collect()
 }
 
-/// All doubts about a folder of the node `me`, the worst first.
+/// All warnings about a folder of the node `me`, the worst first.
 pub fn doubts(folder: &Path, home: &Path, state: &State, me: NodeId) -> Vec<FolderWarning> {
     let mut all = of_place(folder);
     let folder = real(folder);
@@ -96,7 +96,7 @@ fn unmounted(folder: &Path, mounted: &Path, fstab: &str, follow: &dyn Fn(&Path) 
     let is_missed = |point: &Path| folder.starts_with(point) && !mounted.starts_with(point);
     let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
     let points = entries.filter_map(|line| Some(line.split_whitespace().nth(1)?.replace("\\040", " ")));
-    // On some systems these places are links. Other mount points are not followed: they may not answer.
+    // On some systems these directories are links. Other mount points are not followed: they may hang.
     let places = FOR_DISKS.map(|place| (Path::new(place), follow(Path::new(place))));
     let followed = |point: String| {
         let inside = |(place, led): &(&Path, PathBuf)| Some(led.join(Path::new(&point).strip_prefix(place).ok()?));
@@ -119,7 +119,7 @@ pub fn refuse_unmounted(folder: &Path) -> Result<(), Failure> {
         .in_field("/address"))
 }
 
-/// Warns of the grave doubts about a folder that is about to become a target.
+/// Reports the serious warnings about a folder that is about to become a target.
 pub fn warn_of_doubts(reporter: &dyn Reporter, url: &Url, doubts: &[FolderWarning]) {
     for doubt in doubts.iter().filter(|doubt| doubt.is_grave()) {
         reporter.warn(&t!("target {url}: {}", doubt.text()));

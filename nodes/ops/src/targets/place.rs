@@ -1,4 +1,4 @@
-//! The address of a target as a person gives it, and where a target must not lie.
+//! The address of a target as a user gives it, and where a target must not be.
 
 use std::path::{Path, PathBuf};
 
@@ -30,8 +30,8 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
     })
 }
 
-/// Refuses a place that overlaps the state directory, another target, a disk of the store or a bucket that is a source.
-/// `moved` is the target that is to be there, if the zone has it.
+/// Refuses a location that overlaps the state directory, another target, a disk of the store or a bucket that is a
+/// source. `moved` is the target that is to be there, if the zone has it.
 pub(super) fn check_place(cx: &OpContext, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
     check_answers(cx, url)?;
     let state = cx.state();
@@ -59,7 +59,7 @@ pub(super) fn check_place(cx: &OpContext, url: &Url, moved: Option<TargetId>) ->
         .map_err(|f| f.in_field("/address"))
 }
 
-/// Refuses a folder on a share that does not answer: whoever touched it would wait for ever.
+/// Refuses a folder on an unresponsive share: any access would hang forever.
 pub(super) fn check_answers(cx: &OpContext, url: &Url) -> Result<(), Failure> {
     let Url::File(folder) = url else { return Ok(()) };
     refuse_silent(folder, &|_| true, true, &cx.stop())
@@ -92,7 +92,7 @@ pub fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
     }
 }
 
-/// Refuses targets that are in each other.
+/// Refuses nested targets.
 pub fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
     let folder = |url: &Url| match url {
         Url::File(folder) => Some(real(folder)),

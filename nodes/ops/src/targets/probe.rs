@@ -26,7 +26,7 @@ pub enum ProbeStep {
     /// The server has the key that it is known by.
     Fingerprint,
     Login,
-    /// Whether other zones use the place.
+    /// Whether other zones use the location.
     Content,
     Room,
     List,
@@ -135,8 +135,8 @@ impl<'a> TargetProbe<'a> {
         Ok(ProbeFinding::Listed { sectors: listing.sectors.len(), time })
     }
 
-    /// Reads from the middle of a sector, as a restore does. A target without one gets a small one for a moment.
-    /// Returns `false` if that cannot be done, because it could not be removed again.
+    /// Reads from the middle of a sector, as a restore does. A target without one gets a small temporary one. Returns
+    /// `false` if that cannot be done, because it could not be removed again.
     fn range(&self) -> Result<bool, TargetError> {
         let Self { target, alias, largest, .. } = *self;
         if let Some(copy) = largest {
@@ -146,7 +146,7 @@ impl<'a> TargetProbe<'a> {
             return has_middle(target, alias, copy, &start).map(|()| true);
         }
         let copy = CopyId::random();
-        // A token may lack the right to remove.
+        // A token may lack the permission to remove.
         if bucket_locks::known(target)?.locks == Some(true) || target.remove(alias, copy).is_err() {
             return Ok(false);
         }
@@ -183,7 +183,7 @@ pub fn takes_bytes(target: &dyn Target, alias: ZoneAlias) -> Result<bool, Target
     arrived.and_then(|arrived| discarded.map(|()| arrived))
 }
 
-/// Writes noise as a sector that is never sealed, goes on with it once, and throws it away.
+/// Writes random data as a sector that is never sealed, resumes it once, and discards it.
 fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<TransferSample, TargetError> {
     let copy = CopyId::random();
     let begun = Instant::now();
@@ -210,7 +210,7 @@ fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<TransferSam
     })();
     let cleared = target.discard_incoming(alias, copy);
     let moved = done.and_then(|moved| cleared.map(|()| moved))?;
-    // Writes overlap, so the last ones can fail without a word.
+    // Writes overlap, so the last ones can fail silently.
     if !takes_bytes(target, alias)? {
         let source = std::io::Error::other(t!("the uploaded data did not arrive"));
         return Err(TargetError::Denied { op: Op::Write, what: "a test sector".into(), source });
@@ -218,7 +218,6 @@ fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<TransferSam
     Ok(moved)
 }
 
-/// Reads the beginning of a sector.
 fn read(target: &dyn Target, alias: ZoneAlias, copy: CopyId, size: u64) -> Result<TransferSample, TargetError> {
     let reader = target.reader(alias, copy)?;
     let begun = Instant::now();

@@ -18,7 +18,7 @@ const NAMED_MAX: usize = 3;
 #[schema(as = Restorable)]
 pub struct RestorableView {
     pub source: String,
-    /// The number of the backup; `null` if the target has none whole.
+    /// The number of the backup; `null` if the target has no complete one.
     pub checkpoint: Option<u64>,
     /// When the source was read for it.
     #[schema(format = DateTime)]
@@ -61,7 +61,7 @@ fn name_of(state: &State, source: SourceId) -> String {
     state.source_ever(source).map_or_else(|| source.to_string(), |known| show_path(&state.full_name(known)))
 }
 
-/// The sources of which a target has no whole backup.
+/// The sources of which a target has no complete backup.
 pub fn lacking(state: &State, alone: &SoleTargetBackups<'_>) -> Vec<String> {
     alone.lacks.iter().map(|source| name_of(state, *source)).collect()
 }
@@ -91,7 +91,7 @@ pub fn disks_needed(state: &State, checkpoints: &[&Checkpoint]) -> Vec<Option<Te
     checkpoints.iter().map(needs).collect()
 }
 
-/// One sentence for each target that was away while the owner changed the keys.
+/// One sentence for each target that was offline while the owner changed the keys.
 pub fn older_keys(zone: &Zone) -> Vec<Text> {
     let line = |target: &TargetRecord| {
         t!(

@@ -33,7 +33,7 @@ pub fn set_reader(named: Option<&Path>, commands: fn() -> Vec<String>) {
     let caller = CallingUser::this();
     let usual = caller.home();
     let at_terminal = std::io::stderr().is_terminal();
-    // The service's notices and pages are read by people who are not root.
+    // The service's notifications and pages are read by people who are not root.
     let is_service = named.or(usual.as_deref()) == Some(Path::new(SERVICE)) && !at_terminal;
     let has_sudo = || ["/usr/bin/sudo", "/bin/sudo"].iter().any(|sudo| Path::new(sudo).exists());
     let sudo = caller.is_root && (std::env::var_os("SUDO_USER").is_some() || is_service && has_sudo());

@@ -1,11 +1,11 @@
-//! Escapes the characters that would steer a terminal.
+//! Escapes terminal control characters.
 
 use std::borrow::Cow;
 
 use zoneward_base::message::Text;
 use zoneward_sectors::path_display::steers;
 
-/// Text without what would steer a terminal, or look like another line: names in it may come from anybody.
+/// Text without control characters or anything that looks like another line: names in it are untrusted.
 pub fn one_line(text: &str) -> String {
     escaped(text, steers).into_owned()
 }
@@ -15,7 +15,7 @@ pub fn on_one_line(text: &Text) -> Text {
     text.map_plain(&one_line)
 }
 
-/// Lines for a person: they may have line ends and tabs, but nothing else that steers a terminal.
+/// Lines for a user: they may have line ends and tabs, but no other control characters.
 pub fn harmless(text: &str) -> Cow<'_, str> {
     escaped(text, |c| steers(c) && c != '\n' && c != '\t')
 }

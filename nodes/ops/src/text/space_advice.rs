@@ -5,7 +5,6 @@ use zoneward_base::message::Text;
 /// The command line that frees space on a full target today, together with a prune by the owner.
 pub const FORGET_NOW: &str = "zoneward forget --older-half --apply --now";
 
-/// The advice for a full target.
 pub fn make_space() -> Text {
     t!(
         "to free space today, permanently delete the older half of the checkpoints: {FORGET_NOW:t}, then {:t}. Or \
@@ -14,7 +13,6 @@ pub fn make_space() -> Text {
     )
 }
 
-/// The command line of a prune.
 pub fn prune_command(needs_owner: bool) -> &'static str {
     if needs_owner { "zoneward prune --apply --owner" } else { "zoneward prune --apply" }
 }

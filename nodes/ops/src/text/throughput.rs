@@ -1,7 +1,7 @@
-//! The pace of work, and the time that it still takes.
+//! The throughput of work, and its remaining time.
 //!
 //! A backup counts the bytes that it has read. They come in bursts, and run ahead of the target by what the packer's
-//! buffers hold. So the pace is the slope of a line through all recent counts, and the first burst is still to be sent
+//! buffers hold. So the rate is the slope of a line through all recent counts, and the first burst is still to be sent
 //! when the last byte is read.
 
 use std::collections::VecDeque;
@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use zoneward_actors::node::running_steps::STALLED_S;
 
-/// The counts of so long make the pace.
+/// The rate is computed over this window.
 const WINDOW: Duration = Duration::from_secs(30);
 /// Buffers fill within so long after the first bytes.
 const FILLING: Duration = Duration::from_millis(900);
 /// A larger first burst is in no buffer: it was stored already, or needed no sending.
 const BUFFERED_MAX: f64 = (64 << 20) as f64;
-/// Work that is partly done and stands still for this long is called stalled. Before the first byte and after the last,
-/// it takes longer: scanning and copying move no byte that is counted here.
+/// Partly done work that stands still for this long counts as stalled. Before the first byte and after the last, the
+/// limit is longer: scanning and copying move no byte that is counted here.
 const STALLED_MIDWAY: Duration = Duration::from_secs(20);
 
 pub struct Throughput {
@@ -42,7 +42,7 @@ impl Throughput {
             *self = Self::new(now);
         }
         if done > self.done {
-            // An outage says nothing about the pace after it.
+            // An outage says nothing about the rate after it.
             if now.duration_since(self.moved) > STALLED_MIDWAY {
                 self.counts.clear();
             }

@@ -37,7 +37,7 @@ pub fn exact(ms: u64) -> String {
     shown(&zoned(ms, &TimeZone::system()))
 }
 
-/// Reads a time by this device's clock and time zone, as ms since 1970.
+/// Parses a time by this node's clock and time zone, as ms since 1970.
 pub fn parse(text: &str) -> Result<u64, Text> {
     parse_at(text, now_ms(), &TimeZone::system())
 }
@@ -125,7 +125,7 @@ fn seconds(text: &str) -> Result<u64, Text> {
     loop {
         let next = rest.trim_start_matches(is_number).trim_start_matches(|c| !is_number(c));
         let part = rest[..rest.len() - next.len()].trim_end();
-        // Unlike a rule, this deletes nothing, and the answer names the time. So m may mean minutes.
+        // Unlike a retention rule, this deletes nothing, and the output names the time. So m may mean minutes.
         sum += u64::from(parse_time(&format!("{part}{}", if part.ends_with('m') { "in" } else { "" }))?);
         if next.is_empty() {
             return Ok(sum);

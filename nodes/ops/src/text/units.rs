@@ -39,7 +39,7 @@ pub fn duration(seconds: f64) -> Text {
     }
 }
 
-/// A moment in local time: `2026-11-20 22:18:03`.
+/// A timestamp in local time: `2026-11-20 22:18:03`.
 pub fn local_time(ms: u64) -> String {
     match jiff::Timestamp::from_millisecond(ms as i64) {
         Ok(t) => t.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
@@ -47,7 +47,7 @@ pub fn local_time(ms: u64) -> String {
     }
 }
 
-/// A moment in local time, for names of files: `2026-11-20_221803`.
+/// A timestamp in local time, for file names: `2026-11-20_221803`.
 pub fn local_stamp(ms: u64) -> String {
     match jiff::Timestamp::from_millisecond(ms as i64) {
         Ok(t) => t.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d_%H%M%S").to_string(),
@@ -55,7 +55,7 @@ pub fn local_stamp(ms: u64) -> String {
     }
 }
 
-/// A moment as RFC 3339 in UTC, for JSON.
+/// A timestamp as RFC 3339 in UTC, for JSON.
 pub fn utc_time(ms: u64) -> String {
     jiff::Timestamp::from_millisecond(ms as i64).map_or_else(|_| String::new(), |t| t.to_string())
 }
@@ -65,7 +65,7 @@ struct Amount {
     /// The number is `digits / scale`.
     digits: u128,
     scale: u128,
-    /// In small letters.
+    /// In lower case.
     unit: String,
 }
 
@@ -106,7 +106,7 @@ pub fn parse_size(text: &str) -> Result<u64, Text> {
     amount.times(1 << shift).ok_or_else(|| t!("{text} is too large: a size must be below 16 EiB"))
 }
 
-/// A path for JSON: text where it is text, else with its odd bytes replaced.
+/// A path for JSON, with invalid bytes replaced.
 pub fn shown(path: &std::path::Path) -> String {
     show_path(std::os::unix::ffi::OsStrExt::as_bytes(path.as_os_str()))
 }
@@ -200,7 +200,6 @@ pub fn parse_whole_percent<const LEAST: u8>(text: &str) -> Result<u8, Text> {
     (LEAST..=100).find(|whole| f64::from(*whole) == n).ok_or_else(|| t!("a whole percentage from {LEAST} to 100"))
 }
 
-/// Parses a token's scope.
 pub fn parse_scope(text: &str) -> Result<zoneward_model::records::TokenScope, Text> {
     use zoneward_model::records::TokenScope;
     let names = || TokenScope::ALL.map(TokenScope::name).join(", ");
@@ -220,7 +219,6 @@ pub fn parse_snapshot(text: &str) -> Result<zoneward_model::sources::consistency
         .ok_or_else(|| t!("it must be one of {}", names()))
 }
 
-/// The name of a kind of entry, in JSON and in listings.
 pub fn kind_name(kind: EntryKind) -> &'static str {
     match kind {
         EntryKind::File => "file",

@@ -16,7 +16,7 @@ use zoneward_sectors::ids::NodeId;
 use crate::errors::Failure;
 use crate::{OpContext, OpOutcome};
 
-/// How often a device that has not told its feature level is asked, and the pause in between.
+/// How often a node that has not reported its feature level is asked, and the pause in between.
 const ASKS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -77,7 +77,7 @@ fn reported_levels(state: &State, reports: &BTreeMap<NodeId, NodeReport>) -> BTr
     reports.iter().filter_map(|(id, report)| Some((*id, report.current_level(state)?))).collect()
 }
 
-/// Advice on the nodes that are not known to speak the level. Nobody waits for a faulty one.
+/// Advice on the nodes that are not known to support the level. Nobody waits for a faulty one.
 fn behind(needed: u32, state: &State, me: NodeId, levels: &BTreeMap<NodeId, u32>) -> Option<Text> {
     let mut advice = Vec::new();
     for node in state.nodes.values().filter(|node| node.standing != MemberState::Faulty) {

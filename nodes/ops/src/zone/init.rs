@@ -1,8 +1,8 @@
-//! `init`: makes a new zone, with its first targets, its recovery kit and its retention policy.
+//! `init`: creates a zone, with its first targets, its recovery kit and its retention policy.
 //!
-//! Without the 24 words of the kit, the backups may be unreadable after the loss of this device. So the kit is written
-//! before the zone counts as made, and it must not be on a target. The rules come last: if they fail, the zone stays,
-//! and the caller must still tell the person where the kit is.
+//! Without the 24 words of the kit, the backups may be unreadable after the loss of this node. So the kit is written
+//! before the zone counts as created, and it must not be on a target. The policy comes last: if it fails, the zone
+//! stays, and the caller must still tell the user where the kit is.
 
 use std::path::{Path, PathBuf};
 
@@ -23,20 +23,19 @@ use crate::{OpContext, Reporter};
 
 pub struct InitRequest<'a> {
     pub zone: NewZone,
-    /// The passphrase that seals the owner's keys.
     pub passphrase: &'a str,
     /// `None` puts the kit into the state directory.
     pub kit: Option<&'a Path>,
-    /// Whether the zone gets the standard rules. This is asked only after the other checks have passed.
+    /// Whether the zone gets the standard retention policy. This is asked only after the other checks have passed.
     pub has_rules: &'a dyn Fn() -> bool,
-    /// Gets the zone before it counts as made. If this fails, nothing is made.
+    /// Gets the zone before it counts as created. If this fails, nothing is created.
     pub prepare: &'a dyn Fn(&mut Zone) -> Result<(), Failure>,
 }
 
 pub struct CreatedZone {
     pub zone: Zone,
     pub kit: PathBuf,
-    /// Whether the rules could be set. The zone stays if not, so its kit must be named in any case.
+    /// Whether the retention policy could be set. The zone stays if not, so its kit must be named in any case.
     pub ruled: Result<(), Failure>,
 }
 
@@ -45,7 +44,6 @@ pub const SECTOR_MIN: &str = "2GiB";
 const SECTOR_MIN_LOG2: u8 = 31;
 pub const COMPRESSION: i32 = 2;
 
-/// A zone with the usual settings.
 pub fn usual(targets: Vec<TargetAccess>) -> NewZone {
     NewZone {
         name: NAME.into(),

@@ -30,12 +30,12 @@ impl PauseView {
     }
 }
 
-/// The end of the pause. This device's clock may be behind the zone's time.
+/// The end of the pause. This node's clock may be behind the zone's time.
 pub fn until_ms(state: &State, now_ms: u64) -> Option<u64> {
     Some(state.pause_at(now_ms.max(state.last_time_ms))?.until_ms())
 }
 
-/// Replaces a pause that holds already.
+/// Replaces a pause that is already in effect.
 pub fn pause(cx: &OpContext, seconds: Option<u32>) -> Result<OpOutcome<()>, Failure> {
     let seconds = seconds.unwrap_or(DEFAULT_HOURS * 3600);
     if !(1..=SECONDS_MAX).contains(&seconds) {
@@ -52,7 +52,7 @@ pub fn resume(cx: &OpContext) -> Result<OpOutcome<()>, Failure> {
     Ok(OpOutcome::new(()))
 }
 
-/// Why a device holds work back.
+/// Why a node defers work.
 pub fn hold_text(why: HoldReason, device: &str) -> Text {
     match why {
         HoldReason::Pause => t!("transfers are paused"),

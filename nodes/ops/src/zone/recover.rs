@@ -1,10 +1,11 @@
-//! `recover`: all devices of a zone are lost, and only a target and the owner's keys are left (decision 0030).
+//! `recover`: all nodes of a zone are lost, and only a target and the owner's keys are left (decision 0030).
 //!
-//! A new machine comes back in three steps. [`state`] finds the newest system data on the targets, and builds a state
-//! directory from it. [`files()`] restores the folders. [`mod@pending`] brings back applications, mirrors and people. An
-//! interrupted recovery can be resumed. A [`RecoveryUi`] answers the questions, at a terminal or in a browser.
+//! A new machine is recovered in three steps. [`state`] finds the newest zone metadata on the targets, and builds a
+//! state directory from it. [`files()`] restores the folders. [`mod@pending`] restores applications, mirrors and
+//! people. An interrupted recovery can be resumed. A [`RecoveryUi`] answers the questions, at a terminal or in a
+//! browser.
 //!
-//! Until the files are back, the zone is read-only: a backup would record the missing files as deleted.
+//! Until the files are restored, the zone is read-only: a backup would record the missing files as deleted.
 
 mod channels;
 pub mod devices;
@@ -83,7 +84,7 @@ pub trait RecoveryUi: ReplacementUi {
     /// Starts that service, once the recovery has closed the state directory. Returns the exit code.
     fn begin(&self, code: i32) -> Result<i32, Failure>;
 
-    /// Whether files without a destination go back to their old places.
+    /// Whether files without a destination are restored in place.
     fn wants_old_places(&self) -> bool;
 
     /// Whether the [pending items](mod@pending) are offered with the files.
@@ -95,17 +96,17 @@ pub trait RecoveryUi: ReplacementUi {
         false
     }
 
-    /// Whether somebody of the household made a removal of a device that the owner never signed.
+    /// Whether a trusted person performed a node removal that the owner never signed.
     fn removed_a_device(&self) -> bool {
         true
     }
 
-    /// Asks which lost device this one replaces. `Some(None)` means all of them, and `None` is no answer.
+    /// Asks which lost node this one replaces. `Some(None)` means all of them, and `None` is no answer.
     fn choose_device(&self, _: &State, _offers_all: bool) -> Option<Option<NodeId>> {
         None
     }
 
-    /// Each further device is let in with the owner's keys. With a passphrase, nobody types the 24 words again for
+    /// Each further node is admitted with the owner's keys. With a passphrase, nobody types the 24 words again for
     /// that.
     fn offer_passphrase(&self, _: &mut OwnerKeyFile, _: &OwnerKeys) -> Result<(), Failure> {
         Ok(())
@@ -115,7 +116,7 @@ pub trait RecoveryUi: ReplacementUi {
 /// Which zone to look for, and which of its states to trust.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ZoneSearch<'a> {
-    /// The beginning of its alias, on a target with several zones.
+    /// A prefix of its alias, on a target with several zones.
     pub zone: Option<&'a str>,
     /// A key file, or the kit's third sheet.
     pub key: Option<&'a Path>,
@@ -128,16 +129,15 @@ pub struct ZoneSearch<'a> {
 }
 
 pub struct RecoverRequest<'a> {
-    /// `None` only goes on with a recovery that was begun.
+    /// `None` only resumes an unfinished recovery.
     pub search: Option<ZoneSearch<'a>>,
-    /// The lost device whose place this one takes.
+    /// The lost node that this one replaces.
     pub replaces: Option<&'a str>,
     pub node_name: Option<&'a str>,
-    /// The files go back to their old places, and not just into a folder.
+    /// The files are restored in place, and not just into a folder.
     pub in_place: bool,
 }
 
-/// The lost zone, as a target shows it.
 pub struct LostZone {
     pub target: Arc<dyn Target>,
     place: TargetAccess,
@@ -145,7 +145,7 @@ pub struct LostZone {
     pub found: FoundState,
 }
 
-/// A state directory that has its state back.
+/// A state directory whose state is recovered.
 pub struct RecoveredHome {
     /// `None` in a resumed recovery.
     pub owner: Option<Arc<OwnerKeys>>,
@@ -249,7 +249,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
         person.offer_passphrase(&mut file, &owner)?;
     }
     take_over(dir, found, &owner, (&file, is_on_target), (target.id(), &place), &name, replaces).map_err(failed)?;
-    // The person still had this login after losing the zone, so it counts as kept with the kit.
+    // The user still had these credentials after losing the zone, so they count as kept with the kit.
     let state = Store::read_only(&StateDir::guest(dir).state()).map_err(ZoneError::from)?;
     crate::access::kit::credentials::note_of(dir, state.targets.get(&target.id()).into_iter())?;
     if !file.has_passphrase() && !fresh {
@@ -259,7 +259,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     for line in &channels {
         person.say(line);
     }
-    // If this fails, the people stay on the list of what is not back yet.
+    // If this fails, the people stay on the pending recovery list.
     if let Err(failure) = pending::take_own_people(dir, &owner, person) {
         person.report_failure(&failure);
     }
@@ -285,7 +285,7 @@ pub fn state(dir: &Path, request: &RecoverRequest<'_>, person: &dyn RecoveryUi) 
     Ok(RecoveredHome { owner: Some(owner.into()), doubt })
 }
 
-/// Refuses `--as` for a resumed recovery that began as another device.
+/// Refuses `--as` for a resumed recovery that began as another node.
 fn refuse_other_device(zone: &Zone, device: &str) -> Result<(), Failure> {
     let Some(named) = zone.state().device_called(device) else { return Ok(()) };
     if named == zone.node() {

@@ -28,7 +28,7 @@ use crate::passphrase;
 pub(crate) const VARIABLE: &str = "ZONEWARD_PASSPHRASE";
 const NEW_VARIABLE: &str = "ZONEWARD_NEW_PASSPHRASE";
 
-/// Said where a state directory's key file has only the words' seal.
+/// Shown if a state directory's key file is sealed only with the recovery words.
 pub(crate) const NO_PASSPHRASE: &str = "the owner key in this state directory can be unlocked only with the 24 recovery words: zoneward key passphrase \
      sets a passphrase";
 

@@ -1,4 +1,4 @@
-//! `key seal` and `key unseal`: this device's secrets, sealed to its TPM.
+//! `key seal` and `key unseal`: this node's secrets, sealed to its TPM.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::commands::home;
 use crate::commands::question::{agrees, is_person};
 use crate::output::Out;
 
-/// The pause between two notices of a state directory that does not open. Its service tries again every few seconds.
+/// The pause between two alerts about a state directory that does not open. Its service retries every few seconds.
 const NOTICE_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
 /// A daemon must prove by its start that it can open the secrets, and not at some boot months later.
@@ -92,7 +92,7 @@ pub(crate) fn offer(g: &GlobalArgs, out: Out) {
     }
 }
 
-/// Tells the zone's channels, once a day, that backups have stopped because the secrets do not open.
+/// Alerts the zone's channels, once a day, that backups have stopped because the secrets do not open.
 pub(crate) fn report_failure(g: &GlobalArgs, out: Out, failure: &Failure) {
     if !failure.is(table::SEALED_ELSEWHERE) || std::io::stderr().is_terminal() {
         return;

@@ -70,7 +70,7 @@ impl InviteHost for Browser<'_> {
 
     fn is_confirmed(&mut self, node: NodeId, from: &str, words: Option<&str>) -> Result<bool, Failure> {
         self.board.go_on()?;
-        // A device of the first release shows no words.
+        // A node of the first release shows no words.
         self.board.note(|i| i.visitor = Some((node.to_string(), words.unwrap_or(from).into())));
         Ok(*self.board.answer.lock() == Some(node.to_string()))
     }
@@ -191,7 +191,7 @@ fn await_others(desk: &AssistantDesk, me: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether this computer has joined in a lost one's place. Only the records of the others say so.
+/// Whether this computer has joined to replace a lost one. Only the records of the others say so.
 fn is_successor(desk: &AssistantDesk) -> Result<bool, Failure> {
     let Some(me) = *desk.computers.joined_as.lock() else { return Ok(false) };
     Ok(DeviceRecords::read(&desk.home).losses().any(|(_, loss)| loss.heir == Some(me)))
@@ -200,7 +200,7 @@ fn is_successor(desk: &AssistantDesk) -> Result<bool, Failure> {
 #[get("/joining")]
 async fn follow_join(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
     let Some(mut now) = desk.computers.joining.lock().clone() else { return Ok(v.redirect("")) };
-    // The other computer records the heir after the hand-over, so its first records may not name one.
+    // The other computer records the successor after the hand-over, so its first records may not name one.
     if matches!(now.end, Some(Ok(false))) {
         now.end = Some(Ok(ask(&desk, is_successor).await?));
     }

@@ -158,7 +158,7 @@ fn add(desk: &AssistantDesk, folders: &[PathBuf]) -> Result<(), Failure> {
     back_up(desk)
 }
 
-/// Begins a backup of this computer's sources, but for those that are not back yet.
+/// Begins a backup of this computer's sources, except those not yet restored.
 pub fn back_up(desk: &AssistantDesk) -> Result<(), Failure> {
     let mut zone = open(&desk.g)?;
     let rows = zoneward_ops::health::issues::not_back_rows(&zone);

@@ -1,4 +1,4 @@
-//! The list of what is not back yet.
+//! The list of what is not yet restored.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub struct Board {
     keys: Mutex<Option<Arc<OwnerKeys>>>,
     /// The person agrees to what they have seen, whatever the state says by then.
     shown: Mutex<Option<RemainingRows>>,
-    /// The thing that is being brought back.
+    /// The item that is being restored.
     now: Mutex<Option<String>>,
     failures: Mutex<Vec<Failure>>,
     undone: Mutex<Option<UndoneView>>,

@@ -1,4 +1,4 @@
-//! The two answers for a folder that a recovery has brought back with corrupted files.
+//! The two answers for a folder that a recovery has restored with corrupted files.
 
 use zoneward_backup::repack::readers::ReaderLock;
 use zoneward_console::assistant::pending::{CorruptedFolder, UndoneView};

@@ -1,4 +1,4 @@
-//! A recovery in place, after a look at what it would bring back.
+//! A recovery in place, after a preview of what it would restore.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,7 +50,7 @@ struct Way {
     words: Zeroizing<String>,
 }
 
-/// The person in the browser. Without a `way`, they go on with a recovery that was interrupted.
+/// The user in the browser. Without a `way`, they resume an interrupted recovery.
 pub(super) struct BrowserRecovery<'a> {
     desk: &'a AssistantDesk,
     way: Option<&'a Way>,
@@ -123,7 +123,7 @@ impl RecoveryUi for BrowserRecovery<'_> {
     }
 
     fn report_state(&self, found: &zoneward_restore::recover::FoundState, _: &Digest) {
-        // The pages name the targets that are away.
+        // The pages name the targets that are offline.
         let notes = found.notes.iter().filter(|it| !matches!(it, SearchNote::Away { .. })).map(note);
         for line in notes.chain(found.offline_backups.iter().map(offline_note)) {
             self.warn(&line);
@@ -193,7 +193,7 @@ fn open(desk: &AssistantDesk, way: Way) -> Result<FoundZone, Failure> {
     let mut alarms = Vec::new();
     for alarm in newest.map(|newest| state.alarms_in(newest)).unwrap_or_default() {
         if let Some(source) = state.source_ever(alarm.source) {
-            // This computer is none of the zone's yet.
+            // This computer is not a node of the zone yet.
             alarms.push(AlarmView::of(&state, NodeId::default(), source, &alarm));
         }
     }
@@ -216,7 +216,7 @@ async fn look(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
     };
     Ok(match found.await {
         Ok(found) => respond(&v, pages::found(&v, &found, &warnings())),
-        // The login code comes back, because it is too long to be typed twice. So do words with a slip, to be
+        // The login code is filled in again, because it is too long to type twice. So are words with a typo, to be
         // corrected.
         Err(problem) => {
             let typed = if has_slip { fields } else { Fields::default() };
@@ -225,7 +225,7 @@ async fn look(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> AssistantR
     })
 }
 
-/// `false`: not all files came back.
+/// `false`: not all files were restored.
 fn bring(person: &BrowserRecovery<'_>, replaces: Option<&str>) -> Result<bool, Failure> {
     let desk = person.desk;
     if desk.has_zone() && pending(&desk.home)?.is_none() {
@@ -268,7 +268,7 @@ async fn bring_back(desk: Data<AssistantDesk>, v: Visit, fields: Fields) -> Assi
 #[get("/return")]
 async fn follow(desk: Data<AssistantDesk>, v: Visit) -> AssistantResponse {
     let is_busy = desk.is_busy();
-    // The course stays locked while its end is read.
+    // The progress stays locked while its result is read.
     let (files, end) = {
         let course = desk.loss.course.lock();
         let files = course.as_ref().map(|course| course.now());

@@ -1,4 +1,4 @@
-//! `backup` on a device whose zone is out of reach: an offline backup.
+//! `backup` on a node whose zone is unreachable: an offline backup.
 
 use zoneward_backup::work::offline_backup::{own_sources, write_records};
 use zoneward_base::message::Text;
@@ -11,7 +11,7 @@ use crate::cli::{BackupArgs, GlobalArgs};
 use crate::commands::driver;
 use crate::output::Out;
 
-/// The zone, if it can decide. Otherwise its private state, if this device has something to back up on that.
+/// The zone, if it has a quorum. Otherwise its private state, if this node has something to back up on that.
 pub(super) fn unless_majority(g: &GlobalArgs, out: Out, zone: Zone, a: &BackupArgs) -> Result<Zone, Failure> {
     let driver = driver::of(g, &zone);
     let apart = match driver.need_majority(&zone) {
@@ -31,7 +31,7 @@ pub(super) fn unless_majority(g: &GlobalArgs, out: Out, zone: Zone, a: &BackupAr
     Ok(zone)
 }
 
-/// Refuses an offline backup of a source that another device may be backing up.
+/// Refuses an offline backup of a source that another node may be backing up.
 pub(crate) fn refuse_shared(zone: &Zone, sources: &[SourceId]) -> Result<(), Failure> {
     let mut named = sources.iter().filter_map(|id| zone.state().sources.get(id));
     let Some(shared) = named.find(|s| zone.is_offline() && !s.is_only_on(zone.node())) else { return Ok(()) };
@@ -43,7 +43,7 @@ pub(crate) fn refuse_shared(zone: &Zone, sources: &[SourceId]) -> Result<(), Fai
     .help("zoneward backup without a path backs up this node's own sources"))
 }
 
-/// Writes the records, and says where the backup lies.
+/// Writes the records, and says where the backup is stored.
 pub(crate) fn finish(zone: &mut Zone) -> Result<Text, Failure> {
     let targets = Vec::from_iter(write_records(zone)?).join(", ");
     Ok(t!("stored on {targets}; the other nodes do not know about this backup yet"))

@@ -11,7 +11,7 @@ use crate::commands::source::find_source_ever;
 use crate::commands::{driver, operate};
 use crate::output::Out;
 
-/// Gives up the checkpoints that read the named sources. Without names: those of this device, and a prune.
+/// Cancels the checkpoints that read the named sources. Without names: those of this node, and a prune.
 pub fn stop(g: &GlobalArgs, out: Out, zone: &mut Zone, paths: &[PathBuf]) -> Result<i32, Failure> {
     let sources: Vec<_> =
         paths.iter().map(|path| find_source_ever(zone, path.as_os_str())).collect::<Result<_, _>>()?;

@@ -93,7 +93,6 @@ pub(crate) fn report_service(g: &GlobalArgs, home: &Path, out: Out) {
     }
 }
 
-/// Says where the console is.
 pub fn tell(server: &api::ApiServer, console_auth: &ConsoleAuth, out: Out) {
     if let Some(url) = server.places.local_url() {
         if may_show_link(out) {

@@ -1,4 +1,4 @@
-//! Asks for the zone's majority before a command begins. Otherwise the command would find out only at its first change,
+//! Checks for the zone's quorum before a command begins. Otherwise the command would find out only at its first change,
 //! after it has opened targets, read data or asked for a passphrase.
 
 use zoneward_actors::node::removal;
@@ -17,13 +17,13 @@ use crate::commands::home;
 use crate::daemon::client::ClientError;
 use crate::daemon::resync;
 
-/// Fails if the command changes the zone, and the zone has no majority, or this state directory takes no part in it.
+/// Fails if the command changes the zone, and the zone has no quorum, or this state directory takes no part in it.
 pub(crate) fn before(g: &GlobalArgs, command: &CliCommand) -> Result<(), Failure> {
     if !changes_the_zone(command) {
         return Ok(());
     }
     if let Some(daemon) = serving(g) {
-        // It asks by itself, because it can do without.
+        // It checks for itself, because it can work without a quorum.
         if matches!(command, CliCommand::Backup(a) if !a.stop && !a.synthetic) {
             return Ok(());
         }
@@ -35,7 +35,7 @@ pub(crate) fn before(g: &GlobalArgs, command: &CliCommand) -> Result<(), Failure
     if refusers.is_empty() { Ok(()) } else { Err(ZoneError::from(removal::refusal(&refusers)).into()) }
 }
 
-/// Has the zone adopt the offline backups of silent devices, before a command that needs them.
+/// Has the zone import the offline backups of silent nodes, before a command that needs them.
 pub(crate) fn adopt_for(g: &GlobalArgs, command: &CliCommand) -> Result<(), Failure> {
     let needs = match command {
         CliCommand::Find(_) | CliCommand::Restore(_) | CliCommand::Node(NodeCommand::Replace { .. }) => true,
@@ -60,7 +60,7 @@ pub(crate) fn adopt_for(g: &GlobalArgs, command: &CliCommand) -> Result<(), Fail
     }
 }
 
-/// Returns the targets that are away. Fails only while the zone cannot decide: a broken target stops no command.
+/// Returns the offline targets. Fails only while the zone has no quorum: a broken target stops no command.
 fn adopt(g: &GlobalArgs) -> Result<Vec<String>, Failure> {
     let Some(daemon) = serving(g) else { return Ok(Vec::new()) };
     daemon.adopt_now().or_else(|e| {
@@ -75,7 +75,7 @@ fn adopt(g: &GlobalArgs) -> Result<Vec<String>, Failure> {
     })
 }
 
-/// The last chance for a device's offline backups. Fails only while the zone cannot decide.
+/// The last chance for a node's offline backups. Fails only while the zone has no quorum.
 pub(crate) fn adopt_before_removal(g: &GlobalArgs) -> Result<(), Failure> {
     let away = adopt(g)?;
     if !away.is_empty() {
@@ -88,7 +88,7 @@ pub(crate) fn adopt_before_removal(g: &GlobalArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Fails if a daemon serves the state directory and hears no majority.
+/// Fails if a daemon serves the state directory and reaches no quorum.
 pub(crate) fn need(g: &GlobalArgs) -> Result<(), Failure> {
     serving(g).map_or(Ok(()), |daemon| daemon.need_majority().map_err(client_failed))
 }
@@ -119,7 +119,7 @@ pub(crate) fn changes_the_zone(command: &CliCommand) -> bool {
         CliCommand::Target(c) => {
             !matches!(c, T::Ls | T::Balance | T::Qr { .. } | T::Test { .. } | T::Serve(_) | T::Token(_))
         }
-        // `invite`, `remove` and `wipe` ask by themselves.
+        // `invite`, `remove` and `wipe` check for themselves.
         CliCommand::Node(c) => !matches!(c, N::Ls | N::Invite(_) | N::Remove { .. } | N::Wipe { .. }),
         CliCommand::User(UserCommand::Import(a)) => !a.dry_run && !a.give_up,
         CliCommand::User(c) => !matches!(c, UserCommand::Ls | UserCommand::Export(_)),

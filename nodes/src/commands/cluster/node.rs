@@ -154,7 +154,6 @@ pub(crate) fn client_failed(e: ClientError) -> Failure {
     }
 }
 
-/// One node, as `node ls` shows it.
 pub(crate) struct NodeRow {
     pub name: String,
     pub standing: &'static str,
@@ -163,7 +162,7 @@ pub(crate) struct NodeRow {
     pub is_excused: bool,
     pub role: String,
     pub version: String,
-    /// Seconds since it was last heard; `None`: never, or no daemon runs here.
+    /// Seconds since it was last seen; `None`: never, or no daemon runs here.
     pub heard_s: Option<u64>,
     /// Seconds since this node's daemon started.
     pub started_s: Option<u64>,
@@ -248,7 +247,7 @@ pub(crate) fn line(id: NodeId, n: &NodeRow, me: NodeId, shown: fn(Text) -> Strin
         _ if id == me => t!("this node"),
         Some(s) if s * 1000 < SILENT_MS => t!("seen just now"),
         Some(s) => t!("NOT RESPONDING for {}", duration(s as f64)),
-        // A node does not remember whom it heard before its start.
+        // A node does not remember which nodes it saw before its start.
         None => match n.started_s {
             Some(s) => t!("NOT SEEN since this node started {} ago", duration(s as f64)),
             None => t!("unknown, because the daemon is not running here"),

@@ -1,8 +1,8 @@
-//! The commands of `zone`, chiefly `recover-quorum`: when most voters are lost for good, the zone can decide nothing,
-//! and the owner has it go on with this device alone.
+//! The commands of `zone`, chiefly `recover-quorum`: when most voters are lost for good, the zone has no quorum, and
+//! the owner has it continue with this node alone.
 //!
 //! If the others do still run, that splits the zone into two histories. So no daemon may run here, the others are
-//! called first, and the person must type the zone's name and give the owner's secret. Where the targets hold another
+//! contacted first, and the user must type the zone's name and give the owner's secret. Where the targets hold another
 //! history, only an option chooses which one is dropped.
 
 use zoneward_actors::node::removal::ask_peers;
@@ -115,7 +115,7 @@ fn others_of(zone: &Zone) -> Vec<String> {
     zone.state().nodes.values().filter(|n| n.id != zone.node()).map(|n| n.name.clone()).collect()
 }
 
-/// Calls the other devices. A removed one knows no more than that nobody answers it.
+/// Contacts the other nodes. A removed one knows only that nobody answers it.
 fn refuse_removed(g: &GlobalArgs, out: Out, history: HistoryChoice) -> Result<(), Failure> {
     let peers = ask_peers(&home(g)?)?;
     if !peers.answering.is_empty() {

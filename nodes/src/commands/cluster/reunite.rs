@@ -1,5 +1,5 @@
-//! `zone reunite`: after a split, two groups of devices have each made backups of their own, and the owner makes one
-//! history of the two.
+//! `zone reunite`: after a split, two groups of nodes have each made backups of their own, and the owner merges the two
+//! histories.
 //!
 //! The settings of one history count, and the other's backups are taken over. The plan is shown first, with the
 //! settings that would be dropped. Nothing changes without `--apply` and the owner's secret, or while a daemon serves
@@ -50,7 +50,7 @@ pub fn reunite(g: &GlobalArgs, out: Out, apply: bool) -> Result<i32, Failure> {
     Ok(0)
 }
 
-/// Like `recover-quorum`, which has the options for a state that cannot be believed.
+/// Like `recover-quorum`, which has the options for an untrusted state.
 fn refused(obstacle: ForceQuorumError, lacks_words: bool) -> Failure {
     let has_options =
         matches!(obstacle, ForceQuorumError::Unbacked(_) | ForceQuorumError::Unreadable { .. }) && !lacks_words;

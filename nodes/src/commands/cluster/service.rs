@@ -30,7 +30,7 @@ pub(crate) fn is_set_up(dir: &Path) -> bool {
     unit_for(dir).is_some()
 }
 
-/// Follows a command that ended with `code` and has let go of the state directory. Returns the exit code.
+/// Follows a command that ended with `code` and has released the state directory. Returns the exit code.
 pub(crate) fn start(g: &GlobalArgs, out: Out, code: i32) -> Result<i32, Failure> {
     let dir = home(g)?;
     let Some(Unit { name, user, .. }) = unit_for(&dir) else { return Ok(code) };

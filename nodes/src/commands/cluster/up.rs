@@ -37,12 +37,11 @@ use crate::version::COMMIT;
 
 /// Time for a stop without commands of sources. Snapshots are removed in it.
 const STOP_TIME: Duration = Duration::from_secs(300);
-/// Help for an invalid invite.
 const NO_INVITE: &str =
     "copy the complete code that zoneward node invite shows on an existing node, or scan its QR code";
 /// Bytes in which a code is looked for. `node invite` prints less than a tenth of this.
 const CODE_TEXT_MAX: u64 = 1 << 20;
-/// How often a running daemon looks whether it should end, ms.
+/// How often a running daemon checks whether it should exit, ms.
 const LOOK_MS: u64 = 100;
 
 fn settings(a: &UpArgs) -> Result<DaemonSettings, Failure> {
@@ -77,7 +76,6 @@ fn announce(dir: &Path) -> Result<Option<Presence>, Failure> {
     ))
 }
 
-/// How a node ended.
 enum Ended {
     Stopped,
     Wiped {
@@ -99,7 +97,7 @@ pub fn up(g: &GlobalArgs, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let settings = settings(a)?;
     if zoneward_zone::home::is_being_wiped(&dir) {
-        // The wipe was interrupted. The zone is not told: it notices that this node is silent.
+        // The wipe was interrupted. The zone gets no report: it notices that this node is silent.
         return wiped(out, false, &wipe::finish(&dir)?);
     }
     zoneward_ops::zone::recover::refuse_while_pending(&dir)?;
@@ -159,7 +157,7 @@ pub fn up(g: &GlobalArgs, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     }
 }
 
-/// Runs the node until it ends. `first`: nobody was told yet that it is up.
+/// Runs the node until it ends. `first`: its start has not been announced yet.
 fn run(
     dir: &Path,
     settings: &DaemonSettings,
@@ -297,7 +295,7 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let version = RELEASE;
     let daemon = serving(g);
     let file = StateDir::guest(&dir).state();
-    // An upgrade is the cure for a daemon that hangs, or that is too old to answer.
+    // An upgrade is the fix for a daemon that hangs, or that is too old to answer.
     let answer = daemon.as_ref().filter(|client| !client.hangs()).map(|client| client.state(None));
     let state = match answer.filter(|answer| !matches!(answer, Err(ClientError::Outdated))) {
         Some(answer) => answer.and_then(|state| state.ok_or(ClientError::Answer)).map_err(|e| {
@@ -320,7 +318,6 @@ pub fn check(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     Ok(0)
 }
 
-/// Reports that this state directory was wiped on request.
 pub(crate) fn wiped(out: Out, told: bool, left: &[PathBuf]) -> Result<i32, Failure> {
     let names: Vec<_> = left.iter().map(|path| path.to_string_lossy()).collect();
     out.json(&serde_json::json!({"schema": "zoneward.wiped/1", "told": told, "left": names}));
@@ -383,7 +380,7 @@ fn typed_code() -> std::io::Result<String> {
     }
 }
 
-/// `hear` gets the words that the inviting person compares. Returns this device's new id.
+/// `hear` gets the words that the inviting user compares. Returns this node's new id.
 pub fn join(g: &GlobalArgs, out: Out, a: &JoinArgs, hear: &dyn Fn(&str)) -> Result<NodeId, Failure> {
     let code = match (&a.code, &a.code_file) {
         (Some(code), _) => code.clone(),

@@ -192,7 +192,7 @@ impl SettingsFile {
         let mut file = Self { name, folder, ..Self::default() };
         let lines = Lines(text.match_indices('\n').map(|(at, _)| at).collect());
         let root = DeTable::parse(text).map_err(|e| {
-            // The parser's own picture of the line is left out: a person may have put a secret there.
+            // The parser's own excerpt of the line is omitted: it may contain a secret.
             let line = lines.at(e.span().unwrap_or_default().start);
             file.at_line(line, mistake("this is not valid TOML").why(Text::plain(e.message())))
         })?;

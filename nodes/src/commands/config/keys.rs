@@ -147,7 +147,7 @@ fn check_paths(file: &SettingsFile, command: &Command, entry: &ConfigEntry) -> R
         );
         let is_path = takes::<PathBuf>(arg) || key.ends_with("-file");
         for text in entry.texts(key) {
-            // A folder of another device may have any name, and cannot be looked up here.
+            // A folder of another node may have any name, and cannot be looked up here.
             if names_new_place || (is_path && !text.starts_with('/')) {
                 file.check_path(text).map_err(|failure| at_key(key, failure))?;
             }

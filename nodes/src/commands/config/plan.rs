@@ -29,7 +29,7 @@ use super::tables::{self, ConfigTable};
 use crate::cli::GlobalArgs;
 use crate::commands::operate;
 
-/// With so many hashes, the note of applied tables begins anew.
+/// At this many hashes, the record of applied tables is reset.
 const NOTED_MAX: usize = 10_000;
 
 #[derive(Default)]
@@ -78,7 +78,7 @@ pub struct UnlistedSetting {
     pub setting: Option<(&'static str, String)>,
 }
 
-/// A table that this device cannot apply now.
+/// A table that this node cannot apply now.
 pub struct DeferredTable {
     pub entry: ConfigEntry,
     pub why: Text,
@@ -121,7 +121,7 @@ impl Applier<'_> {
         })
     }
 
-    /// Fails if a step needs a server, a disk or a login that does not work.
+    /// Fails if a step needs a server, a disk or credentials that do not work.
     pub fn try_out(self, zone: &mut Zone, plan: &ConfigPlan) -> Result<(), Failure> {
         zone.rehearse(DryRunDepth::Online, |zone| {
             let mut session = ConfigSession::new(self, zone)?;
@@ -173,7 +173,7 @@ pub struct ConfigSession<'a> {
     pub file: &'a SettingsFile,
     pub owner: Option<OwnerKeyPrompt<'a>>,
     pub zone: &'a mut Zone,
-    /// These two lie outside the state. A rehearsal changes only the copies here.
+    /// These two are outside the state. A dry run changes only the copies here.
     pub channels: DeliveryState,
     pub people: Browsers,
     /// The table and id of each record that an entry has named so far.
@@ -277,7 +277,7 @@ impl<'a> ConfigSession<'a> {
     /// A record may go only after those that refer to it, so the tables come in reverse.
     fn plan_unnamed(&mut self, remove: bool, plan: &mut ConfigPlan) -> Result<(), Failure> {
         for table in tables::ALL.into_iter().rev() {
-            // That device may be misspelt or renamed, and its table may then mean any of these records.
+            // That node may be misspelt or renamed, and its table may then mean any of these records.
             let may_remove = remove && !tables::names_absent_device(self, table);
             for record in (table.all)(self)? {
                 if record.if_unnamed == IfUnnamed::Ignore || self.is_named(table, &record.id) {

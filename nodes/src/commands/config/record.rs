@@ -1,5 +1,5 @@
 //! One value has many spellings, such as `7d` and `1w`, so the file's text is never compared with the zone. Both sides
-//! of a comparison are records: what the zone has now, and what it has after a rehearsal. An export prints the same
+//! of a comparison are records: what the zone has now, and what it has after a dry run. An export prints the same
 //! records.
 
 use serde_json::Value;
@@ -28,7 +28,7 @@ pub enum IfUnnamed {
     /// It is shown, and `--remove` removes it.
     Remove,
     Show,
-    /// It follows from another table, or only another device can change it.
+    /// It follows from another table, or only another node can change it.
     Ignore,
 }
 
@@ -125,7 +125,7 @@ impl ConfigRecord {
         self.settings.iter().find(|setting| setting.key == key)
     }
 
-    /// Sets a value that a rehearsal cannot store.
+    /// Sets a value that a dry run cannot store.
     pub fn predict(&mut self, key: &str, value: impl Into<Value>) {
         if let Some(setting) = self.settings.iter_mut().find(|setting| setting.key == key) {
             setting.value = value.into();

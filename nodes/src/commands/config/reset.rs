@@ -101,7 +101,7 @@ fn plan_deleted_tables(
             if !is_deleted || record.if_unnamed == IfUnnamed::Ignore {
                 continue;
             }
-            // That device may be misspelt or renamed, and its table may then mean this record.
+            // That node may be misspelt or renamed, and its table may then mean this record.
             if tables::names_absent_device(session, table) || must_stay(session, table, &record) {
                 plan.not_reset.push(stays(&label(table, &record)));
                 continue;
@@ -140,7 +140,7 @@ fn restricts_outer_source(session: &ConfigSession, id: SourceId) -> bool {
             .any(|outer| outer.id != id && is_within(&inner.path, &outer.path) && shares_device(&outer.nodes))
 }
 
-/// Brings the nightly backup back, unless another schedule than the `deleted` one makes backups.
+/// Restores the nightly backup, unless a schedule other than the `deleted` one makes backups.
 fn restore_nightly_backup(
     session: &mut ConfigSession,
     deleted: &ConfigRecord,

@@ -42,9 +42,9 @@ use crate::daemon::client::DaemonClient;
 use crate::output::{Out, tell};
 use crate::passphrase;
 
-/// The pause between two looks for the daemon's socket.
+/// The polling interval for the daemon's socket.
 const LOOK: Duration = Duration::from_millis(200);
-/// After a power cut, the other devices may take long to come back. These tries last an hour or more.
+/// After a power cut, the other nodes may take long to come back. These tries last an hour or more.
 const MAJORITY_TRIES: u32 = 360;
 const MAJORITY_PAUSE: Duration = Duration::from_secs(10);
 
@@ -54,7 +54,7 @@ pub(super) struct ConfiguredZone {
     pub plan: Result<ConfigPlan, Failure>,
 }
 
-/// Makes the zone that a file describes. With a mistake in the file, nothing is made.
+/// Creates the zone that a file describes. If the file has a mistake, nothing is created.
 pub(super) fn make_zone(
     g: &GlobalArgs,
     out: Out,
@@ -105,7 +105,7 @@ pub(super) fn make_zone(
     Ok(ConfiguredZone { kit: made.kit, plan })
 }
 
-/// The place of a target, unless a zone has been there.
+/// The location of a target, unless a zone has used it.
 fn unused_place(file: &SettingsFile, entry: &ConfigEntry) -> Result<TargetAccess, Failure> {
     let place = tables::targets::address(file, entry)?.access;
     // Whatever keeps a target from opening keeps it from being made too, unless it is not there yet.
@@ -141,7 +141,7 @@ fn refuse_old_kit(kit: Option<&Path>) -> Result<(), Failure> {
     Err(at_key("kit", failure))
 }
 
-/// `init` has numbered the targets. One of those names may be wanted for another target, so all give theirs up first.
+/// `init` has numbered the targets. Another target may need one of those names, so all are released first.
 fn name_targets(
     g: &GlobalArgs,
     zone: &mut Zone,
@@ -216,7 +216,7 @@ pub(crate) fn follow(g: &GlobalArgs, home: &Path, place: &Path) -> Result<(), Fa
         .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "cannot start the worker threads").why(Text::of(&e)))
 }
 
-/// The same file may be on all devices, and only one of them is to make the zone.
+/// The same file may be on all nodes, and only one of them is to create the zone.
 fn refuse_other_device(file: &SettingsFile) -> Result<(), Failure> {
     let entry = tables::zone::entry(file)?;
     let here = host_name();
@@ -245,7 +245,7 @@ fn first_passphrase(g: &GlobalArgs) -> Result<Zeroizing<String>, Failure> {
     Ok(Zeroizing::new(hex(&Secret32::random().0)))
 }
 
-/// Works beside the daemon as a typed command would, because a zone of several devices changes only through it.
+/// Works beside the daemon as a CLI command would, because a zone of several nodes changes only through it.
 fn apply_edits(g: &GlobalArgs, out: Out, home: &Path, place: &Path) -> Result<(), Failure> {
     let file = SettingsFile::read(place)?;
     let applied: BTreeSet<Digest> = applied_tables(home)

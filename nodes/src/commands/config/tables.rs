@@ -1,7 +1,7 @@
-//! The kinds of tables in the file, and the names by which one table refers to a device or a source.
+//! The kinds of tables in the file, and the names by which one table refers to a node or a source.
 //!
-//! The same file is applied on every device. So each table has a device: the one in its key `node`, or else the one in
-//! `[zone]`, or else the one that applies it. Only that device reads the table's secrets and touches its folders.
+//! The same file is applied on every node. So each table has a node: the one in its key `node`, or else the one in
+//! `[zone]`, or else the one that applies it. Only that node reads the table's secrets and touches its folders.
 
 pub mod channels;
 pub mod mirrors;
@@ -41,13 +41,13 @@ pub struct ConfigTable {
     pub options: fn(Command) -> Command,
     /// Those of the options that are no keys.
     pub left_out: &'static [&'static str],
-    /// All records of this kind that this device knows.
+    /// All records of this kind that this node knows.
     pub all: fn(&ConfigSession) -> Result<Vec<ConfigRecord>, Failure>,
     /// The record that an entry names, if the zone has it.
     pub find: fn(&ConfigSession, &ConfigEntry) -> Result<Option<ConfigRecord>, Failure>,
-    /// Why this device cannot apply an entry now.
+    /// Why this node cannot apply an entry now.
     pub waits: fn(&ConfigSession, &ConfigEntry) -> Result<Option<Text>, Failure>,
-    /// Calls the operations, and returns the record afterwards. A rehearsal foretells the parts that it cannot store.
+    /// Calls the operations, and returns the record afterwards. A dry run predicts the parts that it cannot store.
     pub put: fn(&mut ConfigSession, &ConfigEntry) -> Result<ConfigRecord, Failure>,
     pub remove: Option<Remove>,
 }
@@ -77,7 +77,7 @@ impl ConfigTable {
     }
 }
 
-/// Another device has removed a record between two steps.
+/// Another node has removed a record between two steps.
 fn gone() -> Failure {
     Failure::new(table::CONFLICT, "the zone was changed in the meantime")
 }
@@ -86,25 +86,25 @@ fn never_waits(_: &ConfigSession, _: &ConfigEntry) -> Result<Option<Text>, Failu
     Ok(None)
 }
 
-/// A device by its name, in any letter case. `None` if it has not joined.
+/// A node by its name, in any letter case. `None` if it has not joined.
 fn device(state: &State, name: &str) -> Option<NodeId> {
     let is_like = |id: &NodeId| state.label(*id).to_lowercase() == name.to_lowercase();
     state.device_called(name).or_else(|| state.nodes.keys().copied().find(is_like))
 }
 
-/// Why an entry waits, if one of the devices in its key `node` has not joined.
+/// Why an entry waits, if one of the nodes in its key `node` has not joined.
 fn waits_for_join(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let absent = entry.texts("node").iter().find(|name| device(session.state(), name).is_none());
     Ok(absent.map(|name| t!("there is no node named {name:?} yet")))
 }
 
-/// Whether a table of this kind names a device that the zone lacks.
+/// Whether a table of this kind names a node that the zone lacks.
 pub fn names_absent_device(session: &ConfigSession, table: &'static ConfigTable) -> bool {
     let mut names = session.file.of(table).flat_map(|entry| entry.texts("node"));
     names.any(|name| !name.is_empty() && device(session.state(), name).is_none())
 }
 
-/// The device of an entry. `None` if it has not joined.
+/// The node of an entry. `None` if it has not joined.
 fn device_of(session: &ConfigSession, entry: &ConfigEntry) -> Option<NodeId> {
     let first = || session.file.of(&zone::TABLE).find_map(|zone| zone.text("node"));
     match entry.text("node").or_else(first) {
@@ -117,7 +117,7 @@ fn is_own(session: &ConfigSession, entry: &ConfigEntry) -> bool {
     device_of(session, entry) == Some(session.me())
 }
 
-/// Why an entry waits that only its own device can apply.
+/// Why an entry waits that only its own node can apply.
 fn waits_for_own_device(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     match device_of(session, entry) {
         Some(id) if id == session.me() => Ok(None),
@@ -131,7 +131,7 @@ fn stored_path(session: &ConfigSession, text: &str) -> Result<Vec<u8>, Failure> 
     Ok(as_stored(&session.file.path(text))?.as_os_str().as_bytes().to_vec())
 }
 
-/// The name by which other tables refer to a source: its path, with its device if several have that path.
+/// The name by which other tables refer to a source: its path, with its node if several have that path.
 fn source_name(state: &State, source: &Source) -> String {
     let label = match source.nodes.first() {
         Some(node) if state.sources_at(&source.path).len() > 1 => Some(state.label(*node)),
@@ -183,8 +183,7 @@ fn waits_for_sources(session: &ConfigSession, names: &[String]) -> Result<Option
     Ok(why)
 }
 
-/// The settings that the other devices keep in their homes, as they have last handed them round. Only the owner's key
-/// opens them.
+/// The settings that the other nodes keep in their state directories, as last shared. Only the owner's key opens them.
 fn private_of_others(session: &ConfigSession) -> Result<Vec<(NodeId, PrivateSettings)>, Failure> {
     let Some(owner) = session.zone.owner_keys() else { return Ok(Vec::new()) };
     let records = DeviceRecords::read(session.zone.home.dir());

@@ -21,7 +21,7 @@ use crate::cli::GlobalArgs;
 
 pub(super) fn prune(g: &GlobalArgs, zone: &mut Zone) -> Result<(), Failure> {
     let out = g.out();
-    // A typed prune has paused for this backup, and goes on by itself. A backup that waits prunes when it is done.
+    // A manual prune has paused for this backup, and resumes by itself. A waiting backup prunes when it is done.
     if PriorityFlag::Pruning.is_set(zone.home.dir()) || PriorityFlag::BackupWaits.is_set(zone.home.dir()) {
         return Ok(());
     }
@@ -51,7 +51,7 @@ pub(super) fn prune(g: &GlobalArgs, zone: &mut Zone) -> Result<(), Failure> {
             }))?,
             false => with_progress(g, run)?,
         };
-        // The backup that it gave way to resumes it.
+        // The backup that it yielded to resumes it.
         let Some(made) = made else { return Ok(()) };
         for f in &made.settled.failed {
             out.warn(f);

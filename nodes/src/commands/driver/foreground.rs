@@ -123,12 +123,12 @@ pub(super) fn with_progress<T>(
     })
 }
 
-/// Indexes long catalogs. This comes after the result, so that it may be ended at any moment.
+/// Indexes long catalogs. This comes after the result, so that it may be interrupted at any time.
 fn index(g: &GlobalArgs, zone: Zone) {
     if !History::watched(&zone, Arc::default()).lacks_index() {
         return;
     }
-    // The result is told, so other commands may have the state directory.
+    // The result is printed, so other commands may have the state directory.
     let home = zone.home.dir().to_owned();
     drop(zone);
     let watch = Arc::new(QueryProgress { stop: zoneward_ops::process::interrupt::stop(), ..QueryProgress::default() });

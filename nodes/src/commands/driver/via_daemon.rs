@@ -80,7 +80,7 @@ fn wait_for(g: &GlobalArgs, zone: &mut Zone, checkpoint: CheckpointId) -> Result
     Ok(summary)
 }
 
-/// Begins to show the zone's progress. Fails without a majority, because nothing would move.
+/// Begins to show the zone's progress. Fails without a quorum, because nothing would progress.
 fn watch(g: &GlobalArgs) -> Result<BackupWatch, Failure> {
     let client = daemon::still_running(g)?;
     client.need_majority().map_err(client_failed)?;

@@ -18,11 +18,11 @@ use crate::commands::{open, threads};
 use crate::output::Out;
 use crate::progress::{Meter, ProgressDisplay};
 
-/// A majority that was missing may be back after a check of this length, so the voters are asked again.
+/// A missing quorum may be back after a check of this length, so the voters are asked again.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
 
 pub fn check(g: &GlobalArgs, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
-    // Reading needs no majority, and matters most when devices are lost.
+    // Reading needs no quorum, and matters most when nodes are lost.
     let no_majority = majority::need(g).err();
     if let Some(e) = &no_majority {
         let help = e.help.clone().unwrap_or_else(|| t!("see zoneward status"));
@@ -63,7 +63,6 @@ pub fn check(g: &GlobalArgs, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
     Ok(code)
 }
 
-/// Runs a check with its progress shown.
 pub(crate) fn run(g: &GlobalArgs, zone: &Zone, depth: CheckDepth) -> Result<CheckReport, Failure> {
     let progress =
         Arc::new(CheckProgress { stop: zoneward_ops::process::interrupt::stop(), ..CheckProgress::default() });

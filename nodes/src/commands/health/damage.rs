@@ -1,4 +1,4 @@
-//! Tells the zone of the damage that a command met while it read.
+//! Reports to the zone the damage that a command found while reading.
 
 use zoneward_backup::health::suspects::examine;
 use zoneward_ops::errors::Failure;
@@ -18,14 +18,14 @@ pub(crate) fn record(g: &GlobalArgs, zone: &mut Zone) -> bool {
     !suspects.is_empty() && tell(g, mark(g, zone, &suspects))
 }
 
-/// Like [`record`], for a command that has let go of the state directory.
+/// Like [`record`], for a command that has released the state directory.
 pub(crate) fn record_later(g: &GlobalArgs, suspects: &SuspectCopies) {
     if !suspects.is_empty() {
         tell(g, crate::commands::open_home(g, ZoneUse::Read).and_then(|mut zone| mark(g, &mut zone, suspects)));
     }
 }
 
-/// A dry run writes nothing, and a recovery may be a rehearsal on the disk of a living zone.
+/// A dry run writes nothing, and a recovery may be a trial on the disk of a live zone.
 pub(crate) fn may_rewrite(command: &CliCommand) -> bool {
     match command {
         CliCommand::Backup(a) => !a.dry_run,
@@ -35,7 +35,7 @@ pub(crate) fn may_rewrite(command: &CliCommand) -> bool {
     }
 }
 
-/// Tells of the files that parity has repaired during any command, and writes them anew.
+/// Reports the files that parity has repaired during any command, and rewrites them.
 pub(crate) fn rewrite_repaired(g: &GlobalArgs) {
     if zoneward_targets::has_any_file_to_rewrite() {
         match crate::commands::open_home(g, ZoneUse::Read) {

@@ -1,4 +1,4 @@
-//! `doctor`: the zone's problems, and the checks that only this device can make.
+//! `doctor`: the zone's problems, and the checks that only this node can make.
 
 mod bundle;
 mod home;
@@ -173,7 +173,7 @@ fn disks(dir: &Path, zone: &Zone, device: &Subject, all: &mut Vec<HealthIssue>) 
     }
 }
 
-/// The applications of this device that no source covers.
+/// The applications of this node that no source covers.
 fn uncovered(zone: &Zone, device: &Subject) -> Vec<HealthIssue> {
     let trouble = |Application { id, kind, path: source, .. }| {
         let kind = match kind {
@@ -191,7 +191,7 @@ fn uncovered(zone: &Zone, device: &Subject) -> Vec<HealthIssue> {
         .collect()
 }
 
-/// The checks that can pass. Clocks cannot be compared without another device, for example.
+/// The checks that can pass. Clocks cannot be compared without another node, for example.
 fn checks(zone: &Zone, served: Option<&NodeStatus>) -> Vec<(HealthIssueArea, Subject)> {
     let state = zone.state();
     let mut areas = vec![
@@ -205,7 +205,7 @@ fn checks(zone: &Zone, served: Option<&NodeStatus>) -> Vec<(HealthIssueArea, Sub
         areas.extend([HealthIssueArea::Devices, HealthIssueArea::Clock]);
     }
     areas.extend(state.bucket_store().and(served).map(|_| HealthIssueArea::Store));
-    // A swapped disk that is away is no problems, but it was not tested either.
+    // A swapped disk that is offline is no problem, but it was not tested either.
     let tested = state.targets.values().filter(|t| !t.is_swapped() || zone.target(t.id).is_some());
     let targets = tested.map(|t| (HealthIssueArea::Target, Subject::Target(t.name.clone())));
     let complete = state.complete();
@@ -214,7 +214,7 @@ fn checks(zone: &Zone, served: Option<&NodeStatus>) -> Vec<(HealthIssueArea, Sub
     areas.into_iter().map(|area| (area, Subject::Zone)).chain(targets).chain(sources).collect()
 }
 
-/// One line for each problem, and one for each check that no trouble concerns.
+/// One line for each problem, and one for each check that no problem concerns.
 fn lines(troubles: Vec<HealthIssue>, mut checks: Vec<(HealthIssueArea, Subject)>) -> Vec<DoctorLine> {
     checks.retain(|(area, subject)| {
         let concerns =

@@ -1,4 +1,4 @@
-//! `notify`: the channels by which people are told of problems.
+//! `notify`: the channels through which people are alerted to problems.
 
 mod server;
 pub(crate) mod settings;
@@ -52,7 +52,7 @@ pub fn notify(g: &GlobalArgs, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
         }
     };
     run.shelf.read()?;
-    // Another device may have changed the channels a moment ago.
+    // Another node may have just changed the channels.
     run.exchange()?;
     match a.command {
         NotifyCommand::Add(what) => run.add(&what),
@@ -62,7 +62,7 @@ pub fn notify(g: &GlobalArgs, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
     }
 }
 
-/// Without a daemon, each backup ends with the notices that are due. They do not change its result.
+/// Without a daemon, each backup ends with the notifications that are due. They do not change its result.
 pub fn after_backup(g: &GlobalArgs, out: Out, a: &BackupArgs, failure: Option<&Failure>) {
     // Whoever typed the backup reads its error. And one that met another backup has not failed.
     let is_no_news = failure.is_some_and(|f| std::io::stderr().is_terminal() || f.exit == exit::BUSY);
@@ -94,7 +94,7 @@ pub fn after_backup(g: &GlobalArgs, out: Out, a: &BackupArgs, failure: Option<&F
     }
 }
 
-/// Tells of what a command has changed. A daemon sends that itself, but the other devices get it now: it may be stopped
+/// Reports what a command has changed. A daemon sends that itself, but the other nodes get it now: it may be stopped
 /// next.
 pub fn after_change(g: &GlobalArgs) {
     let tell = || -> Result<(), Failure> {
@@ -120,7 +120,7 @@ pub fn after_change(g: &GlobalArgs) {
 enum Reach {
     NoDaemon,
     OlderDaemon,
-    /// This device, and these others.
+    /// This node, and these others.
     Also(Vec<NodeId>),
 }
 
@@ -153,7 +153,7 @@ impl NotifyContext<'_> {
         }
     }
 
-    /// Hands a change to the other devices, and says who will not tell.
+    /// Sends a change to the other nodes, and says which will not notify.
     fn spread(&self) -> Result<(), Failure> {
         let Some(zone) = self.zone else {
             self.out.say(

@@ -1,4 +1,4 @@
-//! `status`: how the zone is, what is under way, what is not yet safe, what to do about it.
+//! `status`: the zone's health, what is running, what is not yet safe, and what to do about it.
 
 mod summary;
 mod without;
@@ -42,7 +42,7 @@ use crate::commands::daemon;
 use crate::commands::{ZoneUse, mirror, open, open_for, schedule};
 use crate::output::Out;
 
-/// How the zone is at one moment.
+/// A snapshot of the zone's health.
 pub(crate) struct StatusLook {
     levels: SafetyRatings,
     brief: StatusSummary,
@@ -207,7 +207,6 @@ fn command_lines(out: &mut Vec<Text>, commands: impl IntoIterator<Item = Text>) 
     }
 }
 
-/// One running step as a line.
 pub(crate) fn step_line(s: &StepReport, node: &str) -> Text {
     let percent = (s.done_bytes.min(s.total_bytes) * 100).checked_div(s.total_bytes);
     let mut part = match percent {
@@ -244,7 +243,6 @@ fn cluster_lines(out: &mut Vec<Text>, zone: &Zone, status: &NodeStatus) {
     }
 }
 
-/// The backups that daemons are making.
 fn backup_lines(state: &State, served: Option<&NodeStatus>) -> Vec<Text> {
     if served.is_none() {
         return Vec::new();
@@ -256,7 +254,7 @@ fn backup_lines(state: &State, served: Option<&NodeStatus>) -> Vec<Text> {
     state.running_all().into_iter().map(line).collect()
 }
 
-/// How the zone is, as lines for a person. With `all` every cause and trouble is named.
+/// The zone's health, as lines for a user. With `all` every cause and problem is named.
 fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook, all: bool) -> Vec<Text> {
     let state = zone.state();
     let levels = &look.levels;

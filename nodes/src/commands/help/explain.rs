@@ -21,7 +21,6 @@ fn json(row: &ErrorRow) -> serde_json::Value {
     })
 }
 
-/// Explains the number that was typed, or lists all numbers.
 pub fn explain(out: Out, lang: Lang, typed: Option<&str>) -> Result<i32, Failure> {
     let mut shown = table::ALL;
     if let Some(typed) = typed {

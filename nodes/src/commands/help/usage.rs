@@ -63,7 +63,7 @@ fn lacks_any_command(e: &clap::Error) -> bool {
     e.kind() == ErrorKind::MissingSubcommand && parent.is_some_and(|words| !words.contains(' '))
 }
 
-/// Answers a command line that runs no command: it asks for the help or the version, or it has a mistake.
+/// Handles a command line that runs no command: it asks for the help or the version, or it has a mistake.
 pub fn not_run(e: &clap::Error, args: &[OsString]) -> i32 {
     if e.exit_code() == exit::OK {
         let own_help = if e.kind() == ErrorKind::DisplayHelp { help::for_reader(args, stdout()) } else { None };

@@ -41,7 +41,7 @@ use crate::output::{LongAnswer, Out};
 
 /// The hint of `find` counts this many names at most.
 const HINT_MAX: usize = 100;
-/// Times that are this close count as one date: they may come from the clocks of two devices.
+/// Times that are this close count as one date: they may come from the clocks of two nodes.
 const SAME_DATE_MS: u64 = 60_000;
 
 const ENCRYPTED_FILES: &str = "has files that look encrypted by ransomware";
@@ -219,7 +219,7 @@ pub(crate) fn entry_json(e: &HistoryItem) -> serde_json::Value {
     })
 }
 
-/// Holds the first error back, so that a source whose targets are away or lost does not hide the others.
+/// Defers the first error, so that a source whose targets are offline or lost does not hide the others.
 fn error_last<T>(all: impl Iterator<Item = Result<T, ZoneError>>) -> impl Iterator<Item = Result<T, ZoneError>> {
     let mut all = all.fuse();
     let mut first = None;
@@ -249,7 +249,7 @@ pub fn ls(g: &GlobalArgs, out: Out, a: &LsArgs) -> Result<i32, Failure> {
     list(g, out, (&zone, then.zone(&zone)), &spot, a).map(|code| then.exit(code))
 }
 
-/// `own` has the checkpoints as they were made, and `zone` has that of the spot.
+/// `own` has the checkpoints as they were made, and `zone` has the requested one.
 fn list(
     g: &GlobalArgs,
     out: Out,
@@ -371,7 +371,7 @@ fn hint(history: &History, chosen: &[(CheckpointId, u64)], a: &FindArgs) -> Resu
     Ok(Some(t!("{count} it: zoneward find {}{only}", typed(&wider))))
 }
 
-/// Bytes that `cat` reads ahead: enough to fill a long line.
+/// Bytes that `cat` reads ahead: enough to fill a high-latency connection.
 const AHEAD_LEN: u64 = 32 << 20;
 
 pub fn cat(g: &GlobalArgs, a: &CatArgs) -> Result<i32, Failure> {
@@ -434,7 +434,7 @@ fn print_file(
     is_taken(stdout.flush()).map(|_| code)
 }
 
-/// Judges a write to standard output. `false`: the reader closed the pipe, as `head` does.
+/// Checks a write to standard output. `false`: the reader closed the pipe, as `head` does.
 pub(crate) fn is_taken(written: std::io::Result<()>) -> Result<bool, Failure> {
     match written {
         Ok(()) => Ok(true),

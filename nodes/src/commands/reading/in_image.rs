@@ -29,7 +29,7 @@ fn name_of(spot: &CheckpointPath) -> Vec<u8> {
     SourceName::parse(spot.path.as_deref().map_or(&[], |path| path.as_os_str().as_bytes())).normalised()
 }
 
-/// Whether a spot is an image, or is in one.
+/// Whether a path is an image, or is in one.
 pub(crate) fn is_at(spot: &CheckpointPath) -> bool {
     InnerPath::parse(&name_of(spot)).is_some()
 }

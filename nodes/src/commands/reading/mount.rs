@@ -131,7 +131,7 @@ pub fn mount(g: &GlobalArgs, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     }
     let still = zone.still();
     let suspects = zone.suspects().clone();
-    // Lets go of the state directory: from here on backups go on beside this.
+    // Releases the state directory: from here on backups can run concurrently.
     drop(zone);
     let teller = Arc::new(ErrorPrinter::default());
     let owner = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
@@ -162,7 +162,7 @@ pub fn mount(g: &GlobalArgs, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     ended
 }
 
-/// The time that is asked for, or the newest moment, as a further checkpoint.
+/// The requested time, or the newest recovery point, as a further checkpoint.
 fn moment_of(out: Out, zone: &Zone, a: &MountArgs) -> Result<Option<moment::ZoneAtTime>, Failure> {
     let when = moments::when(zone.state(), a.checkpoint.as_deref().unwrap_or("latest"), a.time.at)?;
     if when == RestoreTime::Newest && !a.with.moments && !is_for_person(out) {
@@ -185,7 +185,7 @@ fn moment_of(out: Out, zone: &Zone, a: &MountArgs) -> Result<Option<moment::Zone
     Ok(view.filter(is_shown).map(|view| view.beside(zone.state())))
 }
 
-/// A moment's folder. It follows that of the newest backup.
+/// A recovery point's folder. It follows that of the newest backup.
 fn moment_folder(view: &moment::ZoneAtTime) -> Option<MountedCheckpoint> {
     let checkpoint = view.zone.state().checkpoints.get(&view.checkpoint)?;
     let started_ms = view.moment_ms().unwrap_or(checkpoint.started_ms);

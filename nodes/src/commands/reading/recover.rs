@@ -1,7 +1,7 @@
-//! `recover`: a zone that was lost comes back on this machine, from one target and the owner's keys.
+//! `recover`: restores a lost zone on this machine, from one target and the owner's keys.
 //!
 //! `zoneward_ops::recover` takes the steps, and asks a [`RecoveryUi`] wherever it needs a secret or consent.
-//! [`TerminalRecovery`] answers for a person at a keyboard or for a script. Files go back to their old places only with
+//! [`TerminalRecovery`] answers for a user at a keyboard or for a script. Files are restored in place only with
 //! `--in-place` or after a yes.
 
 mod deleted_backups;
@@ -122,7 +122,6 @@ fn options(a: &RecoverArgs) -> RestoreOptions {
     }
 }
 
-/// A person at a terminal, or a script.
 struct TerminalRecovery<'a> {
     g: &'a GlobalArgs,
     out: Out,

@@ -45,7 +45,7 @@ pub(crate) fn rule(when: OverwriteWhen) -> Overwrite {
     }
 }
 
-/// Only one file goes back to its place unasked.
+/// Only a single file is restored in place by default.
 fn no_destination() -> Failure {
     Failure::new(table::BAD_COMMAND_LINE, "specify where to restore the files")
         .help("--in-place restores them to their original location, and --to DIR into a folder; nothing was changed")
@@ -89,7 +89,7 @@ pub fn restore(g: &GlobalArgs, out: Out, a: &RestoreArgs) -> Result<i32, Failure
     done.map(|code| then.exit(code))
 }
 
-/// `own` has the checkpoints as they were made, and `zone` has that of the spot.
+/// `own` has the checkpoints as they were made, and `zone` has the requested one.
 fn restore_from(
     g: &GlobalArgs,
     out: Out,
@@ -148,7 +148,6 @@ fn restore_from(
     Ok(code)
 }
 
-/// Runs the restore of folders or buckets, with its progress and its result shown.
 pub(crate) fn run_and_report(g: &GlobalArgs, zone: &Zone, plan: &CheckedRestore) -> Result<RestoreReport, Failure> {
     let started = Instant::now();
     let report = if plan.buckets.is_empty() { run(g, zone, plan) } else { objects::run(g, zone, plan, None) }?;
@@ -174,7 +173,6 @@ pub(crate) fn report_after_loss(
     report
 }
 
-/// Runs a restore with its progress shown.
 pub(crate) fn run(g: &GlobalArgs, zone: &Zone, plan: &CheckedRestore) -> Result<RestoreReport, Failure> {
     let progress =
         Arc::new(RestoreProgress { stop: zoneward_ops::process::interrupt::stop(), ..RestoreProgress::default() });
@@ -230,8 +228,8 @@ pub(crate) fn run_by_source(
     }
 }
 
-/// Gives the progress line its total. It waits for the first bytes: by then the catalog is at hand, and a short restore
-/// is over.
+/// Gives the progress line its total. It waits for the first bytes: by then the catalog is available, and a short
+/// restore is over.
 fn count(zone: &Zone, plan: &CheckedRestore, progress: &RestoreProgress, meter: &Meter, ended: &AtomicBool) {
     loop {
         std::thread::park_timeout(Duration::from_millis(100));

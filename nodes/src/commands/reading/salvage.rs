@@ -105,7 +105,7 @@ pub(crate) fn without_state(
 
 pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, Failure> {
     let latest = zone.state().find_checkpoint("latest")?.id;
-    // This refuses a place in a target or in the state directory.
+    // This refuses a destination in a target or in the state directory.
     CheckedRestore::new(
         zone,
         latest,
@@ -190,7 +190,7 @@ pub fn salvage(g: &GlobalArgs, out: Out, zone: &Zone, to: &Path) -> Result<i32, 
         to,
         &zoneward_ops::process::interrupt::stop(),
     )?;
-    // The sectors of a newer backup must have the last word.
+    // The sectors of a newer backup must take precedence.
     if found.newer_sectors == 0 {
         for source in &unlisted {
             if let Some(changes) = with_last_changes(zone, latest, source.source) {

@@ -1,4 +1,4 @@
-//! The arguments that name a checkpoint, a moment, and a path in them.
+//! The arguments that name a checkpoint, a recovery point, and a path in them.
 
 mod checkpoint_arg;
 mod deleted_paths;

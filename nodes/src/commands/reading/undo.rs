@@ -1,6 +1,6 @@
-//! `undo`: after ransomware, gives only the corrupted files of a source their good versions, so that later work stays.
+//! `undo`: after ransomware, restores good versions of only the corrupted files of a source, so that later work stays.
 //!
-//! It lists the files and changes nothing, unless `--apply` puts them back in place or `--to` into another folder.
+//! It lists the files and changes nothing, unless `--apply` restores them in place or `--to` into another folder.
 //! `--that-was-me` ends the alarm instead.
 
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ use crate::output::Out;
 use crate::passphrase;
 use crate::progress::{Meter, ProgressDisplay};
 
-/// The files of each list that a person is shown without `--all`.
+/// Files shown per list without `--all`.
 const SHOWN_MAX: usize = 10;
 
 pub fn undo(g: &GlobalArgs, out: Out, a: &UndoArgs) -> Result<i32, Failure> {
@@ -115,7 +115,7 @@ fn that_was_me(g: &GlobalArgs, out: Out, zone: &mut Zone, source: &Source) -> Re
     } else {
         out.say(t!("{name} has no alarm"));
     }
-    // After a recovery, ruin that only moments hold has a row on the list, and no alarm.
+    // After a recovery, damage only in recovery points is listed, with no alarm.
     zoneward_ops::health::alarms::note_undone(zone.home.dir(), source.id);
     let still_warns = zone.state().alarm_of(source.id).is_some();
     if still_warns {
@@ -176,7 +176,7 @@ fn list(out: Out, found: &Undo, shown_max: usize) {
     }
 }
 
-/// Runs an undo with its progress and its result shown. Returns the exit code.
+/// Runs an undo, showing progress and result. Returns the exit code.
 pub(crate) fn give_back(
     g: &GlobalArgs,
     out: Out,

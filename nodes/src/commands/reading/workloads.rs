@@ -24,7 +24,6 @@ use crate::commands::{ZoneUse, context, home, open, open_for, operate, source};
 use crate::output::{Out, show_failure};
 use crate::progress::{Meter, ProgressDisplay};
 
-/// Runs work with its progress shown.
 pub(crate) fn watched<T>(g: &GlobalArgs, name: &str, work: impl FnOnce(&WorkloadProgress) -> T) -> T {
     let watch = WorkloadProgress::new(zoneward_ops::process::interrupt::stop());
     let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });
@@ -38,7 +37,7 @@ pub(crate) fn watched<T>(g: &GlobalArgs, name: &str, work: impl FnOnce(&Workload
     work(&watch)
 }
 
-/// A disk or a machine is back under any name. An application looks for its database and its volumes under the old one.
+/// A disk or machine is restored under any name. An application expects its database and volumes under the old one.
 fn has_no_place(stored: &str) -> bool {
     stored.starts_with("disk://") || stored.starts_with("vm://")
 }
@@ -89,7 +88,7 @@ pub fn restore_into(g: &GlobalArgs, out: Out, mut zone: Zone, a: &RestoreArgs, i
     let whole = zone.state().sources.values().find(|s| s.path == stored.as_bytes() && a.table.is_none()).map(|s| s.id);
     let is_beside =
         whole.and_then(|id| zone.state().sources.get(&id)).is_some_and(|source| has_other_disk(source, into));
-    // A machine may fill for hours. Backups go on meanwhile.
+    // Restoring a VM may take hours. Backups continue.
     drop((then, zone));
     let (made, users) = match restored? {
         RestoredWorkload::Disk => (vec![into.clone()], Vec::new()),
@@ -145,7 +144,7 @@ pub fn start(g: &GlobalArgs, out: Out, a: &StartArgs) -> Result<i32, Failure> {
     damage::record(g, &mut zone);
     let code = then.exit(exit::OK);
     let mut answer = then.added_to(json!({"schema": "zoneward.start/1", "source": name}));
-    // The copy may run for days. Backups go on meanwhile.
+    // The instance may run for days. Backups continue.
     drop((then, zone));
     let mut tell = |socket: &str, data: &str| {
         (answer["socket"], answer["data"]) = (json!(socket), json!(data));

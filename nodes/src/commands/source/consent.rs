@@ -1,7 +1,7 @@
-//! `source allow` and `source disallow`. Any device can add a source to the zone's state, and could so read this
-//! device's files or run commands here. So this device keeps its own list of the paths and commands that it allows.
+//! `source allow` and `source disallow`. Any node can add a source to the zone's state, and could so read this node's
+//! files or run commands here. So this node keeps its own allowlist of paths and commands.
 //!
-//! `allow` shows the real path and the commands that it has put on that list.
+//! `allow` shows the real path and the commands that it has added to that list.
 
 use std::ffi::OsStr;
 
@@ -28,7 +28,7 @@ pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> 
     let allowed = operate(g, zone, |cx| consent::allow(cx, AllowRequest { source, folder, with_commands: true }))?;
     let mut said = Vec::new();
     if let Some(path) = allowed.path {
-        // A person must see where a link leads.
+        // The user must see where a link leads.
         said.push(t!("the zone may back up {} and everything under it on this node", shown(&real(&path))));
     }
     if allowed.commands
@@ -48,7 +48,7 @@ pub(super) fn allow(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> 
     Ok(last)
 }
 
-/// Takes a path off this device's list.
+/// Removes a path from the allowlist.
 pub(super) fn disallow(g: &GlobalArgs, zone: &mut Zone, text: &OsStr) -> Result<Text, Failure> {
     let source = find_source(zone, text).ok();
     let path = operate(g, zone, |cx| consent::disallow(cx, text.as_ref(), source))?;

@@ -22,7 +22,6 @@ use crate::commands::operate;
 use crate::output::Out;
 use crate::progress::{Meter, ProgressDisplay};
 
-/// Has the zone forget the keys of what was stored before the source was write-only.
 pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsStr) -> Result<Text, Failure> {
     let id = find_source(zone, text)?;
     operate(g, zone, |cx| forget_older_keys(cx, id))?;
@@ -63,7 +62,7 @@ pub(super) fn forget_older(g: &GlobalArgs, out: Out, zone: &mut Zone, text: &OsS
     Ok(said)
 }
 
-/// Reads the copies that have no stored id yet, with the progress shown.
+/// Reads the copies that have no stored id yet, showing progress.
 fn identify(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<(), Failure> {
     let progress = Arc::new(CopyProgress { stop: zoneward_ops::process::interrupt::stop(), ..CopyProgress::default() });
     let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });

@@ -13,12 +13,12 @@ use zoneward_ops::text::units::show_path;
 use zoneward_sectors::ids::SourceId;
 use zoneward_zone::Zone;
 
-/// A source that is backed up, by its path, its name, its id, or the beginning of its id.
+/// An active source, by its path, name, id or id prefix.
 pub(crate) fn find_source(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {
     let state = zone.state();
     let id = find_source_ever(zone, text)?;
     let Some(removed) = state.former.get(&id) else { return Ok(id) };
-    // A repeated `source remove` must not hit another device's source. In a zone of level 1, the source has moved.
+    // A repeated `source remove` must not hit another node's source. In a zone of level 1, the source has moved.
     let is_bare = typed(zone, Path::new(text))?.0.is_none() && !is_id(text, id);
     if !is_bare || state.separates_devices() {
         return Err(no_source(text));

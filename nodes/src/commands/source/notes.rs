@@ -11,7 +11,6 @@ use zoneward_zone::Zone;
 
 use crate::output::{Out, tell};
 
-/// Prints the notes on the source's path.
 pub(crate) fn report_path(change: &ChangedSource) {
     let path = show_path(&change.source.path);
     for note in &change.notes {
@@ -36,7 +35,7 @@ pub(crate) fn report_path(change: &ChangedSource) {
     }
 }
 
-/// Says what follows from drills that were just switched on.
+/// Explains the effects of newly enabled drills.
 pub(super) fn report_drills(state: &State, out: Out, change: &ChangedSource) {
     let was_on = change.before.as_ref().is_some_and(Source::has_auto_drill);
     match state.sources.get(&change.source.id).filter(|source| source.has_auto_drill() && !was_on) {
@@ -60,7 +59,7 @@ pub(crate) fn report_patterns(change: &ChangedSource, is_try: bool) {
     }
 }
 
-/// Names the readers, commands and patterns that a change took away, so that nobody loses one by mistake.
+/// Names the readers, commands and patterns that a change removed, so that nobody loses one by mistake.
 pub(super) fn report_dropped(state: &State, change: &ChangedSource) {
     let Some(old) = &change.before else { return };
     let new = &change.source;
@@ -113,7 +112,7 @@ pub(super) fn report_commands(zone: &Zone, out: Out, source: &Source) {
     }
 }
 
-/// Names the other devices that got a source, and what they need. `before` are its earlier readers.
+/// Names the other nodes that got a source, and what they need. `before` are its earlier readers.
 pub(crate) fn report_readers(zone: &Zone, out: Out, source: &Source, before: Option<&Source>) {
     let state = zone.state();
     let is_new = |id: NodeId| id != zone.node() && source.is_on(id) && !before.is_some_and(|s| s.is_on(id));

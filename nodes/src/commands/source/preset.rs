@@ -54,7 +54,7 @@ pub(super) fn add(
     Ok(())
 }
 
-/// A name that only other devices have mapped counts as there, and so does a folder that this user may not look into.
+/// A name that only other nodes have mapped counts as present, and so does a folder that this user may not read.
 fn is_there(zone: &Zone, path: &str) -> bool {
     let state = zone.state();
     let source = Source::new(SourceId::default(), path.into(), Vec::new());

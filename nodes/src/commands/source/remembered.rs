@@ -12,7 +12,7 @@ use super::{notes, request};
 use crate::cli::{GlobalArgs, SourceArgs};
 use crate::commands::operate;
 
-/// Numbers of the errors for a path that is not there or cannot be read, and for one that does not answer.
+/// Error numbers for a path that is missing or unreadable, and for one that does not respond.
 pub(crate) const UNREADABLE: [u16; 2] = [table::SOURCE_UNREADABLE.number, table::SOURCE_SILENT.number];
 
 /// Makes a path a source, or changes the settings of one. A dry run changes only what [`put_back`] can undo.
@@ -46,7 +46,7 @@ pub(crate) fn put_back(
     Ok(())
 }
 
-/// Whether a checkpoint read a source, or put it off until its device is back.
+/// Whether a checkpoint read a source, or deferred it until its node is back.
 fn has_taken(c: &Checkpoint, source: SourceId) -> bool {
     let read = c.tasks.iter().any(|t| t.source == source && t.state != TaskState::Carried);
     read || c.refused.iter().any(|r| r.source == source && r.was_away())

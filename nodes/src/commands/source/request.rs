@@ -19,7 +19,7 @@ use crate::cli::{RuleArgs, SourceArgs};
 use crate::commands::node_by_name;
 use crate::commands::storage::target_place::read_credentials;
 
-/// Bytes of a file of `--exclude-from`: the most patterns of the greatest length, and space for comments.
+/// Bytes of an `--exclude-from` file: the most patterns of the greatest length, plus comments.
 const PATTERN_FILE_LEN_MAX: u64 = 64 << 20;
 
 pub(super) fn add(zone: &Zone, path: &Path, a: &SourceArgs, dry_run: bool) -> Result<AddSource, Failure> {
@@ -29,7 +29,7 @@ pub(super) fn add(zone: &Zone, path: &Path, a: &SourceArgs, dry_run: bool) -> Re
             .help("zoneward source set NODE:PATH --node NAME assigns a source to another node"));
     }
     let nodes = readers(zone, a)?;
-    // In a path of this device, `..` may follow a link. So only the disk can tell what it means.
+    // In a local path, `..` may follow a link, so only the disk can resolve it.
     let is_here = device.is_none() && nodes.as_ref().is_none_or(|all| all.is_empty() || all.contains(&zone.node()));
     let is_dfs = SourceName::parse(path.as_os_str().as_bytes()).has_scheme();
     Ok(AddSource {
@@ -117,7 +117,7 @@ pub(crate) fn settings(zone: &Zone, a: &SourceArgs) -> Result<SourceSettings, Fa
     })
 }
 
-/// The same rules, with the patterns of `--exclude-from` among those of `--exclude`.
+/// The same options, with the `--exclude-from` patterns added to `--exclude`.
 pub(crate) fn with_pattern_files(a: &RuleArgs) -> Result<RuleArgs, Failure> {
     let mut all = RuleArgs { exclude_from: Vec::new(), ..a.clone() };
     for path in &a.exclude_from {

@@ -1,8 +1,8 @@
 //! `forget` and `undelete`: which checkpoints stay.
 //!
-//! Forgetting is the first step towards deleting a backup, so `forget` only shows its plan unless `--apply` is given.
-//! A forgotten checkpoint can be undeleted during the zone's grace period. `--now` skips that period, and needs the
-//! owner's passphrase. `zoneward_ops::retention` decides what may be forgotten; this file asks and tells.
+//! Forgetting is the first step towards deleting a backup, so `forget` only shows its plan unless `--apply` is given. A
+//! forgotten checkpoint can be undeleted during the zone's grace period. `--now` skips that period, and needs the
+//! owner's passphrase. `zoneward_ops::retention` decides what may be forgotten; this file prompts and prints.
 
 mod retention;
 mod space;
@@ -29,17 +29,15 @@ pub use retention::retention;
 pub(crate) use tags::add_tags;
 pub use tags::tag;
 
-/// Asks for the owner's passphrase when an operation needs it.
 pub(crate) fn owner_keys(g: &GlobalArgs) -> impl Fn(&Zone) -> Result<OwnerKeys, Failure> {
     |zone| Ok(unlock(g, zone)?.keys)
 }
 
-/// Whether [`owner_keys`] would ask no question.
+/// Whether [`owner_keys`] would not prompt.
 fn is_available(g: &GlobalArgs) -> bool {
     crate::passphrase::is_given(g.passphrase_file.as_deref(), crate::commands::access::keys::VARIABLE)
 }
 
-/// A checkpoint as one line.
 fn line(c: &Checkpoint) -> String {
     let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
     let tags = if tags.is_empty() { String::new() } else { format!("  [{}]", tags.join(", ")) };

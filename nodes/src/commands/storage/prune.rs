@@ -78,7 +78,7 @@ pub fn prune(g: &GlobalArgs, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
             "{len} cannot be freed until {device} is back online or removed: its backups may depend on this data"
         ));
     }
-    // Another device may have more moments than the targets show.
+    // Another node may have more recovery points than targets show.
     let has_waiting = zone.state().has_moments() && !backups::waiting_for_space(&context(g, &mut zone)).is_empty();
     let is_cramped = has_waiting || space::is_short(&zone);
     if is_cramped {
@@ -170,7 +170,7 @@ fn finish_earlier(g: &GlobalArgs, mut zone: Zone) -> Result<(Zone, Option<Backup
     }
 }
 
-/// Resumes a prune each time that it has given way to backups.
+/// Resumes a prune each time it has yielded to backups.
 fn to_the_end(
     g: &GlobalArgs,
     mut zone: Zone,
@@ -186,7 +186,7 @@ fn to_the_end(
     }
 }
 
-/// Prunes. Where space is short it frees some first, and goes on with that. Without the owner there is one round.
+/// Prunes. If space is short it frees some first, and continues with that. Without the owner there is one round.
 fn in_rounds(
     g: &GlobalArgs,
     zone: Zone,
@@ -203,7 +203,7 @@ fn in_rounds(
     let is_refused = |f: &Failure| f.is(table::TARGET_FULL) || f.is(table::CHECKPOINT_GIVEN_UP);
     let round = |mut zone: Zone| {
         let (checkpoint, made) = match begin(&mut zone) {
-            // A target that does not tell its free space has refused a copy. The next prune moves as little as it can.
+            // A target that does not report free space has refused a copy. The next prune moves as little as it can.
             Err(f) if is_refused(&f) && was_last_prune_refused(zone.state()) => begin(&mut zone)?,
             begun => begun?,
         };
@@ -246,8 +246,8 @@ pub fn synthetic(g: &GlobalArgs, out: Out, zone: &mut Zone) -> Result<i32, Failu
     Ok(made.tell(out, zone.state(), started.elapsed().as_secs_f64()))
 }
 
-/// Says what waits for a person, and prunes if that is due. Nothing here changes the result of the backup.
-/// After a failure there is a prune only if the target was full.
+/// Reports what needs user action, and prunes if due. Nothing here changes the result of the backup. After a failure
+/// there is a prune only if the target was full.
 pub(crate) fn after_backup(g: &GlobalArgs, out: Out, zone: &mut Zone, failure: Option<&Failure>) {
     let is_unfinished = failure.is_none_or(|f| f.is(table::CHECKPOINT_STUCK));
     if is_unfinished && !backups::waiting_for_space(&context(g, zone)).is_empty() {

@@ -104,7 +104,6 @@ fn state_name(state: CopyState) -> &'static str {
     }
 }
 
-/// The tar stream of a sector, frame by frame.
 struct TarStream {
     reader: Arc<SectorReader>,
     frames: FrameReader,

@@ -154,7 +154,7 @@ fn report_forecast(out: Out, Forecast { before, after, move_bytes, lacks_devices
     }
 }
 
-/// Prepares the store for a device that leaves the zone.
+/// Prepares the store for a node that leaves the zone.
 pub(crate) fn free_device(g: &GlobalArgs, zone: &mut Zone, node: NodeId, lose: bool) -> Result<(), Failure> {
     if zone.state().engine_on(node).is_none() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The place of a target as a user names it on the command line: its URL and its file of credentials.
+//! A target's location as given on the command line: its URL and its credentials file.
 
 use std::path::Path;
 
@@ -28,7 +28,7 @@ pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<TargetAccess
     Ok(TargetAccess { url, credentials })
 }
 
-/// The content of a file of credentials for a target on the network.
+/// The format of a network target's credentials file.
 fn credentials_form(url: &Url) -> &'static str {
     match url {
         Url::S3(_) => r#"{"access_key_id": "…", "secret_access_key": "…"}"#,
@@ -38,7 +38,6 @@ fn credentials_form(url: &Url) -> &'static str {
     }
 }
 
-/// Reads a file of credentials.
 pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
     let credentials = Credentials::read(path).map_err(|e| {
         unusable_credentials(&Text::of(&e)).help(

@@ -1,4 +1,4 @@
-//! The devices of `try --zone`: daemons of this program on loopback, and the commands that are typed on them.
+//! The nodes of `try --zone`: daemons of this program on loopback, and the commands that are run on them.
 //!
 //! None of these processes outlives the trial. It kills them when it ends, and the kernel does so if the trial is
 //! killed.
@@ -23,7 +23,7 @@ use crate::daemon::client::DaemonClient;
 /// Gives a child the process id of its trial.
 const TRIAL_PID: &str = "ZONEWARD_TRIAL_PID";
 
-/// Has this process killed when the trial that started it ends. Answers `false` if that has happened already.
+/// Has this process killed when the trial that started it ends. Returns `false` if that has happened already.
 pub(crate) fn end_with_trial() -> bool {
     let Some(trial) = std::env::var(TRIAL_PID).ok().and_then(|pid| pid.parse().ok()) else { return true };
     set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && getppid() == Pid::from_raw(trial)
@@ -32,7 +32,7 @@ pub(crate) fn end_with_trial() -> bool {
 /// A child that is killed when it is dropped.
 pub(super) struct Process {
     child: Child,
-    /// The device, and the command's first word.
+    /// The node, and the command's first word.
     name: String,
 }
 
@@ -53,7 +53,7 @@ impl Process {
         failed(&self.what_failed(), why)
     }
 
-    /// The first line of its answer. `None` if it ends without one, or stays silent.
+    /// The first line of its output. `None` if it ends without one, or stays silent.
     fn first_line(&mut self) -> Option<Zeroizing<String>> {
         let output = self.child.stdout.as_ref()?;
         let has_spoken = || poll(&mut [PollFd::new(output, PollFlags::IN)], Some(&Timespec::default())) == Ok(1);
@@ -63,7 +63,7 @@ impl Process {
         Some(line).filter(|line| !line.is_empty())
     }
 
-    /// Waits for its end, which must have this exit code.
+    /// Waits for it to exit with this code.
     pub(super) fn expect_exit(&mut self, code: i32) -> Result<(), Failure> {
         let status = wait_for(&self.what_failed(), || self.child.try_wait().map_err(|e| self.failure(e)))?;
         if status.code() == Some(code) {
@@ -117,7 +117,6 @@ impl<'a> TrialDevice<'a> {
         self.begin(args)?.expect_exit(0)
     }
 
-    /// Lets this device join the zone of `member`.
     pub(super) fn join(&self, member: &TrialDevice<'_>) -> Result<(), Failure> {
         let mut invite = member.spawn(&["node", "invite", "--quiet", "--name", self.name], |command| {
             command.stdout(Stdio::piped());
@@ -150,7 +149,7 @@ impl<'a> TrialDevice<'a> {
     }
 }
 
-/// A device whose daemon runs. Dropping it is a `kill -9`.
+/// A node whose daemon runs. Dropping it is a `kill -9`.
 pub(super) struct TrialDaemon<'a> {
     pub device: TrialDevice<'a>,
     client: DaemonClient,
@@ -162,7 +161,7 @@ impl TrialDaemon<'_> {
         self.process.child.id()
     }
 
-    /// The zone's state as this device knows it.
+    /// The zone's state as this node knows it.
     pub(super) fn state(&self) -> Result<State, Failure> {
         self.client.state(None).map(Option::unwrap_or_default).map_err(|e| self.process.failure(e))
     }
@@ -171,13 +170,13 @@ impl TrialDaemon<'_> {
         Ok(self.client.status().map_err(|e| self.process.failure(e))?.voters.len())
     }
 
-    /// Whether this device is packing, and has read some bytes for that.
+    /// Whether this node is packing, and has read some bytes for that.
     pub(super) fn is_packing(&self) -> Result<bool, Failure> {
         let steps = self.client.steps().map_err(|e| self.process.failure(e))?;
         Ok(steps.iter().any(|step| step.kind == "pack" && step.done_bytes > 0))
     }
 
-    /// Stops all daemons in good order.
+    /// Stops all daemons gracefully.
     pub(super) fn stop_all(mut daemons: Vec<Self>) -> Result<(), Failure> {
         for TrialDaemon { process, .. } in &daemons {
             kill_process(Pid::from_child(&process.child), Signal::TERM).map_err(|e| process.failure(e))?;

@@ -1,4 +1,4 @@
-//! The waits of `try --zone`. Each has a limit, and ends at Ctrl-C.
+//! The waits of `try --zone`. Each ends on timeout or Ctrl-C.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use super::failed;
 const LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Looks until `look` finds something. `missed` says what is wrong if it never does.
+/// Polls until `look` finds something. `missed` is the error if it never does.
 pub(super) fn wait_for<T>(missed: &Text, mut look: impl FnMut() -> Result<Option<T>, Failure>) -> Result<T, Failure> {
     let begun = Instant::now();
     loop {

@@ -1,8 +1,9 @@
-//! `try --zone`: three devices lose one of them and a copy, and the files come back all the same.
+//! `try --zone`: a zone of three loses one node and a copy, and the files are still restored.
 //!
 //! Each line is printed only after the zone's state, or the files on the disk, have shown what it claims.
 
 use std::ffi::OsStr;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -10,21 +11,22 @@ use zoneward_base::message::Text;
 use zoneward_model::records::{CheckpointState, Copy, State};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::text::units::{bytes, duration, plural};
+use zoneward_sectors::crypto::fill_random;
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_targets::{DirectoryTarget, Url};
 
 use super::comparison::is_same;
 use super::devices::{TrialDaemon, TrialDevice};
-use super::sample::Sample;
 use super::wait::wait_for;
 use super::{WorkFolder, failed};
 use crate::output::Out;
 
 const DEVICES: [&str; 3] = ["nas", "desktop", "laptop"];
 const TARGETS: [&str; 2] = ["disk-1", "disk-2"];
-/// At this speed the sample takes over a minute. So the packer is met at its work, however slow this machine is.
+/// At this speed the sample takes over a minute. So the packer is caught at work, however slow this machine is.
 const SLOW_UPLOAD: &str = "256KiB";
-/// Bytes for the sample, its two copies, the restored files, the homes and the targets' reserves.
+/// Bytes for the sample, its two copies, restored files, state directories and target reserves.
 const SPACE: u64 = 200 << 20;
 
 pub(super) fn trial(out: Out, work: Option<&Path>) -> Result<i32, Failure> {
@@ -69,7 +71,6 @@ fn is_on_each_target(state: &State) -> bool {
     sealed.all(|sector| state.targets.keys().all(|target| has(sector.id, *target)))
 }
 
-/// The file of a copy on one of the trial's targets.
 fn file_of(state: &State, copy: &Copy) -> Option<PathBuf> {
     let Ok(Url::File(dir)) = state.targets.get(&copy.target)?.url.parse() else { return None };
     Some(dir.join(DirectoryTarget::path_of(copy.alias, copy.id)))
@@ -79,12 +80,12 @@ struct Trial<'a> {
     out: Out,
     work: &'a WorkFolder,
     sample: Sample,
-    /// The devices that are alive.
+    /// The nodes that are alive.
     daemons: Vec<TrialDaemon<'a>>,
 }
 
 impl Trial<'_> {
-    /// Answers the state directory of a device that has survived.
+    /// Returns the state directory of a surviving node.
     fn run(&mut self) -> Result<PathBuf, Failure> {
         self.form_zone()?;
         let checkpoint = self.kill_packer()?;
@@ -99,7 +100,7 @@ impl Trial<'_> {
     fn form_zone(&mut self) -> Result<(), Failure> {
         let [first, others @ ..] = DEVICES.map(|name| TrialDevice { name, work: self.work });
         drop(self.work.new_zone(&first.home(), first.name, &TARGETS.map(|name| self.work.join(name)))?);
-        // Else a laptop on battery would rebuild nothing by itself.
+        // Else a laptop on battery would not rebuild anything.
         first.run(&["schedule", "conditions", "--battery", "run", "--metered", "run"])?;
         first.run(&["schedule", "limit", "--window", "00:00-24:00", "--upload", SLOW_UPLOAD])?;
         self.daemons.push(first.start()?);
@@ -116,7 +117,7 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// The device that is packing, as its place in `daemons`.
+    /// The index in `daemons` of the node that is packing.
     fn packer(&self) -> Result<Option<usize>, Failure> {
         for (i, daemon) in self.daemons.iter().enumerate() {
             if daemon.is_packing()? {
@@ -126,7 +127,7 @@ impl Trial<'_> {
         Ok(None)
     }
 
-    /// Begins a backup, and kills the device that packs it. Answers that backup.
+    /// Starts a backup, and kills the node that packs it. Returns that backup.
     fn kill_packer(&mut self) -> Result<CheckpointId, Failure> {
         let backup = ["backup", "--shared", "--copies", "2"].map(OsStr::new);
         let mut caller = self.daemons[0].device.begin(&[&backup[..], &[self.sample.dir.as_os_str()]].concat())?;
@@ -172,7 +173,7 @@ impl Trial<'_> {
             .and_then(|copy| Some((copy, file_of(&state, copy)?)))
             .ok_or_else(|| Failure::new(table::TRIAL_FAILED, "the backup did not finish"))?;
         std::fs::remove_file(&file).map_err(|e| failed(&t!("the work folder cannot be used"), e))?;
-        // The zone looks at each copy once a week. `check` does it now, and only reports.
+        // The zone checks each copy once a week. `check` does it now, and only reports.
         daemon.device.begin(&["check"])?.expect_exit(exit::DAMAGE)?;
         self.out.say(t!("5. destroyed a copy ({}) on a target, and a check detected it", bytes(lost.stored_len)));
 
@@ -198,6 +199,42 @@ impl Trial<'_> {
         }
         let files = plural(self.sample.files.len() as u64, "file", "files");
         self.out.say(t!("7. {} restored {files}, each identical to its original byte for byte", device.name));
+        Ok(())
+    }
+}
+
+const PHOTOS: usize = 24;
+const PHOTO_LEN: usize = 1 << 20;
+const NOTES: usize = 176;
+
+pub(super) struct Sample {
+    pub dir: PathBuf,
+    pub files: Vec<PathBuf>,
+    pub bytes: u64,
+}
+
+impl Sample {
+    /// Writes large files that do not compress, and small ones that do.
+    pub(super) fn write(dir: &Path) -> io::Result<Self> {
+        let mut sample = Self { dir: dir.to_owned(), files: Vec::new(), bytes: 0 };
+        let mut photo = vec![0; PHOTO_LEN];
+        for n in 1..=PHOTOS {
+            fill_random(&mut photo);
+            sample.add("photos", &format!("{n:03}.raw"), &photo)?;
+        }
+        for n in 1..=NOTES {
+            sample.add("notes", &format!("{n:03}.txt"), format!("{n}\n").repeat(n).as_bytes())?;
+        }
+        Ok(sample)
+    }
+
+    fn add(&mut self, folder: &str, name: &str, content: &[u8]) -> io::Result<()> {
+        let folder = self.dir.join(folder);
+        std::fs::create_dir_all(&folder)?;
+        let file = folder.join(name);
+        fsx::write_all_at(&fsx::create_new(&file, 0o600)?, content, 0)?;
+        self.files.push(file);
+        self.bytes += content.len() as u64;
         Ok(())
     }
 }

@@ -24,7 +24,7 @@ const BASE: [&str; 5] = [
     r"FAKETIME* DONT_FAKE_MONOTONIC NO_FAKE_STAT NSS_WRAPPER_* TORSOCKS_* TSOCKS_* PROXYCHAINS_*",
 ];
 
-/// The file names of tools, and the variables that they inherit beside [`BASE`]. A tool without a row gets no more.
+/// The file names of tools, and the variables that they inherit besides [`BASE`]. An unlisted tool gets no more.
 const OF_TOOLS: [(&str, &str); 13] = [
     // Compose fills any variable into its files, and Docker runs people's credential helpers and their `ssh`.
     (r"docker docker-compose", r"*"),
@@ -49,7 +49,7 @@ const OF_TOOLS: [(&str, &str); 13] = [
     (r"garage", r"RUST_* TOKIO_*"),
 ];
 
-/// All that a database's tools inherit on this device. `PGHOST`, `HOME` and others could lead them to another server.
+/// All that a database's tools inherit on this node. `PGHOST`, `HOME` and others could lead them to another server.
 pub const OF_DATABASE_TOOLS: &str = r"PATH LD_LIBRARY_PATH PGSSL* SSL_CERT_*";
 /// All that the programs inherit which parse a guest's disk, and which the guest may take over.
 pub const OF_DISK_PARSERS: &str = r"PATH LD_LIBRARY_PATH";

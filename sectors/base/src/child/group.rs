@@ -49,7 +49,7 @@ impl ProcessGroup {
         }
     }
 
-    /// Starts a person's command that leads its group itself. Only [`Self::end`] and [`Self::kill`] end it.
+    /// Starts a user's command that leads its group itself. Only [`Self::end`] and [`Self::kill`] end it.
     pub(super) fn unwatched(command: &mut Command) -> io::Result<Self> {
         environment::keep_for(ChildRole::Personal, command);
         let program = command.process_group(0).spawn()?;

@@ -24,7 +24,6 @@ const LOOK: Duration = Duration::from_millis(10);
 /// The first wait for the exit of a program whose outputs have ended. It doubles up to [`LOOK`].
 const EXIT_PAUSE: Duration = Duration::from_micros(100);
 
-/// Why a program did not do what it was to do.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
@@ -40,7 +39,7 @@ pub enum RunError {
 
 /// Runs a program in `/` to its end, and returns its standard output. After `limit`, its whole process group is ended.
 ///
-/// A person's command may leave a daemon behind, and goes on if we are killed. A tool does neither.
+/// A user's command may leave a daemon behind, and continues if we are killed. A tool does neither.
 pub fn run(
     role: ChildRole,
     command: &mut Command,
@@ -50,7 +49,6 @@ pub fn run(
     run_with_input(role, command, Stdio::null(), limit, stop)
 }
 
-/// Like [`run`], with this standard input.
 pub fn run_with_input(
     role: ChildRole,
     command: &mut Command,
@@ -66,7 +64,7 @@ pub fn run_with_input(
     Err(RunError::Failed(failure(status, said)))
 }
 
-/// Like [`run_with_input`], for a tool whose answer may be long, or whose exit status the caller judges.
+/// Like [`run_with_input`], for a tool whose output may be long, or whose exit status the caller judges.
 pub fn output(
     command: &mut Command,
     input: Stdio,
@@ -156,14 +154,14 @@ impl Capture {
     }
 }
 
-/// Waits until one of these outputs says something or ends, and reads that. False if none does within this time.
+/// Waits until one of these outputs has data or ends, and reads that. False if none does within this time.
 fn hear(outputs: &mut [Capture], most: Duration) -> bool {
     let mut open: Vec<&mut Capture> = outputs.iter_mut().filter(|o| o.from.is_some()).collect();
     let mut asked: Vec<PollFd<'_>> =
         open.iter().filter_map(|o| o.from.as_ref()).map(|from| PollFd::new(from, PollFlags::IN)).collect();
     let limit = Timespec { tv_sec: most.as_secs() as i64, tv_nsec: most.subsec_nanos().into() };
     if retry_on_intr(|| poll(&mut asked, Some(&limit))).is_err() {
-        // There was no memory for it: the next look may do better.
+        // Out of memory: the next poll may succeed.
         std::thread::sleep(most);
         return false;
     }

@@ -44,7 +44,7 @@ fn is_trusted_parent(around: &Stat, owner: u32) -> bool {
 }
 
 impl NewFileOwner {
-    /// The heir of what this process makes in an open folder; none if that stays its own.
+    /// The owner for what this process creates in an open folder; none if unchanged.
     pub fn of(dir: impl AsFd) -> Option<Self> {
         if !rustix::process::geteuid().is_root() {
             return None;
@@ -68,13 +68,13 @@ impl NewFileOwner {
         self.uid
     }
 
-    /// Hands over a file that this process has just made. Where a file system knows no owners, or another machine
-    /// decides, it stays as it is: that user could not have made it there either.
+    /// Chowns a file that this process has just created. If the file system has no owners, or another machine decides,
+    /// it stays as it is: that user could not have created it there either.
     pub fn take(self, file: impl AsFd) {
         let _ = fchown(file, Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)));
     }
 
-    /// Hands over a new folder in `dir`. Somebody may have swapped it, so it must be empty and belong to root.
+    /// Chowns a new folder in `dir`. Somebody may have swapped it, so it must be empty and belong to root.
     pub fn take_folder(self, dir: impl AsFd, name: &OsStr) {
         let Ok(made) = openat(dir, name, FOLDER | OFlags::NOFOLLOW, Mode::empty()) else { return };
         let roots = fstat(&made).is_ok_and(|st| st.st_uid == 0);
@@ -94,7 +94,7 @@ pub fn follow(top: &Path, mark: &str) {
     let Some(heir) = NewFileOwner::of(&dir) else { return };
     let theirs = statat(&dir, mark, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|st| st.st_uid == heir.uid);
     let mut trees = TREES.write();
-    // As it is named, and with the links on the way to it followed.
+    // Both as given, and with symlinks resolved.
     for top in [std::path::absolute(top), top.canonicalize()].into_iter().flatten() {
         trees.retain(|t| t.top != top);
         if theirs {
@@ -103,7 +103,7 @@ pub fn follow(top: &Path, mark: &str) {
     }
 }
 
-/// Hands over a socket that this process has just bound in a folder.
+/// Chowns a socket that this process has just bound in a folder.
 pub fn take_socket(dir: &File, name: &str) {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let Some(heir) = NewFileOwner::of(dir).filter(|heir| works_for(*heir)) else { return };
@@ -134,15 +134,15 @@ fn in_tree(path: &Path) -> Option<OwnedFd> {
     open_beneath(top.as_fd(), below.as_os_str().as_bytes(), FOLDER, Mode::empty()).ok()
 }
 
-/// A file that is to be made, and its heir.
+/// A file to be created, and its owner.
 pub(super) struct PendingFile<'p> {
     path: &'p Path,
     heir: Option<(OwnedFd, NewFileOwner)>,
 }
 
 impl<'p> PendingFile<'p> {
-    /// `replaces` is what it will take the place of, in the same folder. A file of somebody else's there, a secret
-    /// perhaps, stays closed to the folder's owner.
+    /// `replaces` is the file that it will replace, in the same folder. Another user's file there, perhaps a secret,
+    /// stays inaccessible to the folder's owner.
     pub fn new(path: &'p Path, replaces: &Path) -> Self {
         let heir = || {
             let dir = in_tree(path)?;
@@ -156,12 +156,11 @@ impl<'p> PendingFile<'p> {
         Self { path, heir: heir() }
     }
 
-    /// A file that stays this process's own.
     pub fn own(path: &'p Path) -> Self {
         Self { path, heir: None }
     }
 
-    /// Makes it, for reading and writing. It must not be there.
+    /// Creates it for reading and writing. It must not exist.
     pub fn create(&self, mode: u32) -> io::Result<File> {
         let Some((dir, heir)) = &self.heir else { return super::create_own(self.path, mode) };
         let Some(name) = self.path.file_name() else { return super::create_own(self.path, mode) };
@@ -176,9 +175,9 @@ impl<'p> PendingFile<'p> {
     }
 }
 
-/// Makes the folders that are missing on the way to `path`, each for its heir. Those that have none, or that cannot be
-/// made, are left to the caller. `anywhere`: also outside the trees, where the folder around is that of somebody for
-/// whom this process works.
+/// Creates the missing folders on the way to `path`, each for its new owner. Those that have none, or cannot be
+/// created, are left to the caller. `anywhere`: also outside the trees, if the parent belongs to a user for whom this
+/// process works.
 pub(super) fn make_folders(path: &Path, mode: u32, anywhere: bool) {
     if TREES.read().is_empty() {
         return;

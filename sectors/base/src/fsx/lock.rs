@@ -44,8 +44,8 @@ impl Deref for LockedFile {
 
 impl Drop for LockedFile {
     fn drop(&mut self) {
-        // A child that is just being started shares the file, and would keep its lock for a moment. If this fails, the
-        // lock ends with the file.
+        // A child that is just being started shares the file, and would keep its lock briefly. If this fails, the lock
+        // ends with the file.
         let _ = self.0.unlock();
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use super::{BLOCK, BLOCK_LEN, GROUPS_MAX, HEADER_LEN, LEN_MAX, ParityLayout, ReadAt, WriteAt, crc, xor};
 use crate::ids::CopyId;
 
-/// Windows, and stretches with gaps between them, that may be open at once.
+/// Windows, and ranges with gaps between them, that may be open at once.
 const WINDOWS_MAX: usize = 16;
 const STRETCHES_MAX: usize = 4096;
 const PIECE_LEN: u64 = 1 << 20;
@@ -18,7 +18,7 @@ pub struct ParityBuilder {
     windows: BTreeMap<u64, Open>,
     /// Blocks that lack some bytes, and how many they have.
     partial: BTreeMap<u64, (Vec<u8>, usize)>,
-    /// The end of each stretch that has come, by its start.
+    /// The end of each received range, by its start.
     stretches: BTreeMap<u64, u64>,
 }
 
@@ -74,7 +74,7 @@ impl ParityBuilder {
         Ok(())
     }
 
-    /// Takes each byte once, and writes the windows that are finished. After an error it is of no use.
+    /// Takes each byte once, and writes the finished windows. After an error it is unusable.
     pub fn add(&mut self, mut bytes: &[u8], mut at: u64, write: WriteAt<'_>) -> io::Result<()> {
         if !bytes.is_empty() {
             self.cover(at, at + bytes.len() as u64)?;

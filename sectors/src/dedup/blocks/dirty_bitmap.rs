@@ -19,7 +19,7 @@ pub(crate) const SIGN: BlockHash = *b"with grains\n";
 const RECORD_LEN: usize = 4;
 
 pub(crate) struct DirtyBlock {
-    /// Its place in the extent.
+    /// Its range in the extent.
     pub range: Range<usize>,
     pub fingerprint: [u8; 32],
 }
@@ -35,7 +35,7 @@ pub(crate) fn records_len(at: u64, len: u64) -> usize {
 }
 
 impl BlockHasher {
-    /// The fingerprint, and a keyed proof that the extent with the fingerprint `whole` has those bytes at that place.
+    /// The fingerprint, and a keyed proof that the extent with the fingerprint `whole` has those bytes in that range.
     fn record(&self, whole: &[u8; 32], DirtyBlock { range, fingerprint }: &DirtyBlock) -> [BlockHash; RECORD_LEN] {
         let place = [range.start, range.end].map(|at| (at as u64).to_le_bytes());
         let proof = blake3::keyed_hash(&self.key, &[whole, fingerprint, place.as_flattened()].concat());

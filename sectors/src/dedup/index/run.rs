@@ -155,7 +155,7 @@ impl IndexRun {
         })
     }
 
-    /// Fingerprints are uniform, so the difference of two tells how far apart they lie. Two reads usually suffice.
+    /// Fingerprints are uniform, so the difference of two shows how far apart they are. Two reads usually suffice.
     pub fn lookup(&self, fp: &[u8; 32]) -> Option<ChunkLocation> {
         let distance = |from: u64| ((u128::from(key(fp).abs_diff(from)) * u128::from(self.records)) >> 64) as u64;
         let mut lo = 0;

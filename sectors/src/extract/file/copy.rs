@@ -29,7 +29,7 @@ fn is_copied_xattr(name: &[u8]) -> bool {
         || name == b"security.capability"
 }
 
-/// Reopens a path-only descriptor for reading. If the owner lacks read permission, that is added for the moment.
+/// Reopens a path-only descriptor for reading. If the owner lacks read permission, that is added temporarily.
 fn readable(fd: &OwnedFd, now: &Meta) -> io::Result<File> {
     gate(FileCall::Open)?;
     let read = || open(held(fd).as_str(), OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());

@@ -1,7 +1,7 @@
 //! A mirror or a rollback builds a new tree beside an older one, and most blocks of a changed file are the same in
 //! both. So the new file starts as a reflink clone of the older one, and only the blocks that differ are written.
 //!
-//! Each stretch is compared with the clone itself, never with the older file. So the result is right whatever the older
+//! Each range is compared with the clone itself, never with the older file. So the result is right whatever the older
 //! file holds, even if it changes meanwhile.
 
 use std::fs::File;

@@ -15,7 +15,6 @@ use crate::tree::entry::Meta;
 /// The tolerance for an mtime, in seconds. FAT stores times in steps of two.
 const COARSE: u64 = 2;
 
-/// A property that a restored entry can lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MissingProperty {
     Owner,
@@ -29,20 +28,19 @@ pub enum MissingProperty {
     Link,
     /// It came from elsewhere, and lost its set-uid bits and privileged attributes.
     Rights,
-    /// It is a device from elsewhere, and was left out.
+    /// It is a device from elsewhere, and was skipped.
     Device,
-    /// It was imported, and has the owner of the folder around it.
+    /// It was imported, and has the owner of its parent folder.
     StoredOwner,
 }
 
 impl MissingProperty {
-    /// Whether the restore left it off on purpose.
+    /// Whether the restore omitted it on purpose.
     pub fn is_withheld(self) -> bool {
         matches!(self, Self::Rights | Self::Device | Self::StoredOwner)
     }
 }
 
-/// A property that could not be set, and the reason.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("cannot set its {what}: {source}")]
@@ -53,7 +51,6 @@ pub struct MissingPropertyWarning {
 }
 
 impl MissingPropertyWarning {
-    /// The warning for an existing entry of another user.
     pub fn foreign() -> Self {
         Self { lack: MissingProperty::Foreign, what: "owner, mode and time".into(), source: Errno::PERM.into() }
     }

@@ -55,7 +55,6 @@ impl Extractor<'_> {
         may_remove(&dir, &name, false, self.root.uid).map_err(ExtractError::of("replace the existing item"))
     }
 
-    /// Whether this user may read the file at `path`.
     pub fn may_read(&mut self, path: &[u8]) -> bool {
         let Ok((dir, name)) = self.dir_of(path) else { return false };
         accessat(&dir.fd, &name[..], Access::READ_OK, AtFlags::empty()).is_ok()

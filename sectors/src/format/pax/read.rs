@@ -8,7 +8,7 @@ use super::{BLOCK, EXTENDED_MAX, SparseMap, XATTR_KEY, padding};
 use crate::limits::PATH_LEN_MAX;
 use crate::tree::entry::{EntryKind, Meta, Stamp, Xattrs};
 
-/// Stretches in one sparse map.
+/// Ranges in one sparse map.
 const SPANS_MAX: u64 = 1 << 20;
 
 /// Why a tar is refused. `at` is a byte of the tar: the header that is wrong, or where it ends.
@@ -29,7 +29,6 @@ pub enum ReadError {
     Stopped,
 }
 
-/// The type of a tar member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberKind {
     Entry(EntryKind),
@@ -59,7 +58,7 @@ pub struct TarMember {
     pub data_offset: u64,
 }
 
-/// Walks from member to member. Content that is not asked for is passed over by reading it.
+/// Iterates over members. Content that is not requested is skipped by reading it.
 #[derive(Debug)]
 pub struct TarReader<R> {
     input: R,
@@ -184,7 +183,7 @@ impl<R: Read> TarReader<R> {
             e.take(key, value, at)?;
             rest = after;
         }
-        // Of two records with one key the later holds; the sort is stable.
+        // Of two records with one key the later wins; the sort is stable.
         e.xattrs.sort_by(|a, b| a.0.cmp(&b.0));
         e.xattrs.dedup_by(|later, kept| {
             let same = later.0 == kept.0;
@@ -295,7 +294,7 @@ impl<R: Read> TarReader<R> {
             let start = line(self)?;
             let len = line(self)?;
             let end = start.checked_add(len).filter(|e| start >= before && *e <= real_size).ok_or_else(damaged)?;
-            // An empty stretch only says where the file ends.
+            // An empty range only marks where the file ends.
             if len > 0 {
                 map.spans.push((start, end));
             }
@@ -325,7 +324,7 @@ struct Extended {
 impl Extended {
     fn take(&mut self, key: &[u8], value: &[u8], at: u64) -> Result<(), ReadError> {
         fn parsed<T>(value: &[u8], at: u64, parse: impl Fn(&[u8]) -> Option<T>) -> Result<Option<T>, ReadError> {
-            // An empty value takes a record back.
+            // An empty value cancels a record.
             if value.is_empty() {
                 return Ok(None);
             }

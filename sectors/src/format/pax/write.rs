@@ -25,7 +25,6 @@ const TEMPLATE: [u8; BLOCK] = {
     h
 };
 
-/// A decimal number as text.
 struct Decimal {
     digits: [u8; 20],
     from: usize,
@@ -247,11 +246,11 @@ fn push_records(
     }
 }
 
-/// Appends a member's headers: an extended one where something needs it, then the plain one.
+/// Appends a member's headers: an extended one if needed, then the plain one.
 ///
 /// `name` and `link` are any bytes but NUL; a directory's name gets a `/` at its end. `size` is that of the stored
 /// content in bytes; for a sparse file that is its map ([`sparse_map_len`]) and the data, and the map is appended by
-/// [`append_sparse_map`]. Device numbers beyond 2,097,151 are cut to that: Linux has none.
+/// [`append_sparse_map`]. Device numbers beyond 2,097,151 are clamped to that: Linux has none.
 pub fn append_header(
     out: &mut Vec<u8>,
     name: &[u8],
@@ -264,7 +263,7 @@ pub fn append_header(
     let slash: &[u8] = if meta.kind == EntryKind::Dir && !name.ends_with(b"/") { b"/" } else { b"" };
     let start = out.len();
     let body = start + BLOCK;
-    // The extended header's place is kept while its records are written, and given back if there are none.
+    // Reserve the extended header while its records are written, and release it if there are none.
     out.resize(body, 0);
     push_records(out, &[name, slash], meta, link, xattrs, size, sparse);
     if out.len() == body {

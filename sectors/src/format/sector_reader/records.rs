@@ -1,6 +1,5 @@
 //! A damaged copy still has intact parts. So its *records* (each segment, the leaf table, the trailer) are read and
-//! authenticated one by one, and a damaged record does not affect the others. Even a copy whose end was cut off can be
-//! read.
+//! authenticated one by one, and a damaged record does not affect the others. Even a truncated copy can be read.
 
 use std::sync::Arc;
 

@@ -6,7 +6,6 @@ use super::SectorReader;
 use crate::format::frames::SeekTable;
 use crate::limits::{FRAME_RAW_MAX, FRAME_TAR_MAX, FRAMES_MAX, SEGMENT_LEN};
 
-/// First bytes of a zstd frame, as a little-endian number.
 const MAGIC: u64 = 0xFD2F_B528;
 
 /// The table of all frames, or of those before the first segment that is damaged in every copy.

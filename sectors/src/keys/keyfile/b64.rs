@@ -7,11 +7,9 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
 
-/// Any number of bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Base64Vec(pub Zeroizing<Vec<u8>>);
 
-/// Exactly `N` bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Base64Array<const N: usize>(pub Zeroizing<[u8; N]>);
 

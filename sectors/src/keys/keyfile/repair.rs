@@ -23,7 +23,6 @@ const DERIVED_MAX: usize = 32;
 /// The most keys that are derived from a passphrase for files that do not parse.
 const GUESSED_MAX: usize = 8;
 
-/// The secret that the owner typed.
 #[derive(Clone, Copy)]
 pub enum OwnerSecret<'a> {
     Words(&'a Words),
@@ -31,14 +30,13 @@ pub enum OwnerSecret<'a> {
     Passphrase(&'a str),
 }
 
-/// A key file that opened.
 #[derive(Debug)]
 pub struct OpenedKeyFile {
     pub file: OwnerKeyFile,
     pub keys: OwnerKeys,
     /// One bit of it was wrong.
     pub mended: bool,
-    /// The passphrase opened the file, but the wrong bit lay in the seal of the words. The repair could not be
+    /// The passphrase opened the file, but the wrong bit was in the seal of the words. The repair could not be
     /// verified, so the words may not open it.
     pub words_in_doubt: bool,
 }
@@ -59,7 +57,7 @@ pub struct KeyFileOpener<'a> {
 /// long.
 const AROUND: usize = 33;
 
-/// Whether a position lies well inside a long base64 value.
+/// Whether a position is well inside a long base64 value.
 fn is_inside(bytes: &[u8], at: usize) -> bool {
     let Some(from) = at.checked_sub(AROUND) else { return false };
     let Some(around) = bytes.get(from..=at + AROUND) else { return false };

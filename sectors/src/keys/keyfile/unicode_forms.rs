@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 use crate::text::MARK;
 
 fn collected(space: usize, chars: impl Iterator<Item = char>) -> Zeroizing<String> {
-    // Space for all of it at once: a text that grows leaves copies behind.
+    // Preallocate: a string that grows leaves copies in memory.
     let mut text = Zeroizing::new(String::with_capacity(4 * space + MARK.len_utf8()));
     text.extend(chars);
     text

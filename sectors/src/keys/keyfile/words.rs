@@ -10,7 +10,6 @@ use zoneward_base::message::messages;
 
 use crate::crypto::Secret32;
 
-/// Number of recovery words.
 pub const WORD_COUNT: usize = 24;
 
 /// Why a text is not a set of recovery words. Never holds any of the words.
@@ -39,16 +38,15 @@ impl std::fmt::Debug for Words {
 }
 
 impl Words {
-    /// Fresh words.
     #[allow(clippy::expect_used)] // 32 bytes are always a valid amount.
     pub fn generate() -> Self {
         let entropy = Secret32::random();
         Self(Mnemonic::from_entropy_in(Language::English, &entropy.0).expect("32 bytes"))
     }
 
-    /// The words of a text in small letters, without the numbers, bullets and punctuation of a list.
+    /// The words of a text in lower case, without the numbers, bullets and punctuation of a list.
     pub fn split(text: &str) -> Vec<Zeroizing<String>> {
-        // Space for all of it at once: a text that grows leaves copies behind.
+        // Preallocate: a string that grows leaves copies in memory.
         let mut plain = Zeroizing::new(String::with_capacity(text.len()));
         plain.extend(crate::text::plain(text).map(|c| c.to_ascii_lowercase()));
         let tokens = plain.split(|c: char| c.is_ascii_digit() || " ,;.:()|\"'“”".contains(c));
@@ -75,7 +73,6 @@ impl Words {
         }
     }
 
-    /// The words in order.
     pub fn iter(&self) -> impl Iterator<Item = &'static str> + '_ {
         self.0.words()
     }

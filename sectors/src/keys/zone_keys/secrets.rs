@@ -22,7 +22,6 @@ const FORMAT: u32 = 1;
 /// Several epochs.
 const FORMAT_MANY: u32 = 2;
 
-/// Why a zone secret file is refused.
 #[messages]
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ZoneSecretError {
@@ -81,7 +80,6 @@ struct EpochFile<'a> {
 }
 
 impl ZoneSecret {
-    /// A fresh secret for an epoch.
     pub fn generate(epoch: u32) -> Self {
         Self { epoch, secret: Secret32::random() }
     }
@@ -131,7 +129,6 @@ impl ZoneSecrets {
         self.0.iter().find(|s| s.epoch == epoch)
     }
 
-    /// The newest epoch that is known.
     pub fn newest(&self) -> u32 {
         self.0.last().map_or(0, |s| s.epoch)
     }
@@ -153,7 +150,7 @@ impl ZoneSecrets {
     #[allow(clippy::expect_used)] // Numbers and texts always become JSON.
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
         let texts: Vec<_> = self.0.iter().map(|s| Zeroizing::new(STANDARD.encode(s.secret.0))).collect();
-        // Space for all of it at once: a vector that grows leaves copies behind.
+        // Preallocate: a vector that grows leaves copies in memory.
         let mut out = Zeroizing::new(Vec::with_capacity(160 * texts.len()));
         match (&self.0[..], &texts[..]) {
             ([one], [text]) => {
@@ -169,7 +166,6 @@ impl ZoneSecrets {
         out
     }
 
-    /// Reads the file form.
     pub fn from_json(bytes: &[u8]) -> Result<Self, ZoneSecretError> {
         if bytes.len() > FILE_LEN_MAX {
             return Err(ZoneSecretError::TooLong { len: bytes.len() });

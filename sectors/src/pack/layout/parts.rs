@@ -98,7 +98,6 @@ impl<S: SectorSupply> SectorFiller<'_, S> {
         }
     }
 
-    /// Writes the part under way as a member.
     pub(super) fn flush_part(&mut self) -> Result<(), PackError> {
         let Some(current) = &mut self.current else { return Ok(()) };
         let Some(open) = &mut self.open else { return Ok(()) };

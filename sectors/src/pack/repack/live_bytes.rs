@@ -18,7 +18,6 @@ use crate::tree::extents::Extents;
 
 /// Stretches that are remembered before those that overlap are joined.
 const JOIN_AT: usize = 4 << 20;
-/// Bytes of a tar block.
 const BLOCK: u64 = 512;
 
 /// A range of a sector's tar stream. There are millions, so they are packed.
@@ -28,7 +27,7 @@ struct Range {
     sector: u32,
     offset: u64,
     len: u32,
-    /// Blocks of live headers that may lie right before it.
+    /// Blocks of live headers that may be right before it.
     head: u32,
     /// Extents name different parts of it.
     is_overlap: bool,
@@ -40,7 +39,6 @@ impl Range {
     }
 }
 
-/// The live content of sectors.
 #[derive(Debug, Default)]
 pub struct LiveContent {
     ranges: Vec<Range>,
@@ -77,7 +75,7 @@ impl LiveContent {
         Ok(header)
     }
 
-    /// Ends a catalog. Its last entries without content lie before this place, that of its last part.
+    /// Ends a catalog. Its last entries without content precede this location, that of its last part.
     pub fn end_catalog(&mut self, sector: u32, offset: u64) {
         let head = blocks(std::mem::take(&mut self.bare));
         if head > 0 {

@@ -18,7 +18,7 @@ pub(crate) enum ExpectedContent {
     SignatureOrText,
     /// A format that is always encrypted, and has a signature.
     Vault,
-    /// A person's file, in a format that begins in many ways.
+    /// A user's file, in a format that begins in many ways.
     Document,
     /// Compressed, and without a signature.
     Noise,

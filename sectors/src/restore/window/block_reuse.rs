@@ -22,7 +22,7 @@ use crate::tree::entry::EntryKind;
 /// The most files, and about the most bytes, in one batch. Each file is open, and takes space beside its older one.
 const BATCH_FILES: usize = 64;
 const BATCH_LEN: u64 = 1 << 30;
-/// New files that are open at once, because their content is in several places.
+/// New files that are open at once, because their content is scattered.
 const SPREAD_FILES: usize = 256;
 /// Stretches that one task looks for.
 const TASK_STRETCHES: usize = 32;
@@ -137,7 +137,7 @@ impl WindowRun<'_, '_> {
         let mut buffer = Vec::new();
         for (stretch, is_done) in some {
             buffer.resize(stretch.len as usize, 0);
-            // After an insertion or a cut, the rest of a file lies as far from its end as before.
+            // After an insertion or deletion, the rest of a file is as far from its end as before.
             let from_end = size.checked_sub(wanted.wish.entry.meta.size.saturating_sub(stretch.file_offset));
             let run = std::slice::from_ref(stretch);
             let mut copy_from =

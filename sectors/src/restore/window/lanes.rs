@@ -19,12 +19,12 @@ const LANES: usize = 4;
 const WINDOW: usize = 6;
 /// Threads that take tasks. More would read far apart in one lane, and all segments between them would be in memory.
 pub(super) const THREADS_MAX: usize = LANES;
-/// Sectors that are opened side by side. A distant one takes four or five round trips.
+/// Sectors that are opened in parallel. A remote one takes four or five round trips.
 const OPENED_AT_ONCE: usize = 8;
 
 type Opened = Result<Arc<SectorReader>, NoReadableCopy>;
 
-/// Opens sectors. If they are distant or many, several threads do that.
+/// Opens sectors. If they are remote or many, several threads do that.
 pub(in crate::restore) fn open_all(sectors: &dyn OpenSectors, numbers: &[u32]) -> Result<Vec<Opened>, RestoreError> {
     let mut all: Vec<Opened> = Vec::with_capacity(numbers.len());
     let are_many = numbers.len() > OPENED_AT_ONCE;
@@ -54,7 +54,7 @@ pub(in crate::restore) fn open_all(sectors: &dyn OpenSectors, numbers: &[u32]) -
 pub(super) struct Lanes<'a> {
     /// The sector and the segments of each task, in stored order.
     reads: Vec<(&'a SectorReader, Range<u64>)>,
-    /// Lanes with tasks left. The first one has the turn.
+    /// Lanes with tasks left. The first one is next.
     lanes: Mutex<VecDeque<Lane>>,
 }
 

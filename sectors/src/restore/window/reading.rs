@@ -49,7 +49,7 @@ impl ContentStretch {
     }
 }
 
-/// Whether a file's content is in several places. Then it stays open while the content of others is read.
+/// Whether a file's content is scattered. Then it stays open while the content of others is read.
 pub(super) fn is_spread(extents: &Extents) -> bool {
     let Some(all) = extents.as_slice() else { return true };
     let mut previous: Option<(u32, u64)> = None;
@@ -72,11 +72,9 @@ pub(super) struct ReadTask {
     stretches: Range<usize>,
 }
 
-/// Opened sectors, by number.
 pub(super) type Readers = HashMap<u32, Arc<SectorReader>>;
 
 impl WindowRun<'_, '_> {
-    /// Reads and writes these stretches.
     pub(super) fn read_content(&self, mut stretches: Vec<ContentStretch>) -> Result<(), RestoreError> {
         stretches.sort_unstable_by_key(|stretch| (stretch.sector, stretch.offset));
         let mut rest = &stretches[..];
@@ -159,7 +157,7 @@ impl WindowRun<'_, '_> {
         Ok((tasks, readers))
     }
 
-    /// Gives up these stretches, and reports each of their files once.
+    /// Abandons these stretches, and reports each of their files once.
     fn lose(&self, extractor: &mut Extractor<'_>, stretches: &[ContentStretch], no: &NoReadableCopy) {
         for stretch in stretches {
             let Some(wanted) = self.window.files.get(stretch.file as usize) else { continue };

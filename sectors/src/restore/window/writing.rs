@@ -1,8 +1,7 @@
-//! Writes the files of a window. The stretches of one file arrive in any order, on several threads, and some may be
-//! lost.
+//! Writes the files of a window. The ranges of one file arrive in any order, on several threads, and some may be lost.
 //!
-//! The first stretch creates the file, and a counter finds the last one, which completes it. A file of one extent is
-//! written in one go. No byte is written unless it matches its fingerprint, and a file that lost a stretch is removed
+//! The first range creates the file, and a counter finds the last one, which completes it. A file of one extent is
+//! written in one go. No byte is written unless it matches its fingerprint, and a file that lost a range is removed
 //! instead of finished. The checks for SQLite databases run before a file is finished.
 
 use std::sync::Arc;
@@ -15,8 +14,7 @@ use crate::restore::database::{is_index, refuse_beside_database, refuse_if_used,
 use crate::scan::database;
 
 impl WindowRun<'_, '_> {
-    /// Writes consecutive stretches of one file. Returns `false`, and writes none, if one does not match its
-    /// fingerprint.
+    /// Writes consecutive ranges of one file. Returns `false`, and writes none, if one does not match its fingerprint.
     pub(super) fn write(&self, extractor: &mut Extractor<'_>, run: &[ContentStretch], data: &[u8]) -> bool {
         let Some(first) = run.first() else { return true };
         let Some(wanted) = self.window.files.get(first.file as usize) else { return true };
@@ -56,7 +54,7 @@ impl WindowRun<'_, '_> {
         true
     }
 
-    /// Writes a file of one stretch.
+    /// Writes a file of one range.
     fn write_whole(&self, extractor: &mut Extractor<'_>, wanted: &WantedFile, data: &[u8]) {
         if is_index(&wanted.at, data) {
             // The index is skipped. The flag keeps it from being verified.
@@ -93,7 +91,7 @@ impl WindowRun<'_, '_> {
         wanted.wish.entry.extents.sectors().next().is_none() && !wanted.kept.load(Ordering::SeqCst)
     }
 
-    /// Counts stretches as written or lost. A file's last stretch completes it.
+    /// Counts ranges as written or lost. A file's last range completes it.
     pub(super) fn count_down(&self, extractor: &mut Extractor<'_>, wanted: &WantedFile, stretches: usize) {
         for _ in 0..stretches {
             if wanted.left.fetch_sub(1, Ordering::SeqCst) == 1 {
@@ -113,7 +111,7 @@ impl WindowRun<'_, '_> {
         }
     }
 
-    /// Finishes a file whose stretches are all written. If one failed, removes the file.
+    /// Finishes a file whose ranges are all written. If one failed, removes the file.
     pub(super) fn complete(&self, extractor: &mut Extractor<'_>, wanted: &WantedFile) {
         if wanted.failed.load(Ordering::SeqCst) {
             let open = wanted.open.lock().take();

@@ -45,7 +45,7 @@ pub enum FetchedBody {
     Failed(std::io::Error),
 }
 
-/// The error with which a [`FetchedBody::Long`] ends if it is whole, but changed while it was read.
+/// The error that ends a [`FetchedBody::Long`] which is complete, but changed while it was read.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("changed while it was read")]

@@ -1,15 +1,14 @@
-//! The results of a comparison besides the changes: counters, and the paths that were unreadable or left out.
+//! The results of a comparison besides the changes: counters, and the paths that were unreadable or skipped.
 //!
-//! They feed the backup's report, and the sanity checks that refuse an emptied or exchanged source. Counts are
-//! complete, even where only the first few paths are named.
+//! They feed the backup's report, and the sanity checks that refuse an emptied or swapped source. Counts are complete,
+//! even where only the first few paths are listed.
 
 use crate::scan::walk::SkipReason;
 use crate::tree::entry::path_cmp;
 
-/// Paths of Zoneward's own that are named; all are counted.
+/// Maximum of Zoneward's own paths listed; all are counted.
 const OWN_NAMED_MAX: usize = 10;
 
-/// The counters of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiffCounts {
     pub files: u64,
@@ -39,19 +38,17 @@ pub struct DiffCounts {
     pub other_file_systems: u64,
     pub kernel: u64,
     pub caches: u64,
-    /// Folders of Zoneward's own, which are homes of zones and the files that rollbacks keep. `own_paths` names the
-    /// first.
+    /// Zoneward's own folders: state directories and the files that rollbacks keep. `own_paths` lists the first ones.
     pub own: u64,
     pub own_paths: Vec<Vec<u8>>,
     /// Paths that could not be read. They keep their entries of the base.
     pub unread: u64,
     pub vanished: u64,
-    /// Stored files that are still there and are left out now, by the reason.
+    /// Stored files that still exist but are now skipped, by reason.
     pub dropped: Vec<DroppedFiles>,
 }
 
 impl DiffCounts {
-    /// Counts a path that a scan has left out.
     pub fn skip(&mut self, path: &[u8], why: SkipReason) {
         match why {
             SkipReason::Excluded => self.excluded += 1,
@@ -71,28 +68,26 @@ impl DiffCounts {
     }
 }
 
-/// The reason why files of the base are no longer read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
     Skipped(SkipReason),
-    /// A new mount lies over them.
+    /// A new mount hides them.
     Mount,
     /// A symbolic link has replaced their folder.
     Link,
 }
 
-/// Files of the base that are left out now for one reason.
+/// Files of the base that are now skipped for one reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DroppedFiles {
     pub why: DropReason,
     pub files: u64,
-    /// The first paths that are left out and hold such files.
+    /// The first skipped paths that hold such files.
     pub paths: Vec<Vec<u8>>,
     /// There are more such paths than `paths` names.
     pub more: bool,
 }
 
-/// A path that could not be read, for the report.
 #[derive(Debug)]
 pub struct UnreadablePath {
     pub path: Vec<u8>,

@@ -6,7 +6,6 @@ use super::unchanged;
 use crate::catalog::CatalogError;
 use crate::tree::entry::{Entry, EntryKind, path_cmp};
 
-/// The entries by which two catalogs differ.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CatalogDifference {
     pub new: u64,

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use crate::scan::walk::PreviousContent;
 use crate::tree::entry::{Meta, Xattrs};
 
-/// The content of a disk at one moment.
+/// A disk's content at a point in time.
 pub trait DiskBlocks: Send {
     fn read_at(&mut self, buf: &mut [u8], at: u64) -> io::Result<()>;
 
@@ -23,7 +23,6 @@ pub trait DiskBlocks: Send {
     }
 }
 
-/// A disk that is stored as a file.
 pub struct DiskAsFile {
     pub path: Vec<u8>,
     pub meta: Meta,
@@ -33,7 +32,7 @@ pub struct DiskAsFile {
     pub former: PreviousContent,
     /// A dirty bitmap tracks the disk's changes from now on.
     pub has_bitmap: bool,
-    /// Ranges that are said to be unchanged are read and compared all the same.
+    /// Ranges reported as unchanged are read and compared anyway.
     pub is_audited: bool,
     pub tally: Arc<DiskTally>,
 }
@@ -47,9 +46,9 @@ impl std::fmt::Debug for DiskAsFile {
 /// Counters that the disks of one backup share.
 #[derive(Debug, Default)]
 pub struct DiskTally {
-    /// Bytes that are no holes, whether they were read or kept.
+    /// Bytes outside holes, whether read or kept.
     pub data: AtomicU64,
-    /// Extents that had changed, though they were said to be unchanged.
+    /// Extents that had changed, though reported as unchanged.
     pub missed: AtomicU64,
     /// The first error. No disk is read after it.
     pub failure: std::sync::OnceLock<io::Error>,

@@ -62,11 +62,10 @@ struct Inner {
     batches: Vec<BatchState>,
     /// The names of possible databases, derived from the names of SQLite's logs. They are sorted.
     owners: Vec<Vec<u8>>,
-    /// Why the directory's content is left out, if it is.
+    /// Why the directory's content is skipped, if it is.
     held_back: Option<SkipReason>,
 }
 
-/// A directory that is to be listed, and the state of its batches.
 pub(crate) struct DirJob {
     path: Vec<u8>,
     inner: Mutex<Inner>,
@@ -83,7 +82,7 @@ impl DirJob {
         self.path.iter().map(|b| if *b == b'/' { 0 } else { *b }).collect()
     }
 
-    /// Why the content of a listed directory is left out. Of a cache only its tag is kept, and of a state directory
+    /// Why the content of a listed directory is skipped. Of a cache only its tag is kept, and of a state directory
     /// nothing.
     pub fn held_back(&self) -> Option<SkipReason> {
         self.lock().held_back
@@ -265,7 +264,7 @@ impl ScanPool {
         while let Some(entry) = raw.next() {
             take(entry?.file_name().to_bytes())?;
             count += 1;
-            // The sorter drops the names that come twice.
+            // The sorter drops duplicate names.
             if let Some(only) = &only
                 && count > LISTED_MAX
                 && is_there(&fd, b".") == Some(true)
@@ -385,7 +384,7 @@ fn below(top: &[u8], name: &[u8]) -> Vec<u8> {
     if top.is_empty() { name.to_vec() } else { [top, b"/", name].concat() }
 }
 
-/// Whether a directory has this name; `None` if that cannot be told.
+/// Whether a directory has this name; `None` if unknown.
 fn is_there(dir: &OwnedFd, name: &[u8]) -> Option<bool> {
     match status(dir, name, AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT | AtFlags::STATX_DONT_SYNC) {
         Ok(_) => Some(true),
@@ -404,12 +403,12 @@ fn held_back(dir: &OwnedFd, skip_caches: bool, holds: impl Fn(&[u8]) -> bool) ->
     None
 }
 
-/// Why a scan leaves out the content of a directory, if it does.
+/// Why a scan skips the content of a directory, if it does.
 pub fn held_back_at(dir: &OwnedFd, skip_caches: bool) -> Option<SkipReason> {
     held_back(dir, skip_caches, |name| is_there(dir, name) == Some(true))
 }
 
-/// The reason for which an entry of this name may make a scan leave out its neighbours.
+/// The reason why an entry of this name may make a scan skip its siblings.
 pub fn mark_of(name: &[u8]) -> Option<SkipReason> {
     if name == CACHE_TAG {
         Some(SkipReason::Cache)

@@ -1,5 +1,5 @@
 //! Recognises the kernel's virtual file systems, which are never backed up. They show the machine's current state and
-//! report no sizes, and some of their files never end. Zoneward's own mounts of checkpoints are left out too.
+//! report no sizes, and some of their files never end. Zoneward's own mounts of checkpoints are skipped too.
 //!
 //! The type comes from `statfs`, and a scan caches the answer for each device. In doubt, a file system counts as an
 //! ordinary one, and is backed up.

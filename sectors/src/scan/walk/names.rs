@@ -14,7 +14,6 @@ use std::sync::Arc;
 use crate::system::free_space;
 use crate::system::scratch::{self, FileSection};
 
-/// Names in one batch.
 const BATCH: usize = 1024;
 
 /// Where the names of large directories are sorted.
@@ -126,13 +125,13 @@ impl Runs {
         }
     }
 
-    /// Returns where the bytes end.
+    /// Returns the end offset.
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<u64> {
         free_space::write_at(&self.file, bytes, at)?;
         Ok(at + bytes.len() as u64)
     }
 
-    /// Merges the runs, and writes the result behind them in the same file.
+    /// Merges the runs, and appends the result to the same file.
     fn merge(self) -> io::Result<Vec<NameBatch>> {
         type Heads = BinaryHeap<Reverse<(Vec<u8>, usize)>>;
         let mut runs: Vec<_> = self.ranges.iter().map(|r| FileSection::buffered(&self.file, r.clone())).collect();

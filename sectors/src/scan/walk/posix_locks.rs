@@ -26,7 +26,7 @@ fn files() -> MutexGuard<'static, Files> {
     FILES.lock()
 }
 
-/// Keeps claims away from a file while it is closed.
+/// Blocks claims on a file while it is being closed.
 struct Closing(Key);
 
 impl Closing {
@@ -45,7 +45,6 @@ impl Drop for Closing {
     }
 }
 
-/// An open file of a source.
 pub struct OpenedFile {
     key: Key,
     file: Arc<File>,

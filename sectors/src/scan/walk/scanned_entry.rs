@@ -34,12 +34,11 @@ pub enum InUse {
     Log,
 }
 
-/// An entry, as the scan saw it.
 pub struct ScannedEntry {
     /// Path inside the source.
     pub path: Vec<u8>,
     pub meta: Meta,
-    /// Bytes of its content that are probably no holes.
+    /// Estimated bytes of content outside holes.
     pub data: u64,
     /// The base has an entry with this path.
     pub had_base: bool,
@@ -78,7 +77,7 @@ pub struct PreviousContent {
 pub struct FallbackEntry {
     /// Bytes of a file that the base does not have either: the checkpoint will hold nothing of it.
     pub lost: Option<u64>,
-    /// The base's line, which is to be written again.
+    /// The base's catalog line, to be written again.
     pub line: Option<Arc<Entry>>,
 }
 
@@ -119,7 +118,7 @@ pub(super) fn open_root(path: &Path) -> io::Result<(ScanRoot, Meta, u64)> {
     Ok((ScanRoot { fd, file, dev, id }, meta, data))
 }
 
-/// Opens a file without blocking: a fifo that took its place would block for ever.
+/// Opens a file without blocking: a fifo that replaced it would block forever.
 fn open_now(dir: &OwnedFd, name: &[u8]) -> io::Result<OwnedFd> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     // A backup should not change the atime, but only the owner of a file may ask for that.
@@ -206,7 +205,7 @@ impl ScannedEntry {
         })
     }
 
-    /// Opens a regular file for reading. Another file may have taken its place: see [`Self::is_still`].
+    /// Opens a regular file for reading. Another file may have replaced it: see [`Self::is_still`].
     pub fn open(&self) -> io::Result<OpenedFile> {
         gate(FileCall::Open)?;
         let begun = Instant::now();
@@ -284,7 +283,6 @@ impl ScannedEntry {
         FallbackEntry { lost, line: self.line.clone() }
     }
 
-    /// Target of a symbolic link.
     pub fn read_link(&self) -> io::Result<Vec<u8>> {
         gate(FileCall::Read)?;
         self.with_dir(|dir, name| Ok(readlinkat(dir, name, Vec::new())?.into_bytes()))

@@ -28,7 +28,6 @@ fn upwards(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::successors(Some(path), |path| if path.is_empty() { None } else { Some(split(path).0) })
 }
 
-/// The database that a file of this name would belong to.
 pub fn database_of(path: &[u8]) -> Option<&[u8]> {
     let (owner, end) = database_files::owner(split(path).1)?;
     if matches!(owner, b"" | b"." | b"..") {
@@ -58,7 +57,6 @@ impl ScanScope {
         }
     }
 
-    /// Adds a path and all below it.
     pub fn add_below(&mut self, path: &[u8]) {
         self.insert(path, true);
     }
@@ -73,7 +71,6 @@ impl ScanScope {
         self.paths.contains_key(path) || self.holds_below(path)
     }
 
-    /// The paths whose whole subtrees are included.
     pub fn subtrees(&self) -> impl Iterator<Item = &[u8]> {
         self.paths.iter().filter(|(_, is_deep)| **is_deep).map(|(path, _)| &path[..])
     }

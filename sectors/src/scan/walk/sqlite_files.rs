@@ -23,7 +23,7 @@ use crate::tree::entry::{EntryKind, Meta, Stamp};
 
 /// The databases of a directory.
 pub(super) struct DirDatabases {
-    /// The sorted names that have a neighbour with the suffix of a side file.
+    /// The sorted names that have a sibling with a sidecar file's suffix.
     owners: Vec<Vec<u8>>,
     /// The databases whose side files may still follow, each with whether its log holds changes.
     databases: Vec<(Vec<u8>, bool)>,
@@ -97,7 +97,7 @@ impl ScannedEntry {
         [wal, journal].into_iter().flatten().max()
     }
 
-    /// The metadata of the neighbour whose name has this suffix added.
+    /// The metadata of the sibling whose name has this suffix added.
     pub fn beside(&self, end: &[u8]) -> io::Result<Option<Meta>> {
         gate(FileCall::Stat)?;
         self.with_dir(|dir, name| match status(dir, &[name, end].concat()[..], AtFlags::SYMLINK_NOFOLLOW) {
@@ -107,7 +107,7 @@ impl ScannedEntry {
         })
     }
 
-    /// Opens the neighbour whose name has this suffix added, for reading.
+    /// Opens the sibling whose name has this suffix added, for reading.
     pub fn open_beside(&self, end: &[u8]) -> io::Result<File> {
         gate(FileCall::Open)?;
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;

@@ -9,7 +9,7 @@ use super::{DirectoryState, DirectoryTarget, OpenDirectory, open_again};
 use crate::errors::{Op, TargetError};
 use crate::target::Capabilities;
 
-/// The way back to a directory, and the facts that were learnt about its disk.
+/// How to reopen a directory, and what is known about its disk.
 pub(crate) struct ClosedDirectory {
     path: PathBuf,
     pub url: String,
@@ -34,7 +34,7 @@ impl ClosedDirectory {
         Ok(DirectoryTarget { shared: Arc::new(OpenDirectory { path, url, id: self.id, root, disk }) })
     }
 
-    /// The capabilities while the disk is away.
+    /// The capabilities of an absent disk.
     pub fn capabilities(&self) -> Capabilities {
         self.disk.capabilities(None)
     }

@@ -29,19 +29,16 @@ pub(super) const DIRECTORY: &str = "a directory";
 const SECOND_NAME: &str = "a file with another hard link";
 const SPECIAL: &str = "a device, pipe or socket";
 
-/// An open directory.
 pub(super) struct TargetDir(File);
 
-/// The result of opening a name.
 pub(super) enum FoundFile {
     File(File, Stat),
     /// The name is free.
     Nothing,
-    /// Something else than a file of ours.
+    /// Not one of our files.
     Foreign(&'static str),
 }
 
-/// The outcome of taking a file for writing.
 pub(super) enum TakenFile {
     Held(LockedFile, Stat),
     /// Another writer has it.
@@ -63,13 +60,12 @@ fn same(a: &Stat, b: &Stat) -> bool {
     a.st_dev == b.st_dev && a.st_ino == b.st_ino
 }
 
-/// Lets reads leave the time of access alone. The look at an idle target is served from the page cache, but the
-/// kernel would wake the disk once a day to write that time. Only root and the file's owner may ask for this.
+/// Keeps reads from updating the atime. Probing an idle target is served from the page cache, but the kernel would wake
+/// the disk once a day to write the atime. Only root and the file's owner may ask for this.
 pub(super) fn keep_atime(file: &File) {
     _ = fs::fcntl_setfl(file, OFlags::NOATIME | OFlags::NONBLOCK);
 }
 
-/// The current metadata of an open file.
 pub(super) fn file_stat(file: &File) -> io::Result<Stat> {
     fsx::gate(FileCall::Stat)?;
     Ok(fs::fstat(file)?)
@@ -91,14 +87,13 @@ impl TargetDir {
         Ok(TargetDir(File::from(fd)))
     }
 
-    /// Opens a directory in this one.
     pub fn open(&self, name: &str) -> io::Result<TargetDir> {
         fsx::gate(FileCall::Open)?;
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         Ok(TargetDir(File::from(fs::openat(&self.0, name, flags, Mode::empty())?)))
     }
 
-    /// Opens a directory in this one, and makes it first if there is none.
+    /// Opens a subdirectory, and creates it first if it is missing.
     pub fn make(&self, name: &str) -> io::Result<TargetDir> {
         match self.open(name) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -140,7 +135,6 @@ impl TargetDir {
         }))
     }
 
-    /// Opens a file for reading.
     pub fn read(&self, name: &str) -> io::Result<FoundFile> {
         fsx::gate(FileCall::Open)?;
         let file = match fs::openat(&self.0, name, OFlags::RDONLY | FILE_FLAGS, Mode::empty()) {
@@ -157,7 +151,7 @@ impl TargetDir {
         })
     }
 
-    /// Opens a file for writing, or makes one that belongs to the directory's owner.
+    /// Opens a file for writing, or creates one owned by the directory's owner.
     fn open_or_make(&self, name: &str) -> rustix::io::Result<File> {
         let flags = OFlags::RDWR | OFlags::CREATE | FILE_FLAGS;
         if let Some(successor) = NewFileOwner::of(&self.0) {
@@ -200,7 +194,7 @@ impl TargetDir {
         Ok(TakenFile::Busy)
     }
 
-    /// Whether the name still stands for this open file.
+    /// Whether the name still refers to this open file.
     pub fn holds(&self, name: &str, file: &File) -> io::Result<bool> {
         let st = file_stat(file)?;
         Ok(self.stat(name)?.is_some_and(|now| same(&now, &st)))
@@ -219,7 +213,7 @@ impl TargetDir {
         Ok(rename_free(&self.0, name, &to.0, to_name)?)
     }
 
-    /// Removes a file or a link; nothing there is fine.
+    /// Removes a file or a link; succeeds if missing.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         fsx::gate(FileCall::Remove)?;
         match fs::unlinkat(&self.0, name, AtFlags::empty()) {
@@ -228,7 +222,6 @@ impl TargetDir {
         }
     }
 
-    /// Removes a directory that holds nothing.
     pub fn remove_dir(&self, name: &str) -> io::Result<()> {
         fsx::gate(FileCall::Remove)?;
         Ok(fs::unlinkat(&self.0, name, AtFlags::REMOVEDIR)?)
@@ -258,7 +251,7 @@ impl TargetDir {
         Ok(Some(out))
     }
 
-    /// Free bytes for this user, and whether the file system is FAT, whose files end below 4 GiB.
+    /// Free bytes for this user, and whether the file system is FAT (files below 4 GiB).
     pub fn room(&self) -> io::Result<(u64, bool)> {
         const MSDOS_SUPER_MAGIC: u64 = 0x4d44;
         fsx::gate(FileCall::Stat)?;

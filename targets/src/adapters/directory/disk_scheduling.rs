@@ -34,7 +34,7 @@ const PARITY_STRIDE: u64 = 8 * MIB;
 pub(super) struct DiskScheduler(Mutex<()>);
 
 impl DiskScheduler {
-    /// The same one for all files of a file system; `None` unless that surely spins.
+    /// Shared by all files of a file system; `None` unless it is surely rotational.
     pub fn below(file: &File) -> Option<Arc<Self>> {
         static IN_USE: Mutex<BTreeMap<u64, Weak<DiskScheduler>>> = Mutex::new(BTreeMap::new());
         if Medium::of(file) != Medium::Spinning {
@@ -54,7 +54,6 @@ impl DiskScheduler {
     }
 }
 
-/// Reads that follow each other.
 struct ReadRun {
     read_end: u64,
     /// Bytes that were read, without those that were skipped or read again.
@@ -86,7 +85,6 @@ impl ReadRuns {
     }
 }
 
-/// Prefetches for the reader of one sector.
 pub(super) struct SectorPrefetch {
     spindle: Arc<DiskScheduler>,
     runs: Mutex<ReadRuns>,

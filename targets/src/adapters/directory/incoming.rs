@@ -1,8 +1,8 @@
-//! Writes a sector into a directory target. A crash must never leave a partial file that looks like a whole sector.
+//! Writes a sector into a directory target. A crash must never leave a partial file that looks complete.
 //!
-//! So the file grows in `incoming/`, under a file lock. The seal syncs its bytes, renames it to its place, and syncs
-//! every directory above it. A crash leaves the sector either in `incoming/`, or sealed and whole. A sealed sector is
-//! never overwritten, and a file whose sync has failed is never sealed.
+//! So the file grows in `incoming/`, under a file lock. The seal syncs its bytes, renames it into place, and syncs
+//! every directory above it. A crash leaves the sector either in `incoming/`, or sealed and complete. A sealed sector
+//! is never overwritten, and a file whose sync has failed is never sealed.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::target::IncomingSector;
 
 /// Bytes that are handed to the disk together while a sector grows.
 const WRITE_OUT_LEN: u64 = 16 << 20;
-/// So far behind, the disk has written them, and they can leave the page cache.
+/// Bytes this far behind are on disk, and can leave the page cache.
 const EVICT_BEHIND: u64 = 4 * WRITE_OUT_LEN;
 /// Of a sector's header, which ends in zeros. All later bytes are encrypted.
 const HEADER_LEN: u64 = 4096;
@@ -45,7 +45,7 @@ pub(super) struct DirectoryIncoming {
     /// A file takes one writer at a time: here the others sleep, in the kernel they would spin. Holds the offset up to
     /// which writeback was started.
     writing: Mutex<u64>,
-    /// `None` if there is to be none, or it has failed. The sector never waits for it.
+    /// `None` if parity is off or has failed. The sector never waits for it.
     parity: Mutex<Option<NewParity>>,
     spindle: Option<Arc<DiskScheduler>>,
 }
@@ -141,7 +141,7 @@ impl DirectoryIncoming {
         }
     }
 
-    /// Opens the directories that the sealed sector goes to, making those that are missing.
+    /// Opens the directories that the sealed sector goes to, creating missing ones.
     fn chain(&self, op: Op) -> Result<Chain, TargetError> {
         let at = |place: OpSubject, r: io::Result<TargetDir>| r.map_err(|e| TargetError::from_io(op, place, e));
         let zones = at(OpSubject::Zones, self.shared.root.make(ZONES))?;
@@ -151,7 +151,7 @@ impl DirectoryIncoming {
         Ok(Chain { shard, above: [zones, zone, sectors] })
     }
 
-    /// Removes our file from incoming, if the name still stands for it.
+    /// Removes our file from incoming, if the name still refers to it.
     fn remove(&self) -> io::Result<()> {
         if self.incoming.holds(&self.name, &self.file)? {
             self.incoming.remove(&self.name)?;
@@ -215,15 +215,15 @@ impl DirectoryIncoming {
         if !(planted::is("HeadBeforeSector") && self.urgent)
             && let Err(e) = fsx::sync(&self.file)
         {
-            // After a failed sync the kernel forgets which bytes were lost, and the next sync would succeed: nobody
-            // may go on with this file. If it cannot be removed either, the first error tells more.
+            // After a failed sync the kernel forgets which bytes were lost, and the next sync would succeed: nobody may
+            // resume this file. If it cannot be removed either, the first error is more useful.
             let _ = self.remove().and_then(|()| self.incoming.sync());
             return Err(self.io(Op::Seal)(e));
         }
         if let Some(parity) = parity {
             parity.place_or_report();
         }
-        // A short one, such as system data, is often read again at once.
+        // A short one, such as zone metadata, is often reread at once.
         if len > SHORT_LEN {
             page_cache::evict_from(&self.file, 0);
         }
@@ -256,7 +256,7 @@ impl IncomingSector for DirectoryIncoming {
             self.failed.store(true, Ordering::SeqCst);
             return Err(e);
         }
-        // Threads write slightly out of order, so the newest stretch waits.
+        // Threads write slightly out of order, so the newest range waits.
         let from = *handed;
         if end >= from + WRITE_OUT_LEN * 3 / 2 {
             *handed += WRITE_OUT_LEN;

@@ -14,9 +14,8 @@ use super::{PARITY, repair};
 use crate::errors::{Op, TargetError};
 use crate::limits::MARKER_LEN_MAX;
 
-/// Its name in the target's folder.
 pub(super) const NAME: &str = crate::marker::NAME;
-/// Where it is written before it is put in place.
+/// Its temporary name before the rename.
 const NEW_NAME: &str = ".zoneward-target.json.new";
 
 /// Its spare, in the target's folder `parity`: the id and a checksum.
@@ -70,8 +69,8 @@ fn is_damaged_form(id: TargetId, right: TargetId) -> bool {
     (1..=right.0.len() / 2).contains(&wrong_bytes)
 }
 
-/// Like [`read`], with the spare in the place of a damaged marker. A marker that is gone, or names a quite different
-/// id, was meant so.
+/// Like [`read`], but uses the spare if the marker is damaged. A missing marker, or a quite different id, is
+/// intentional.
 pub(super) fn read_repaired(
     root: &TargetDir,
     wanted: Option<TargetId>,
@@ -91,14 +90,14 @@ pub(super) fn read_repaired(
     Ok(Some(right))
 }
 
-/// Writes a damaged marker anew.
+/// Rewrites a damaged marker.
 pub(super) fn rewrite(root: &TargetDir, id: TargetId) -> io::Result<()> {
     let TakenFile::Held(file, _) = root.take(NEW_NAME)? else { return Err(io::ErrorKind::ResourceBusy.into()) };
     replace_content(&file, crate::marker::render(id).as_bytes())?;
     root.rename(NEW_NAME, root, NAME).and_then(|()| root.sync())
 }
 
-/// Puts a marker where there is none, durably. Somebody else's that came first wins: the caller reads it again.
+/// Writes a marker durably if there is none. In a race the first writer wins: the caller reads it again.
 pub(super) fn write(root: &TargetDir, id: TargetId, what: &dyn Display) -> Result<(), TargetError> {
     let op = Op::CreateTarget;
     let io = |e: io::Error| TargetError::from_io(op, what, e);

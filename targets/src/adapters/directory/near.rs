@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{DirectoryTarget, marker};
 
-/// How far below a target's folder somebody may have gone: `zones/<alias>/sectors`.
+/// How deep below a target's folder the given path may be: `zones/<alias>/sectors`.
 const ABOVE_MAX: usize = 3;
 
 impl DirectoryTarget {

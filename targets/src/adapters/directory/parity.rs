@@ -1,6 +1,6 @@
-//! The files below `zones/<alias>/parity/`: how they are made and deleted (decision 0340).
+//! Creates and deletes the files below `zones/<alias>/parity/` (decision 0340).
 //!
-//! A sector never fails for its parity. One that has none gains it with its next full read.
+//! A parity failure never fails a sector. A sector without parity gains it on its next full read.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -36,14 +36,13 @@ fn new_file(copy: CopyId) -> String {
     format!("{copy}.new")
 }
 
-/// The parity of a sector, open for reading.
 pub(super) struct Parity {
     pub file: File,
     pub layout: ParityLayout,
     len: u64,
 }
 
-/// A file beside the parity that is to take the place of another. It goes when it is dropped.
+/// A file beside the parity that will replace another. Deleted on drop.
 pub(super) struct DraftFile {
     above: TargetDir,
     dir: TargetDir,
@@ -73,20 +72,19 @@ impl DraftFile {
 
 impl Drop for DraftFile {
     fn drop(&mut self) {
-        // The sweep finds one that stays.
+        // The sweep finds any leftover.
         if self.dir.holds(&self.name, &self.file).unwrap_or(false) {
             let _ = self.dir.remove(&self.name);
         }
     }
 }
 
-/// The parity of a sector that is being written.
 pub(super) struct NewParity {
     shared: Arc<OpenDirectory>,
     alias: ZoneAlias,
     copy: CopyId,
     builder: ParityBuilder,
-    /// It is made with its first bytes.
+    /// Created on the first write.
     draft: Option<DraftFile>,
 }
 
@@ -157,7 +155,7 @@ fn tell(copy: CopyId, e: &io::Error) {
     warn!(%copy, error = %e, "a sector has no parity until its next full read");
 }
 
-/// A folder that is not there is `None`.
+/// `None` if the folder is missing.
 fn below(dir: &TargetDir, names: &[&str]) -> io::Result<Option<TargetDir>> {
     let Some((first, rest)) = names.split_first() else { return Ok(None) };
     match dir.open(first).and_then(|dir| rest.iter().try_fold(dir, |dir, name| dir.open(name))) {
@@ -194,7 +192,7 @@ impl OpenDirectory {
         below(&self.root, &[&[ZONES, &alias.to_string()], names].concat())
     }
 
-    /// `None` for any that is of no use: the sector is read without it then.
+    /// `None` if it is unusable: the sector is then read without parity.
     pub(super) fn open_parity(&self, alias: ZoneAlias, copy: CopyId, spins: bool) -> Option<Parity> {
         let dir = self.in_zone(alias, &[PARITY, &shard(copy)]).ok()??;
         let FoundFile::File(file, st) = dir.read(&parity_file(copy)).ok()? else { return None };
@@ -206,7 +204,7 @@ impl OpenDirectory {
         Some(Parity { file, layout, len })
     }
 
-    /// A sector moves through these places in this order, so one that moves meanwhile is found.
+    /// A sector passes these locations in this order, so one that moves meanwhile is found.
     fn has_sector(&self, alias: ZoneAlias, copy: CopyId) -> io::Result<bool> {
         for (folder, name) in [(&[INCOMING][..], copy.to_string()), (&[SECTORS, &shard(copy)], sector_file(copy))] {
             if let Some(dir) = self.in_zone(alias, folder)?
@@ -230,7 +228,7 @@ impl OpenDirectory {
         if self.has_sector(alias, copy)? { Ok(()) } else { dir.remove(&parity_file(copy)) }
     }
 
-    /// Follows the removal of a sector. The sweep finds what stays.
+    /// Runs after a sector's removal. The sweep finds leftovers.
     pub(super) fn tidy_parity(&self, alias: ZoneAlias, copy: CopyId) {
         if let Ok(Some(dir)) = self.in_zone(alias, &[PARITY, &shard(copy)]) {
             let _ = self.tidy_in(&dir, alias, copy);
@@ -251,12 +249,11 @@ impl OpenDirectory {
 }
 
 impl DirectoryTarget {
-    /// Whether new sectors get parity.
     pub fn has_parity(&self) -> bool {
         self.shared.makes_parity()
     }
 
-    /// Says whether new sectors get parity. That of the others stays, and is used.
+    /// Sets whether new sectors get parity. Existing parity stays, and is used.
     pub fn set_parity(&self, is_on: bool) -> Result<(), TargetError> {
         let set = || {
             let dir = self.shared.root.make(PARITY)?;

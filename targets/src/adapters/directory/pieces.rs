@@ -1,5 +1,5 @@
-//! The files of journals in a directory. An append must be durable when it returns, and must begin exactly at the
-//! file's end. After a failed append the file is cut back, so that no listing counts bytes that may not be on the disk.
+//! Journal files in a directory. An append must be durable when it returns, and must begin exactly at the file's end.
+//! After a failed append the file is truncated, so that no listing counts bytes that may not be on the disk.
 
 use zoneward_base::fsx;
 use zoneward_base::ids::ZoneAlias;
@@ -52,7 +52,7 @@ impl PieceStore for DirectoryTarget {
         };
         let written = write();
         if written.is_err() {
-            // If the undo fails too, the first error tells more.
+            // If the undo fails too, report the first error.
             let _ = if len == 0 { dir.remove(&name) } else { space::resize(&file, len) };
         }
         written

@@ -1,4 +1,4 @@
-//! Reads a sector through its parity, remembers what was repaired, and writes such files anew.
+//! Reads a sector through its parity, remembers what was repaired, and rewrites such files.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,7 +19,7 @@ use super::{DirectoryTarget, OpSubject, OpenDirectory, marker, sector_file};
 use crate::errors::{Op, TargetError};
 use crate::target::{RepairedFile, TargetReader, in_range};
 
-/// Files that are remembered. The oldest makes space.
+/// Files that are remembered. The oldest is evicted.
 const MET_MAX: usize = 256;
 const PIECE_LEN: u64 = 1 << 20;
 
@@ -30,12 +30,12 @@ struct Met {
     url: String,
     place: Place,
     ms: u64,
-    /// A rewrite is tried once for each time that the damage is met.
+    /// A rewrite is tried once each time the damage is found.
     is_tried: bool,
     is_rewritten: bool,
 }
 
-/// It belongs to the process, because a zone opens its targets again and again.
+/// Process-wide, because a zone reopens its targets often.
 fn met() -> MutexGuard<'static, VecDeque<Met>> {
     static MET: Mutex<VecDeque<Met>> = Mutex::new(VecDeque::new());
     MET.lock()
@@ -52,7 +52,7 @@ pub(super) fn note(url: &str, place: Place) {
             "parity has mended damage: the disk may be failing"
         );
     }
-    // Each call reads the marker, so one that cannot be written would be tried without end.
+    // Each call reads the marker, so one that cannot be written would be retried forever.
     let is_tried = place.is_none() && before.as_ref().is_some_and(|it| it.is_tried && !it.is_rewritten);
     all.push_front(Met {
         url: url.into(),
@@ -76,7 +76,7 @@ pub(super) fn mended(url: &str, alias: ZoneAlias) -> Vec<RepairedFile> {
     met().iter().filter(|it| it.is_of(url, alias)).map(reported).collect()
 }
 
-/// Whether this process has repaired a file of the target with this URL, and has not tried to write it anew.
+/// Whether this process has repaired a file of the target with this URL, and has not tried to rewrite it.
 pub fn has_files_to_rewrite(url: &str, alias: ZoneAlias) -> bool {
     met().iter().any(|it| it.is_of(url, alias) && !it.is_tried)
 }
@@ -135,7 +135,7 @@ impl DirectoryReader {
         };
         if let Some(written) = reader.parity.as_ref().map(|parity| parity.layout.len).filter(|written| *written != len)
         {
-            // The parity's length counts if the last block that it speaks of is there, or can be rebuilt.
+            // The parity's length is valid if the last block that it covers exists, or can be rebuilt.
             if reader.read(&mut [0], written - 1).is_ok_and(|harm| harm.left == 0) {
                 reader.len = written;
                 note(&reader.url, Some((alias, copy)));
@@ -174,7 +174,7 @@ impl DirectoryReader {
         self.read(&mut [0], 0).is_ok_and(|harm| harm.left > 0)
     }
 
-    /// Returns the number of blocks that stay unlike their checksums.
+    /// Returns the number of blocks that still fail their checksums.
     pub fn each_piece(&self, mut take: impl FnMut(&[u8], u64) -> io::Result<()>) -> io::Result<u64> {
         let mut piece = vec![0; self.len.min(PIECE_LEN) as usize];
         let mut left = 0;
@@ -198,7 +198,7 @@ impl TargetReader for DirectoryReader {
         let wanted = buf.len() as u64;
         in_range(&what, offset, wanted, self.len)?;
         self.read(buf, offset).map(drop).map_err(|e| match e.kind() {
-            // Cut since it was opened.
+            // Truncated since opening.
             io::ErrorKind::UnexpectedEof => TargetError::Truncated {
                 op,
                 what,
@@ -225,7 +225,7 @@ impl DirectoryTarget {
         if dir.holds(&name, &reader.file)? { draft.place(&dir, &name) } else { Ok(()) }
     }
 
-    /// A file that cannot be written is told as such, and holds up no other.
+    /// An unwritable file is reported as such, and blocks no other.
     pub(super) fn rewrite_all(&self, alias: ZoneAlias) {
         let url = &self.shared.url;
         let due = Vec::from_iter(met().iter().filter(|it| it.is_of(url, alias) && !it.is_tried).map(|it| it.place));

@@ -14,7 +14,6 @@ use crate::errors::{Op, TargetError};
 use crate::limits::{OBJECT_LEN_MAX, REPLACED_MAX};
 use crate::target::{ObjectName, Target};
 
-/// An earlier version of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReplacedVersion {
     pub name: ObjectName,
@@ -71,7 +70,6 @@ impl DirectoryTarget {
         Ok(change)
     }
 
-    /// Adds `content` to the kept versions of an object.
     fn keep_within_limit(
         &self,
         alias: ZoneAlias,
@@ -84,7 +82,7 @@ impl DirectoryTarget {
         kept.retain(|version| version.name == name);
         let new = ReplacedVersion { name, mark: now_ms, len: content.len() as u64 };
         for &version in &kept {
-            // The same content is not kept twice. A version that cannot be read counts as different.
+            // The same content is not kept twice. An unreadable version counts as different.
             if version.len == new.len
                 && let Ok(kept_content) = self.replaced(alias, version)
                 && kept_content == content
@@ -135,7 +133,6 @@ impl DirectoryTarget {
         Ok(out)
     }
 
-    /// The content of a kept version.
     pub(crate) fn replaced(&self, alias: ZoneAlias, of: ReplacedVersion) -> Result<Vec<u8>, TargetError> {
         let op = Op::GetObject;
         self.shared.check(op)?;
@@ -143,7 +140,7 @@ impl DirectoryTarget {
         super::content(op, OpSubject::Object(of.name, alias), dir.as_ref(), &of.file(), OBJECT_LEN_MAX)
     }
 
-    /// Deletes a kept version for good. The caller decides whether it may go.
+    /// Permanently deletes a kept version. The caller decides whether it may.
     pub(crate) fn purge_replaced(&self, alias: ZoneAlias, of: ReplacedVersion) -> Result<(), TargetError> {
         let op = Op::Remove;
         let io = |e| TargetError::from_io(op, OpSubject::Object(of.name, alias), e);
@@ -163,7 +160,7 @@ impl DirectoryTarget {
         }
     }
 
-    /// Writes a kept version, durably. It is a copy and no rename, so that the object is there at every moment.
+    /// Writes a kept version, durably. It copies instead of renaming, so that the object exists at all times.
     fn keep(&self, alias: ZoneAlias, new: ReplacedVersion, bytes: &[u8]) -> Result<(), TargetError> {
         let op = Op::PutObject;
         let what = OpSubject::Object(new.name, alias);

@@ -31,7 +31,7 @@ struct Limits {
     max_class_log2: u8,
 }
 
-/// The largest class that a target says it takes. One that says nothing takes all.
+/// The largest class that a target declares. One that declares none accepts all.
 pub(super) fn largest(root: &TargetDir) -> u8 {
     let read = || {
         let FoundFile::File(file, _) = root.read(LIMITS).ok()? else { return None };
@@ -50,13 +50,13 @@ fn longest(class_log2: u8) -> u64 {
 }
 
 impl OpenDirectory {
-    /// A file could not grow to `end`: sectors are shorter from now on. Answers their class; `None` if none is small
+    /// A file could not grow to `end`: sectors are shorter from now on. Returns their class; `None` if none is small
     /// enough.
     pub fn learn_end(&self, end: u64) -> Option<u8> {
         let class = (CLASS_LOG2_MIN..=CLASS_LOG2_MAX).rev().find(|c| longest(*c) < end)?;
         let before = self.disk.largest.fetch_min(class, Ordering::SeqCst);
         if class < before {
-            // If it cannot be noted now, it is learnt again.
+            // If it cannot be saved now, it is learnt again.
             let _ = self.note_largest(class);
         }
         Some(class.min(before))
@@ -70,8 +70,8 @@ impl OpenDirectory {
         self.root.sync()
     }
 
-    /// Does what has to be done before anything can be forgotten. Where there is no space for it, the reserve gives way
-    /// piece by piece, so that the rest of it stays for what comes next.
+    /// Runs work that must succeed before anything can be deleted. If space is short, the reserve is released piece by
+    /// piece, so that the rest remains for later work.
     pub fn with_space<T>(&self, work: impl Fn() -> Result<T, TargetError>) -> Result<T, TargetError> {
         self.again(work, |e| matches!(e, TargetError::Full { .. }))
     }
@@ -109,8 +109,8 @@ impl OpenDirectory {
         }
     }
 
-    /// Keeps a reserve again, where there is space and none, or only what fitted when there was less. What it gave way
-    /// by comes back first. A target can be used without one.
+    /// Restores the reserve if there is space and it is missing or undersized. Space that it released is reclaimed
+    /// first. A target can be used without one.
     pub fn keep_reserve(&self) {
         let keep = || -> std::io::Result<()> {
             let wanted = |have: u64| -> std::io::Result<Option<u64>> {
@@ -145,10 +145,10 @@ impl OpenDirectory {
     }
 }
 
-/// The length to which a reserve of `have` bytes should grow. For a little more it is left as it is.
+/// The length to which a reserve of `have` bytes should grow. A small increase is skipped.
 fn grown_len(have: u64, free: u64, lent: u64, system_len: u64) -> Option<u64> {
     let usual = (free.saturating_add(have) / RESERVE_PART).max(have + lent.min(free / 2)).min(RESERVE_LEN_MAX);
-    // This space goes before new backups: without it, no old one could be deleted.
+    // This space outranks new backups: without it, no old one could be deleted.
     let for_system = (system_len * RESERVE_SYSTEMS).min(have.saturating_add(free.saturating_sub(RESERVE_PIECE)));
     // While two writes and their parity fit, the space that a prune has freed is left to backups.
     let fits_two = have >= system_len * 5 / 2;
@@ -158,7 +158,7 @@ fn grown_len(have: u64, free: u64, lent: u64, system_len: u64) -> Option<u64> {
 }
 
 impl DirectoryTarget {
-    /// Writes something else on the target's disk that freeing space depends on: the reserve gives way to it too.
+    /// Does another write on the target's disk that freeing space depends on: it may use the reserve too.
     pub(crate) fn urgently<T>(&self, work: impl Fn() -> std::io::Result<T>) -> std::io::Result<T> {
         use rustix::io::Errno;
         let full = [Errno::NOSPC, Errno::DQUOT].map(Errno::raw_os_error);
@@ -172,7 +172,7 @@ pub(super) fn resize(file: &File, len: u64) -> std::io::Result<()> {
     fsx::sync(file)
 }
 
-/// Takes space up to `len`: where that cannot be asked for, by bytes that no file system packs.
+/// Allocates space up to `len`; where that is unsupported, by writing incompressible bytes.
 fn fill(file: &File, have: u64, len: u64) -> std::io::Result<()> {
     if fsx::allocate(file, have, len.saturating_sub(have))? {
         return Ok(());

@@ -142,7 +142,6 @@ impl DirectoryTarget {
         sync_each(&[&dir, &above, &removed]).map_err(io)
     }
 
-    /// Deletes a file from the trash, for good.
     pub(crate) fn purge(&self, alias: ZoneAlias, aside: RemovedFile) -> Result<(), TargetError> {
         let op = Op::Remove;
         let io = |e| TargetError::from_io(op, aside.subject(), e);

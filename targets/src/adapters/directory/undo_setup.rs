@@ -1,7 +1,7 @@
 //! If the setup of a zone fails, the folder that it has just made a target should be a plain folder again.
 //!
 //! This removes the zone's sealed keys, then the target's own files, and the marker file last. It must never harm a
-//! backup: if the zone's folder holds more than keys, or another zone is there, the folder stays a target.
+//! backup: if the zone's folder holds more than keys, or another zone exists, the folder stays a target.
 
 use std::ffi::OsString;
 use std::io;
@@ -70,7 +70,7 @@ fn remove_keys(zone: &TargetDir) -> io::Result<()> {
     Ok(())
 }
 
-/// A folder that is not there is no error.
+/// A missing folder is not an error.
 fn there<T>(opened: io::Result<T>) -> io::Result<Option<T>> {
     match opened {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -31,7 +31,7 @@ fn list_folder(alias: ZoneAlias, dir: &TargetDir, deleted: bool, all: &mut Vec<K
     for file in names(Op::List, &place, dir)?.into_iter().flatten() {
         let (name, version) = match file.rsplit_once('.') {
             Some((stem, mark)) if deleted && stem.contains('.') => (stem.to_owned(), mark),
-            // A removed sector has lost its ending.
+            // A removed sector has no suffix.
             Some((stem, mark)) if deleted => (format!("{stem}{SUFFIX}"), mark),
             _ => (file.clone(), PRESENT),
         };

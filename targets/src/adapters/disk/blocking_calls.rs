@@ -1,7 +1,7 @@
-//! Calls to a file system that may never answer. Each runs on a thread of its own, which the caller can leave behind.
+//! Calls to a file system that may never respond. Each runs on its own thread, which the caller can abandon.
 //!
-//! A slow call is no fault: a sync may take minutes. So a call is abandoned only if the file system does not answer a
-//! small question either. From then on every call fails at once, until the calls that were left behind have returned.
+//! A slow call is not a fault: a sync may take minutes. So a call is abandoned only if the file system does not respond
+//! to a small probe either. From then on every call fails at once, until the abandoned calls have returned.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use crate::errors::{Op, TargetError};
 use crate::limits::SLOWEST_BYTES_PER_S;
 use crate::target::{IncomingSector, TargetReader};
 
-/// The wait before the first question, and the time for each answer. A disk in a server needs some seconds to spin up.
+/// The wait before the first probe, and the timeout of each. A disk in a server needs some seconds to spin up.
 const WAITS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
-/// A call is abandoned after so many answered questions: an hour.
+/// A call is abandoned after this many answered probes: an hour.
 const QUESTIONS_MAX: usize = 120;
-/// Written bytes behind which a question may have to wait: twice the window of SSH.
+/// Written bytes behind which a probe may have to wait: twice the SSH window.
 const QUEUED_LEN_MAX: u64 = 4 << 20;
 
 type LaneResult = Result<Box<dyn Any + Send>, TargetError>;
@@ -29,7 +29,7 @@ pub(super) struct DiskLane {
     url: String,
     question: Arc<dyn Fn() + Send + Sync>,
     waits: (Duration, Duration),
-    /// Bytes written since the last seal. On a slow line they may still be on their way.
+    /// Bytes written since the last seal. On a slow link they may still be in flight.
     unsynced: AtomicU64,
     /// The threads of calls that were abandoned.
     stuck: Mutex<Vec<JoinHandle<()>>>,
@@ -50,7 +50,7 @@ impl DiskLane {
         TargetError::Unreachable { op, what: self.url.clone(), reason: t!("its file system returns no data") }
     }
 
-    /// The time that a question gets beyond the usual one.
+    /// Extra time added to a probe's timeout.
     fn queue_time(&self) -> Duration {
         Duration::from_secs(self.unsynced.load(Ordering::Relaxed).min(QUEUED_LEN_MAX) / SLOWEST_BYTES_PER_S)
     }
@@ -111,7 +111,6 @@ impl DiskLane {
     }
 }
 
-/// An open sector on such a file system.
 pub(super) struct LanedSector<T: ?Sized + Send + Sync + 'static> {
     lane: Arc<DiskLane>,
     /// `None` once it was handed to its last call.

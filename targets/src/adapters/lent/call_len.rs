@@ -1,8 +1,8 @@
-//! The length of calls that carry content: a congestion window that goes by delay.
+//! The length of calls that carry content: a delay-based congestion window.
 //!
 //! The calls share their link with the zone's heartbeats, which fail if they wait a second in a router's queue. And
 //! each call has a deadline, which the lender enforces too. So calls grow only while they take little longer than the
-//! quickest.
+//! fastest.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ impl CallLen {
         self.window.lock().len
     }
 
-    /// Learns from a call of `len` bytes, answered or late.
+    /// Samples a call of `len` bytes, even on timeout.
     pub fn note(&self, len: usize, took: Duration) {
         let mut window = self.window.lock();
         window.base = window.base.min(took);

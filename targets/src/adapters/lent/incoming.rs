@@ -1,4 +1,4 @@
-//! Writes a sector through a lender. Writes are gathered into numbered batches, and several batches are under way at
+//! Writes a sector through a lender. Writes are gathered into numbered batches, and several batches are in flight at
 //! once. So a failure shows at a later write, or at the seal.
 
 use std::collections::VecDeque;
@@ -24,9 +24,9 @@ use crate::transfer::rate_limit::Flow;
 pub(super) const BATCH_LEN: usize = 512 << 10;
 /// Separate pieces in a batch.
 const PIECES_MAX: usize = 1024;
-/// Batches under way: enough for 100 MB/s at 20 ms.
+/// Batches in flight: enough for 100 MB/s at 20 ms.
 pub(super) const UNDER_WAY_MAX: usize = 4;
-/// How often a late batch is sent. A slow disk may sync for minutes.
+/// Tries for a timed-out batch. A slow disk may sync for minutes.
 const TRIES: u64 = SEAL_TIME.as_secs() / CALL_TIME.as_secs();
 
 struct Writer {
@@ -36,7 +36,7 @@ struct Writer {
     offset: u64,
     queue: Mutex<Queue>,
     buffers: BufferPool,
-    /// Wakes stretches that wait for those before them.
+    /// Wakes ranges that wait for earlier ones.
     turn: Condvar,
     /// The first failure.
     failed: Arc<OnceLock<LenderError>>,
@@ -49,7 +49,6 @@ struct Queue {
     bytes: Vec<u8>,
     /// Where the last write ended.
     end: u64,
-    /// The number of the next batch.
     next: u64,
     under_way: VecDeque<JoinHandle<()>>,
     /// Disconnects when the latest batch has ended.
@@ -87,7 +86,7 @@ fn deliver(
             target.write_len.note(call[1].len(), begun.elapsed());
         }
         if let (Err(LenderError::Late), Some(before)) = (&answer, before) {
-            // Sent together again, they would be late again.
+            // Resent together, they would time out again.
             let _ = before.recv();
         }
         match answer {
@@ -102,7 +101,7 @@ fn deliver(
 }
 
 impl Writer {
-    /// Waits until at most `most` batches are under way, or one has failed.
+    /// Waits until at most `most` batches are in flight, or one has failed.
     fn settle(&self, queue: &mut Queue, most: usize) -> Result<(), LenderError> {
         while self.failed.get().is_none() && queue.under_way.len() > most {
             if queue.under_way.pop_front().is_some_and(|batch| batch.join().is_err()) {
@@ -194,7 +193,7 @@ impl IncomingSector for Writer {
                 limit: SECTOR_LEN_MAX,
             });
         }
-        // The lender writes one batch after another. For a target that only appends, the order is made here.
+        // The lender writes one batch after another. For an append-only target, writes are ordered here.
         let early = |q: &mut Queue| !self.target.can.direct_write && q.end < offset && self.failed.get().is_none();
         let mut queue = self.queue.lock();
         self.turn.wait_while_for(&mut queue, early, TURN_TIME);

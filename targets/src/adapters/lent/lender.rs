@@ -1,4 +1,4 @@
-//! Answers the calls of [`super::LentTarget`] from a target that is open here. Its caller decides who may ask what.
+//! Serves the calls of [`super::LentTarget`] from a target that is open here. Its caller does the authorisation.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,7 +35,6 @@ struct Writer {
 struct Progress {
     /// `None` once the sector is sealed or closed.
     incoming: Option<Box<dyn IncomingSector>>,
-    /// The number of the next batch.
     next: u64,
     failed: Option<LenderError>,
     used: Instant,
@@ -142,7 +141,7 @@ impl Lender {
         Ok(offset)
     }
 
-    /// Closes the writers that nobody will come back to. `has_ended` tells that of a lease's epoch.
+    /// Closes abandoned writers. `has_ended` returns whether a lease's epoch is over.
     pub fn sweep(&self, has_ended: impl Fn(u64) -> bool) {
         // A writer that waits for its disk is left for the next time.
         let is_left = |w: &Writer| {

@@ -30,7 +30,6 @@ pub enum LenderRequest {
         pieces: Vec<(u64, usize)>,
         seal: Option<u64>,
     },
-    /// Ends a writer.
     Close {
         writer: u64,
         abandon: bool,
@@ -93,7 +92,6 @@ pub enum LenderRequest {
     },
 }
 
-/// One call.
 pub struct LenderCall<'a> {
     /// Zeros if the call is about the whole target.
     pub alias: ZoneAlias,
@@ -112,13 +110,11 @@ impl<'a> LenderCall<'a> {
     }
 }
 
-/// Why a call brought no result.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LenderError {
-    /// The target's own error.
     Target(TargetError),
-    /// No answer came in time. The lender may still be at work.
+    /// Timed out. The lender may still be working.
     Late,
     /// The call did not get to the target, or its answer did not come back.
     Lost(Text),
@@ -131,12 +127,12 @@ impl From<TargetError> for LenderError {
 }
 
 impl LenderError {
-    /// The answer that tells the caller of this failure.
+    /// The response that reports this failure.
     pub fn to_answer(&self) -> Vec<u8> {
         join(&Err::<(), _>(self), &[])
     }
 
-    /// The same failure once more. Errors of the operating system cannot be cloned.
+    /// A copy of this failure. OS errors cannot be cloned.
     pub(super) fn again(&self) -> Self {
         read_answer::<()>(self.to_answer()).err().unwrap_or_else(unreadable)
     }

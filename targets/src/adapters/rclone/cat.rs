@@ -1,4 +1,4 @@
-//! rclone's server cuts a file at its listed size. `rclone cat` does not, but costs a process and a sign-in for each
+//! rclone's server truncates a file to its listed size. `rclone cat` does not, but costs a process and a sign-in per
 //! file.
 
 use std::io::{self, Read, Write};
@@ -16,7 +16,7 @@ use crate::limits::OPEN_TIME;
 use crate::remote_client::PIECE_LEN;
 use crate::url::RcloneUrl;
 
-/// The bytes of one file. Its errors are rclone's own words. rclone's own timeout ends a silence of the drive.
+/// The bytes of one file. Its errors are rclone's messages. rclone's own timeout handles a hung drive.
 pub(super) struct Cat {
     group: ProcessGroup,
     output: ChildStdout,
@@ -61,7 +61,7 @@ impl Cat {
             None => return Err(t!("it took longer than {} seconds", OPEN_TIME.as_secs())),
         }
         if let Some(listener) = self.listener.take() {
-            // Without it, only rclone's words are missing.
+            // Without it, only rclone's message is lost.
             let _ = listener.join();
         }
         Err(Text::plain(self.log.lock().last_error.clone()))

@@ -25,7 +25,7 @@ use crate::transfer::error_text::after_colon;
 use crate::transfer::runtime::runtime;
 use crate::url::{IN_PATH, RcloneUrl};
 
-/// rclone waits for a drive that asks for patience, and answers only when it has a folder's whole listing.
+/// rclone waits for a drive that throttles, and responds only when it has a folder's complete listing.
 const SILENCE: Duration = Duration::from_secs(600);
 const LISTING_LEN_MAX: usize = 256 << 20;
 
@@ -37,9 +37,9 @@ pub(crate) struct RcloneFiles {
 
 /// rclone counts the failures of all downloads under this name.
 const DOWNLOADS: &str = "global_stats";
-/// Its server's words for a file that is longer than it was listed.
+/// Its server's message for a file that is longer than listed.
 const OVERRUN: &str = "declared Content-Length";
-/// The longest pause between two questions whether a download has ended.
+/// The longest pause between two polls for a download's end.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The fields of all answers that are used.
@@ -172,7 +172,7 @@ impl RcloneFiles {
         }
     }
 
-    /// Asks about a path below the drive's top. rclone answers in spite of some failures, and only counts them.
+    /// Queries a path below the drive's root. rclone responds in spite of some failures, and only counts them.
     fn ask_about(&self, call: &str, remote: &str) -> Result<RcloneAnswer, RemoteFault> {
         let group = CopyId::random().to_string();
         let request = json!({"fs": self.url.top(), "remote": remote, "opt": {"noMimeType": true}, "_group": group});
@@ -194,7 +194,7 @@ impl RcloneFiles {
         let above =
             if all.iter().any(RcloneEntry::is_folder_shortcut) { self.ids_on_the_way(&folder)? } else { Vec::new() };
         let item = |entry: RcloneEntry| {
-            // A shortcut to a folder that holds it would lead in a circle.
+            // A shortcut to an ancestor folder would form a cycle.
             if entry.is_folder_shortcut() && above.iter().any(|id| id == entry.target_id()) {
                 RemoteItem { kind: ItemKind::Junction, ..entry.into() }
             } else {
@@ -227,7 +227,7 @@ impl RcloneFiles {
         Ok(answer.item.map(RemoteItem::from))
     }
 
-    /// One failure does not tell whether the whole drive is away, so its top is asked.
+    /// One failure does not prove that the drive is offline, so its root is probed.
     fn unless_away(&self, fault: RemoteFault) -> RemoteFault {
         self.ask_list(b"").map_or_else(|e| RemoteFault::Silent(Text::of(&e)), |_| fault)
     }
@@ -362,7 +362,7 @@ impl RemoteClient for RcloneFiles {
             _ => return Err(self.unfetched()),
         }
         let mut bytes = Vec::new();
-        // A file of unknown length comes without regard to the range.
+        // For a file of unknown length, the range is ignored.
         while bytes.len() <= len as usize {
             match wait(async { Ok(response.chunk().await) })? {
                 Ok(Some(part)) => bytes.extend_from_slice(&part),

@@ -13,18 +13,18 @@ use crate::transfer::error_text;
 
 /// Bytes of a line of its log.
 const LINE_LEN_MAX: u64 = 4096;
-/// Lines about a full drive that are kept. Fewer uploads than this are under way at once.
+/// Log lines about a full drive that are kept. Fewer uploads than this run at once.
 const NO_SPACE_KEPT: usize = 64;
-/// The words of Google Drive, OneDrive, Dropbox, Box and pCloud for a full drive. Google's code may stand on a later
+/// The messages of Google Drive, OneDrive, Dropbox, Box and pCloud for a full drive. Google's code may be on a later
 /// line.
 const NO_SPACE: [&str; 5] =
     ["drive storage quota", "quotalimitreached", "insufficient_space", "storage_limit_exceeded", "over quota"];
-/// rclone's word for the temporary file that it needs for some drives. That is on this device's disk.
+/// rclone's term for the temporary file that it needs for some drives. That is on this node's disk.
 const OF_THIS_DEVICE: &str = "spool";
 
 #[derive(Default)]
 pub(super) struct RcloneLog {
-    /// rclone's own words for its last failure.
+    /// rclone's message for its last failure.
     pub last_error: String,
     /// Each begins with the file that did not fit, or with the folder in which no other could be made.
     no_room: VecDeque<String>,
@@ -57,7 +57,7 @@ impl RcloneLog {
     }
 }
 
-/// The text of a line of its log, if that tells of a failure.
+/// The text of a log line, if it reports a failure.
 fn error_in(line: &str) -> Option<&str> {
     let marks = ["ERROR : ", "CRITICAL: ", "Fatal error: ", "Error: "];
     let marked = marks.iter().find_map(|mark| line.split_once(mark)).map(|(_, text)| text);
@@ -76,7 +76,7 @@ pub(super) fn listen(program: &mut Child, log: Arc<Mutex<RcloneLog>>) -> io::Res
     })
 }
 
-/// rclone's words, made harmless. The address of an upload may hold a token.
+/// rclone's message, sanitised. An upload's URL may hold a token.
 pub(super) fn without_queries(text: &str) -> String {
     let words =
         text.split(' ').map(|word| if word.contains("://") { word.split('?').next().unwrap_or(word) } else { word });

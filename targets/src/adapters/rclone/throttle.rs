@@ -1,7 +1,7 @@
 //! The limits of a running rclone.
 //!
-//! For most drives rclone gathers a whole part before it sends it, and it reads far beyond a range. So only its own
-//! options keep a limit on the line. They hold until it ends, so a changed limit needs a restart.
+//! For most drives rclone buffers a whole part before it sends it, and it reads far beyond a range. So only its own
+//! options can limit the bandwidth. They hold until it exits, so a changed limit needs a restart.
 
 use std::time::{Duration, Instant};
 

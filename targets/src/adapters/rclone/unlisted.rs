@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// After this time, the listing counts as it is.
 const LAG_MAX: Duration = Duration::from_secs(60);
 
-/// Paths below the drive's top, each with the end of its time.
+/// Paths below the drive's root, each with its deadline.
 #[derive(Default)]
 pub(crate) struct UnlistedFiles(Mutex<BTreeMap<PathBuf, Instant>>);
 

@@ -32,7 +32,7 @@ use crate::url::{IN_NAME, IN_PATH};
 /// Parts in one answer of a store, and answers of one question.
 const PARTS_PAGES_MAX: usize = 32;
 
-/// By these a store says that parts never become an object.
+/// Error codes for parts that can never be assembled.
 const NEVER: [&str; 4] = ["NoSuchUpload", "InvalidPart", "InvalidPartOrder", "EntityTooSmall"];
 
 /// One bucket, or a folder in it.
@@ -41,11 +41,10 @@ pub(super) struct S3Client {
     pub(super) bucket_client: Arc<BucketClient>,
     /// The folder in the bucket, with a slash at the end unless it is empty.
     pub(super) folder: String,
-    /// The target's URL, for people.
     url: String,
     /// How the bucket treats deleted objects, once it was asked.
     pub(super) protection: tokio::sync::OnceCell<Protection>,
-    /// How long what is put is locked, in seconds; 0: not at all.
+    /// Lock duration of new objects, in seconds; 0: no lock.
     pub(super) lock_s: AtomicU64,
 }
 
@@ -58,7 +57,7 @@ pub(super) struct KeyPage {
 /// A request that is made here.
 pub(super) struct S3Request<'k> {
     pub method: Method,
-    /// Without one it is about the bucket.
+    /// If absent, it is for the bucket.
     pub key: Option<&'k str>,
     pub query: String,
     pub headers: HeaderMap,
@@ -104,7 +103,7 @@ impl S3Client {
             .with_region("none")
             .with_skip_signature(true)
             .with_allow_http(true)
-            // Not every store knows the request that removes many.
+            // Not every store supports bulk deletes.
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_http_connector(StoreConnector(bucket_client.clone()));
@@ -126,7 +125,6 @@ impl S3Client {
         })
     }
 
-    /// The target's URL, for people.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -156,7 +154,7 @@ impl S3Client {
         }
     }
 
-    /// A whole object of at most `limit` bytes; one that somebody has hidden is read all the same.
+    /// A whole object of at most `limit` bytes; one that somebody has hidden is read anyway.
     pub async fn get(&self, op: Op, what: &str, key: &str, limit: u64) -> Result<Bytes, TargetError> {
         match self.get_plain(op, what, key, limit).await {
             Err(e) if e.is_not_found() => match self.newest(op, what, key).await? {
@@ -224,7 +222,7 @@ impl S3Client {
         self.store.get_opts(&self.path(key), options).await?.bytes().await
     }
 
-    /// Puts a whole object, over one that is there.
+    /// Puts a whole object, replacing any old one.
     pub async fn put(
         &self,
         op: Op,
@@ -240,7 +238,7 @@ impl S3Client {
         put.map(|_| ()).map_err(|e| failed(op, what, &e))
     }
 
-    /// Puts an object where none is; what is there stays, unless the store knows no such condition.
+    /// Puts an object if absent; an existing one stays, unless the store lacks conditional puts.
     pub async fn put_new(&self, op: Op, what: &str, key: &str, bytes: Bytes) -> Result<(), TargetError> {
         if self.locks(op, what).await? {
             return self.put_locked(op, what, key, bytes, ObjectLocking::Locked, true).await;
@@ -255,7 +253,7 @@ impl S3Client {
         }
     }
 
-    /// Removes an object; nothing there is fine.
+    /// Removes an object; succeeds if missing.
     pub async fn delete(&self, op: Op, what: &str, key: &str) -> Result<(), TargetError> {
         match self.store.delete(&self.path(key)).await {
             Ok(()) => Ok(()),
@@ -263,7 +261,7 @@ impl S3Client {
         }
     }
 
-    /// Begins an upload of an object; answers its id.
+    /// Begins an upload of an object; returns its id.
     pub async fn begin_upload(&self, what: &str, key: &str) -> Result<String, TargetError> {
         if self.locks(Op::Write, what).await? {
             return self.begin_locked(what, key).await;
@@ -271,7 +269,6 @@ impl S3Client {
         self.store.create_multipart(&self.path(key)).await.map_err(|e| failed(Op::Write, what, &e))
     }
 
-    /// Sends one part, whole.
     pub async fn put_part(
         &self,
         what: &str,
@@ -303,7 +300,7 @@ impl S3Client {
         Ok(())
     }
 
-    /// Throws an upload away; nothing there is fine.
+    /// Aborts an upload; succeeds if it is missing.
     pub async fn abort(&self, op: Op, what: &str, key: &str, upload: &str) -> Result<(), TargetError> {
         match self.store.abort_multipart(&self.path(key), &upload.to_owned()).await {
             Ok(()) => Ok(()),
@@ -311,8 +308,8 @@ impl S3Client {
         }
     }
 
-    /// The parts that the store holds of an upload; `None` if it knows no such upload. The storage library does not ask
-    /// this question, so it only signs it.
+    /// The parts that the store holds of an upload; `None` if it knows no such upload. The storage library lacks this
+    /// request, so it only signs it.
     pub async fn parts(
         &self,
         op: Op,
@@ -412,14 +409,14 @@ struct PartRow {
     etag: Option<String>,
 }
 
-/// Whether an answer that is to be XML is what was asked for, and whole. The library would take any other page for an
-/// empty listing, and an empty listing tells of lost sectors.
+/// Checks that an XML response is the expected document, and complete. The library would take any other page for an
+/// empty listing, which would indicate lost sectors.
 fn checked(ask: &WireRequest, answer: HttpAnswer) -> Result<HttpAnswer, WireError> {
     let query = ask.url.split_once('?').map_or("", |(_, query)| query);
     let roots: &[&str] = match ask.method {
         Method::GET if query.contains("list-type=2") => &["ListBucketResult"],
         Method::GET if query.starts_with("versions") => &["ListVersionsResult"],
-        // A second name is what some servers say.
+        // Some servers use the second name.
         Method::GET if query.contains("max-parts=") => &["ListPartsResult", "ListPartsResponse"],
         Method::POST if query.contains("uploadId=") => &["CompleteMultipartUploadResult"],
         Method::POST if query.contains("uploads") => &["InitiateMultipartUploadResult", "InitiateMultipartUpload"],
@@ -449,7 +446,7 @@ pub(super) fn encode(text: &str, slashes: bool) -> String {
     utf8_percent_encode(text, if slashes { IN_PATH } else { IN_NAME }).to_string()
 }
 
-/// The error of the wire, somewhere below the library's error.
+/// The wire error in the library error's source chain.
 fn find<'e>(e: &'e (dyn Error + 'static)) -> Option<&'e WireError> {
     let mut next = Some(e);
     while let Some(e) = next {
@@ -464,7 +461,7 @@ fn find<'e>(e: &'e (dyn Error + 'static)) -> Option<&'e WireError> {
 fn failed(op: Op, what: &str, e: &object_store::Error) -> TargetError {
     match find(e) {
         Some(wire) => of_wire(op, what, wire),
-        // The library's words may hold what the server sent, so they are not passed on.
+        // The library's message may hold what the server sent, so it is not passed on.
         None => {
             let reason = t!("its response cannot be parsed");
             TargetError::Protocol { op, what: what.to_owned(), reason }
@@ -487,7 +484,7 @@ pub(super) fn of_wire(op: Op, what: &str, e: &WireError) -> TargetError {
         "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => auth("session_token has expired"),
         "RequestTimeTooSkewed" | "RequestExpired" => TargetError::Clock { op, what: owned, reason },
         "AccountProblem" | "NotSignedUp" => TargetError::Auth { op, what: owned, reason },
-        // Some say so with the status of a success.
+        // Some return this with a success status.
         "AccessDenied" => TargetError::Denied { op, what: owned, source: std::io::Error::other(reason) },
         "NoSuchKey" | "NoSuchUpload" => TargetError::NotFound { op, what: owned },
         _ if status.is_redirection() || code == "AuthorizationHeaderMalformed" => {

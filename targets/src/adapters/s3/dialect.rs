@@ -1,8 +1,8 @@
-//! The way to one bucket: how it wants to be asked is read from its own answers.
+//! Detects a bucket's dialect from its own responses.
 //!
-//! Stores differ in whether the bucket's name stands in the host or in the path, in the region that requests are signed
-//! for, and in whether a PUT may carry a condition. Each says so when it is asked wrongly. So every request is made for
-//! the path of the usual kind, and gets its last shape, and its signature, here.
+//! Stores differ in whether the bucket's name goes in the host or in the path, in the region that requests are signed
+//! for, and in whether a PUT may be conditional. Each says so when it gets a wrong request. So every request is built
+//! in the usual path style, and gets its final form and its signature here.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -25,7 +25,7 @@ use crate::url::S3Url;
 const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
 /// The most corrections that one request can learn from the store, one at a time.
 const LESSONS_MAX: usize = 4;
-/// By these a store says that the bucket's name belongs into the host.
+/// Error codes meaning that the bucket's name belongs in the host.
 const NAMED_HOST: [&str; 3] = ["SecondLevelDomainForbidden", "PathStyleDomainForbidden", "InvalidPathAccess"];
 /// Hosts of a store that has one for each region.
 const AMAZON: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];
@@ -34,15 +34,15 @@ const AMAZON: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];
 #[derive(Clone, Copy)]
 pub(super) struct AnswerMax(pub u64);
 
-/// How a bucket wants to be asked.
+/// A bucket's request style.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Dialect {
     /// The server, perhaps with a port.
     host: String,
     region: String,
-    /// Its name stands in the host.
+    /// Virtual-hosted style.
     named_host: bool,
-    /// It takes no conditions: what is there is looked at first, and put over.
+    /// No conditional puts: check for existence first, then put plainly.
     plain_puts: bool,
 }
 
@@ -59,14 +59,12 @@ pub(super) struct BucketClient {
     pub wire: Wire,
     credential: AwsCredential,
     tls: bool,
-    /// The bucket's name.
     pub bucket: String,
     /// The dialect that the URL alone suggests.
     first: Dialect,
     dialect: Mutex<Dialect>,
 }
 
-/// A request to the bucket.
 pub(super) struct BucketRequest {
     pub method: Method,
     /// The text after the bucket's address: a key behind a slash, a query behind a question mark.
@@ -91,7 +89,7 @@ impl BucketClient {
         serde_json::to_string(&SavedDialect { url: url.to_owned(), dialect }).ok()
     }
 
-    /// Takes up such a text if it is about this URL. It cannot lead to a host that no answer could lead to.
+    /// Loads such a text if it is for this URL. It cannot lead to a host that no response could lead to.
     pub fn recall(&self, url: &str, dialect: &str) -> bool {
         let may_be =
             |w: &Dialect| w.host == self.first.host || Some(&w.host) == host_in(&self.first.host, &w.region).as_ref();
@@ -100,7 +98,7 @@ impl BucketClient {
         known.map(|l| *self.dialect.lock() = l.dialect).is_some()
     }
 
-    /// Sends a request in the way that the bucket is known to want; where it names another way, in that.
+    /// Sends a request in the bucket's known dialect, or in another one if the bucket names it.
     pub async fn ask(&self, request: &BucketRequest) -> Result<HttpAnswer, WireError> {
         let mut left = LESSONS_MAX;
         loop {
@@ -143,7 +141,7 @@ impl BucketClient {
         *http.uri_mut() = signed.parse().map_err(|_| nonsense())?;
         *http.headers_mut() = request.headers.clone();
         if request.method == Method::PUT {
-            // A bucket that locks by itself wants it; nobody minds.
+            // An auto-locking bucket needs it; no store minds.
             let sum = HeaderValue::from_str(&STANDARD.encode(Md5::digest(&request.body))).map_err(|_| nonsense())?;
             http.headers_mut().insert(CONTENT_MD5, sum);
         }
@@ -162,7 +160,7 @@ impl BucketClient {
         Ok(WireRequest { method, url, headers, body, answer_max })
     }
 
-    /// A request in the way that the bucket is known to want, for a caller that sends it itself.
+    /// A request in the bucket's known dialect, for a caller that sends it itself.
     pub fn signed(&self, request: &BucketRequest) -> Result<WireRequest, WireError> {
         let dialect = self.dialect.lock().clone();
         self.shape(&dialect, request)
@@ -182,13 +180,12 @@ fn split(host: &str) -> (&str, &str) {
     }
 }
 
-/// Whether nothing can be named below a host: it is an address, or this machine.
+/// Whether a host cannot have subdomains: it is an IP address, or this machine.
 fn is_nameless(host: &str) -> bool {
     let (name, _) = split(host);
     name == "localhost" || name.starts_with('[') || name.parse::<std::net::Ipv4Addr>().is_ok()
 }
 
-/// The host of a bucket.
 fn named_host(bucket: &str, host: &str) -> String {
     let (_, port) = split(host);
     if is_nameless(host) { format!("{bucket}.localhost{port}") } else { format!("{bucket}.{host}") }
@@ -219,7 +216,7 @@ fn learn(dialect: &Dialect, request: &BucketRequest, e: &WireError) -> Option<Di
     (better != *dialect).then_some(better)
 }
 
-/// Hands over what the storage library asks.
+/// Forwards the storage library's requests.
 #[derive(Debug, Clone)]
 pub(super) struct StoreConnector(pub std::sync::Arc<BucketClient>);
 
@@ -233,7 +230,7 @@ impl HttpService for StoreConnector {
         let rest = path.strip_prefix('/').and_then(|p| p.strip_prefix(self.0.bucket.as_str())).unwrap_or(path);
         let request =
             BucketRequest { method: parts.method, rest: rest.to_owned(), headers: parts.headers, body, answer_max };
-        // Tries are counted by the wire alone: what it gives up is not sent again.
+        // Only the wire layer counts retries: what it abandons is not sent again.
         let answer = self.0.ask(&request).await.map_err(|e| HttpError::new(HttpErrorKind::Decode, e))?;
         let mut response = HttpResponse::new(answer.body.into());
         *response.status_mut() = answer.status;

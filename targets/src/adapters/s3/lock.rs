@@ -34,7 +34,6 @@ pub(crate) enum ObjectLocking {
     Plain,
 }
 
-/// One version of an object.
 #[derive(Clone, Debug)]
 pub(super) struct ObjectVersion {
     /// Name below the target's folder.
@@ -123,7 +122,7 @@ impl S3Client {
         }
     }
 
-    /// The end of a lock that is made now; `None` if no locks are wanted.
+    /// The end of a lock that is set now; `None` if locking is off.
     fn lock_until(&self) -> Option<u64> {
         let lock_s = self.lock_s.load(Ordering::Relaxed);
         if lock_s > 0 { Some(now_s().saturating_add(lock_s)) } else { None }
@@ -274,7 +273,7 @@ impl S3Client {
         }
     }
 
-    /// Removes one version, or one delete marker, for good.
+    /// Permanently removes one version or delete marker.
     pub async fn remove_version(&self, v: &ObjectVersion) -> Result<(), WireError> {
         let query = format!("versionId={}", encode(&v.id, false));
         self.ask(S3Request::new(Method::DELETE, Some(&v.key), query)).await.map(|_| ())

@@ -1,4 +1,4 @@
-//! The objects of any bucket, for backing them up and putting them back. Unlike a target's, their keys may be any text.
+//! The objects of any bucket, for backing them up and restoring them. Unlike a target's, their keys may be any text.
 
 mod download;
 mod upload;
@@ -24,7 +24,7 @@ use crate::transfer::net::{HttpAnswer, RequestTimeouts, WireError};
 use crate::transfer::runtime::runtime;
 use crate::url::S3Url;
 
-/// The headers that belong to an object, besides those of its user.
+/// The headers that belong to an object, besides user metadata.
 const KEPT: [&str; 7] = [
     "cache-control",
     "content-disposition",
@@ -60,7 +60,6 @@ pub struct Object {
     pub headers: Headers,
 }
 
-/// A part of a listing.
 #[derive(Debug)]
 pub struct ObjectPage {
     pub objects: Vec<Object>,
@@ -68,7 +67,7 @@ pub struct ObjectPage {
     pub next: Option<String>,
 }
 
-/// A request that is under way. Dropping it ends the request.
+/// A request in flight. Dropping it cancels the request.
 pub struct PendingRequest<T> {
     op: Op,
     what: String,
@@ -130,7 +129,7 @@ impl Objects {
         if key.is_empty() || is_dots(&key) {
             return Err(WireError::Nonsense(t!("this key cannot be expressed as a URL")));
         }
-        // A URL loses its parts of dots, and would name another object or bucket.
+        // URLs drop dot segments, which would name another object or bucket.
         let rest = format!("/{}{query}", encode(&key, !key.split('/').any(is_dots)));
         let mut headers = HeaderMap::new();
         if matches!(method, Method::GET | Method::HEAD) {
@@ -150,7 +149,6 @@ impl Objects {
         self.page(&token, "")
     }
 
-    /// Whether the listing has this key now.
     pub fn lists(&self, key: &str) -> Result<bool, TargetError> {
         // No key that begins with this one comes before it.
         Ok(self.page("max-keys=1&", key).wait()?.objects.first().is_some_and(|first| first.key == key))

@@ -1,8 +1,8 @@
-//! Maintenance of a bucket with versions. There a delete only adds a delete marker, and object locks run out. So an
-//! attacker can hide backups, live data loses its lock, and data that the zone deleted still takes space.
+//! Maintenance of a versioned bucket. There a delete only adds a delete marker, and object locks expire. So an attacker
+//! can hide backups, live data loses its lock, and data that the zone deleted still takes space.
 //!
-//! Each round of [`protect`] brings back what an attacker hid, extends the locks of live objects, and purges the old
-//! versions of what the zone gave up. It handles a bounded number of locks and purges; later rounds do the rest.
+//! Each round of [`protect`] restores what an attacker hid, extends the locks of live objects, and purges the old
+//! versions of what the zone deleted. It handles a bounded number of locks and purges; later rounds do the rest.
 //!
 //! Only hidden objects are purged, and of those only dead sectors and spent journal pieces. A visible sector that the
 //! zone does not know may be an upload that is not recorded yet.
@@ -205,8 +205,8 @@ async fn unhide(
     client.show(newest, &markers).await.map_err(|e| of_wire(Op::Ask, key, &e))
 }
 
-/// Brings back the target's marker file, the head and the owner's keys. Zoneward never deletes these, so somebody else
-/// hid them. Returns the keys of those that have a version.
+/// Restores the target's marker file, the head and the owner's keys. Zoneward never deletes these, so somebody else hid
+/// them. Returns the keys of those that have a version.
 async fn unhide_objects(
     client: &S3Client,
     alias: ZoneAlias,
@@ -248,7 +248,7 @@ async fn extend_locks(client: &S3Client, keys: &[String], out: &mut ProtectionRe
     Ok(())
 }
 
-/// Deletes a hidden object for good. False if the bucket refuses.
+/// Purges a hidden object. False if the bucket refuses.
 async fn purge_history(
     client: &S3Client,
     history: &KeyHistory<'_>,

@@ -1,4 +1,4 @@
-//! A sector on its way to a target server.
+//! A sector upload to a target server.
 //!
 //! Bytes are gathered into appends. Several short ones are in flight if the server puts them in order; otherwise it
 //! gets one long one at a time. An append stays in memory until the server acknowledges it. After a broken connection
@@ -28,10 +28,10 @@ use crate::target::IncomingSector;
 use crate::transfer::net::{BufferPool, Cadence, wait_for_turn};
 use crate::transfer::rate_limit::Flow;
 
-/// How often an append that met silence is sent.
+/// Tries for an append that timed out.
 const SLOW_TRIES: u32 = 2;
-/// Appends overlap only while each takes less than this part of a request's time. On a slow line the server would not
-/// wait for those before them.
+/// Appends overlap only while each takes less than this part of the request timeout. On a slow link the server would
+/// not wait for earlier ones.
 const QUICK_PART: u32 = APPENDS_IN_FLIGHT as u32 + 1;
 /// Time to seal a sector, without that of its bytes.
 const SEAL_TIME_MIN: Duration = Duration::from_secs(60);
@@ -44,12 +44,12 @@ pub(super) struct ServerIncoming {
     /// The server lets an append wait for those before it.
     overlaps: bool,
     state: Mutex<UploadState>,
-    /// Told when the end moves, or no longer can.
+    /// Notified when the end moves, or cannot.
     moved: Condvar,
     signs: Option<AbortHandle>,
 }
 
-/// How the server is asked about this sector.
+/// The request context for this sector.
 #[derive(Clone)]
 struct Way {
     shared: Arc<RemoteServer>,
@@ -79,11 +79,11 @@ struct UploadState {
     failed: bool,
     /// The handle is being dropped: nobody waits for long.
     leaving: bool,
-    /// Sealed or abandoned: nothing is left to be sent or let go.
+    /// Sealed or abandoned: nothing is left to send or release.
     over: bool,
 }
 
-/// An append in flight. Its task tells how long it took.
+/// An append in flight. Its task returns its duration.
 struct Append {
     at: u64,
     bytes: Bytes,
@@ -130,8 +130,8 @@ impl Way {
         &self.shared.link
     }
 
-    /// Begins the sector or takes it up again. Returns what the server holds, and whether appends may overlap. Safe to
-    /// ask twice: the server knows the writer again.
+    /// Begins or resumes the sector. Returns what the server holds, and whether appends may overlap. Idempotent: the
+    /// server recognises the writer.
     async fn begin(&self, op: Op) -> Result<(u64, bool), TargetError> {
         let mut ask = self.ask(Method::PUT).field(UPLOAD_COMPLETE, "?0");
         if let Some(epoch) = self.epoch {
@@ -155,7 +155,7 @@ impl Way {
         Ok((offset, got.headers.get(AHEAD).is_some_and(|v| v == "?1")))
     }
 
-    /// Whether so many bytes are too many. A server that has no space may hang up before it has heard all of them, and
+    /// Whether this many bytes exceed the free space. A full server may hang up before it has received them all, and
     /// then its refusal is lost.
     async fn no_room(&self, bytes: u64) -> Option<TargetError> {
         let op = Op::Write;
@@ -207,7 +207,7 @@ impl Way {
                 Failed::Refused(LinkAnswer::misbehaves(op, &self.what, how))
             }
             Ok(got) => match got.refusal(op, &self.what) {
-                // A server that was started anew does not know its writers.
+                // A restarted server does not know its writers.
                 e @ (TargetError::Poisoned { .. } | TargetError::Busy { .. }) => Failed::Broken(e),
                 e @ TargetError::WrongLength { .. } => Failed::Broken(e),
                 e => Failed::Refused(e),
@@ -230,7 +230,7 @@ impl Way {
             slow += u32::from(matches!(failed, Failed::Slow(_)));
             let error = match failed {
                 Failed::Refused(e) => return Err(e),
-                // Once it may have been the connection; whoever is slow twice is slow.
+                // One timeout may be the connection; two mean a slow server.
                 Failed::Slow(e) if slow == SLOW_TRIES => return Err(e),
                 Failed::Slow(e) | Failed::Broken(e) => e,
             };
@@ -347,14 +347,13 @@ impl ServerIncoming {
         Ok(())
     }
 
-    /// Sends all and waits for it.
     fn flush(&self, state: &mut UploadState) -> Result<(), TargetError> {
         self.send(state)?;
         self.settle(state, 0)
     }
 
-    /// Sends and seals a short sector with one request, if none of it has left yet. `None`: it takes an append and a
-    /// seal. Those also repair whatever went wrong here, or name it.
+    /// Sends and seals a short sector with one request, if none of it was sent yet. `None`: it needs an append and a
+    /// seal. Those also repair or report whatever went wrong here.
     fn seal_whole(&self, state: &mut UploadState, len: u64, time: Duration) -> Option<Result<LinkAnswer, TargetError>> {
         if len == 0 || (state.end, state.gathered.len() as u64) != (len, len) {
             return None;
@@ -395,7 +394,7 @@ impl ServerIncoming {
     }
 }
 
-/// Waits for work that answers in the target's own errors.
+/// Waits for work that returns target errors.
 fn wait<T: Send + 'static>(
     way: &Way,
     work: impl Future<Output = Result<T, TargetError>> + Send + 'static,
@@ -403,7 +402,7 @@ fn wait<T: Send + 'static>(
     super::run(async move { Ok(work.await) }).map_err(|e| e.named(Op::Open, &way.what))?
 }
 
-/// Keeps the hold while the writer has nothing to send. It ends with its writer, or when the server does not know it.
+/// Sends keep-alives while the writer has nothing to send. Ends with its writer, or when the server does not know it.
 async fn signs_of_life(way: Way) {
     loop {
         tokio::time::sleep(WRITER_HOLD / 3).await;
@@ -451,7 +450,7 @@ impl IncomingSector for ServerIncoming {
             Some(got) => got,
             None => {
                 self.flush(&mut state)?;
-                // Safe to repeat: what is sealed with this length is fine.
+                // Idempotent: succeeds if already sealed with this length.
                 self.way.shared.ask(op, &what, self.way.patch(len, true).time(time))
             }
         };
@@ -475,7 +474,7 @@ impl IncomingSector for ServerIncoming {
 }
 
 impl Drop for ServerIncoming {
-    /// Sends what was written and lets go, so that the next writer goes on where this one ended.
+    /// Flushes and releases the sector, so that the next writer resumes where this one ended.
     fn drop(&mut self) {
         if let Some(signs) = self.signs.take() {
             signs.abort();
@@ -485,7 +484,7 @@ impl Drop for ServerIncoming {
             return;
         }
         state.leaving = true;
-        // Nobody is left to be told: the next writer asks what is held.
+        // Nobody to report to: the next writer asks for the offset.
         let _ = if state.failed { self.settle(&mut state, 0) } else { self.flush(&mut state) };
         let path = format!("{}/hold", self.way.path);
         let ask = LinkRequest::new(Method::DELETE, path).field(WRITER, self.way.writer.clone()).once();

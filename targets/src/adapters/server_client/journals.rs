@@ -34,7 +34,7 @@ pub(super) fn append(
         let ask = about(Method::PATCH, alias, id)
             .field("content-type", PARTIAL_UPLOAD)
             .field(UPLOAD_OFFSET, offset.to_string());
-        // No signs of life go beside it, which would show that the line is only slow.
+        // No keep-alives accompany it to show that the connection is merely slow.
         let silence = s.link.timing().request + Duration::from_secs(piece.len() as u64 / SLOWEST_BYTES_PER_S);
         s.ask(Op::Write, &subject(id), ask.time(silence).body(Bytes::copy_from_slice(piece)))?;
         if rest.is_empty() {

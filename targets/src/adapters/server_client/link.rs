@@ -28,7 +28,6 @@ const FRAME_LEN_MIN: usize = 16 << 10;
 const PIECES_FREE: u64 = 1 << 16;
 const PIECE_LEN_MEAN: u64 = 16;
 
-/// Why there is no answer.
 #[derive(Debug, Clone)]
 pub(super) enum LinkError {
     /// No connection, or it broke.
@@ -66,7 +65,6 @@ impl LinkError {
     }
 }
 
-/// A request.
 #[derive(Clone)]
 pub(super) struct LinkRequest {
     method: Method,
@@ -108,20 +106,19 @@ impl LinkRequest {
         self
     }
 
-    /// Bytes that the server works through, or that come back, for its deadline.
+    /// Bytes that the server processes or returns, for the deadline.
     pub fn carries(mut self, bytes: u64) -> Self {
         self.carries = bytes;
         self
     }
 
-    /// Another time than that of an ordinary request.
+    /// Overrides the default request timeout.
     pub fn time(mut self, time: Duration) -> Self {
         self.time = Some(time);
         self
     }
 }
 
-/// An answer.
 pub(super) struct LinkAnswer {
     pub status: StatusCode,
     pub headers: HeaderMap,
@@ -165,7 +162,7 @@ struct Inner {
     heard: LastHeard,
 }
 
-/// The way to one server.
+/// A link to one server.
 #[derive(Clone)]
 pub(super) struct ServerLink(Arc<Inner>);
 
@@ -205,12 +202,12 @@ impl ServerLink {
         run(async move { link.exchange(ask).await })
     }
 
-    /// One exchange, tried again while no answer comes, if it may be.
+    /// One exchange, retried while no answer comes, if that is safe.
     pub async fn exchange(&self, ask: LinkRequest) -> Result<LinkAnswer, LinkError> {
         let mut pause = TRY_PAUSE;
         for _ in 1..ask.tries {
             match self.once(&ask).await {
-                // A slow server is not asked again at once: what it did not do in its time makes it no faster.
+                // A slow server is not retried at once: a retry would not be any faster.
                 Err(LinkError::Broken(_)) => {}
                 done => return done,
             }
@@ -220,7 +217,6 @@ impl ServerLink {
         self.once(&ask).await
     }
 
-    /// One exchange, once.
     pub async fn once(&self, ask: &LinkRequest) -> Result<LinkAnswer, LinkError> {
         Flow::current().run(Box::pin(self.until_silent(ask))).await.map_err(|_| LinkError::Stopped)?
     }
@@ -230,7 +226,7 @@ impl ServerLink {
         let bytes = ask.carries.saturating_add(ask.body.len() as u64);
         let time = ask.time.unwrap_or(t.request) + Duration::from_secs(bytes / t.rate_min.max(1));
         let closed = |_| LinkError::Broken(t!("it is closed"));
-        // Waiting for the other exchanges of this process is none of the server's time.
+        // Waiting for this process's other exchanges is not part of the timeout.
         let _space = self.0.room.acquire().await.map_err(closed)?;
         let watchdog = Watchdog::new(&self.0.heard);
         watchdog.watch(time, self.talk(ask, &watchdog)).await.ok_or(LinkError::Slow(time))?

@@ -16,7 +16,7 @@ use crate::transfer::tls::{fingerprint, provider};
 #[error("the server's fingerprint is {0}")]
 pub(super) struct UnknownCertificate(pub Digest);
 
-/// Believes one key, whatever names and dates its certificate shows.
+/// Trusts one key, whatever names and dates its certificate shows.
 #[derive(Debug)]
 struct Pinned {
     pin: Digest,
@@ -32,7 +32,7 @@ pub(super) fn config(pin: Digest) -> Result<rustls::ClientConfig, Text> {
         .dangerous() // The name of rustls for a verifier of one's own.
         .with_custom_certificate_verifier(pinned)
         .with_no_client_auth();
-    // A resumed session would skip the look at the key.
+    // A resumed session would skip the key check.
     tls.resumption = rustls::client::Resumption::disabled();
     Ok(tls)
 }

@@ -1,7 +1,7 @@
-//! The line to a server: one main session, started when it is needed and again when it broke.
+//! The connection to a server: one main session, started on demand and again after it breaks.
 //!
 //! SSH lets a session have 2 MiB in flight, which is 26 MB/s at 80 ms. So a large transfer gets extra sessions. Nothing
-//! depends on them: a server may refuse them, and the main session repeats what fails in one.
+//! depends on them: a server may refuse them, and the main session retries what fails in one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -51,13 +51,12 @@ impl SshConnection {
         Ok(Self { login, main, failed_login, extra, pauses })
     }
 
-    /// The target's URL, for people.
     pub fn url(&self) -> &str {
         self.login.url()
     }
 
-    /// Does something in the main session. When the line breaks, it is done again in a new one, so it must be safe to
-    /// do twice.
+    /// Runs an operation in the main session. If the connection breaks, it is retried in a new one, so it must be
+    /// idempotent.
     pub fn with<T>(
         &self,
         op: Op,
@@ -122,7 +121,7 @@ impl SshConnection {
         best
     }
 
-    /// Starts extra sessions at once if so many bytes are worth them.
+    /// Starts extra sessions at once if this many bytes justify them.
     pub fn prepare_for(&self, bytes: u64) {
         if bytes >= LARGE_LEN && self.main.lock().as_ref().is_some_and(|s| s.can_sync()) {
             self.widen(&mut self.extra.lock());
@@ -159,7 +158,7 @@ impl SshConnection {
         self.extra.lock().started.is_some()
     }
 
-    /// The main session breaks, as when a network does.
+    /// Breaks the main session, like a network fault.
     #[cfg(test)]
     pub fn break_now(&self) {
         if let Some(session) = &*self.main.lock() {

@@ -17,7 +17,7 @@ use crate::{Credentials, SftpUrl, TargetError};
 
 /// Pages of a listing that are asked for at once. OpenSSH's have 100 entries.
 const PAGES_AT_ONCE_MAX: usize = 16;
-/// Failures that do not pass when the computer wakes.
+/// Failures that persist after the computer wakes.
 const LASTING: [&str; 3] = ["the program ssh", "subsystem request failed", "Unable to negotiate"];
 
 pub(crate) struct SftpFiles {

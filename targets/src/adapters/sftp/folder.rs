@@ -23,17 +23,17 @@ use crate::url::SftpUrl;
 
 /// A disk with no more free bytes than this counts as full when a write fails.
 const FULL_BELOW: u64 = 2 << 20;
-/// How long [`RemoteDisk`] is taken for true.
+/// How long [`RemoteDisk`] is cached.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// The disk that the folder is on. A server that is away has no space.
+/// The disk that the folder is on. An offline server has no space.
 #[derive(Clone, Copy, Default)]
 pub(super) struct RemoteDisk {
     pub real_files: bool,
     pub free_bytes: Option<u64>,
 }
 
-/// The line and where the target's folder lies.
+/// The connection and the target's folder path.
 pub(super) struct RemoteFolder {
     pub line: SshConnection,
     pub root: String,
@@ -93,7 +93,7 @@ impl RemoteFolder {
         got.map_err(|len| TargetError::TooLarge { op, what: what.to_owned(), len, limit })
     }
 
-    /// Writes a file beside its place, durably, and puts it there; over one that is there only if `over` says so.
+    /// Writes a temporary file durably and renames it into place; overwrites only if `over` is set.
     pub fn put(&self, op: Op, what: &str, near: &str, path: &str, bytes: &[u8], over: bool) -> Result<(), TargetError> {
         let mut random = [0; 8];
         fill_random(&mut random);
@@ -104,13 +104,13 @@ impl RemoteFolder {
             let mut steps = s.write(&handle, 0, bytes);
             steps.extend(s.sync_and_close(&handle, 0));
             let rename = |()| if over { s.rename_over(&new, path) } else { s.rename_new(&new, path).wait() };
-            // The first failure tells more than that of the removal.
+            // The first error matters more than the removal's.
             wait_all(steps).and_then(rename).inspect_err(|_| drop(s.remove(&new).wait()))
         });
         put.map_err(|e| self.or_full(e))
     }
 
-    /// Removes a file. Nothing there is fine.
+    /// Removes a file; succeeds if missing.
     pub fn remove(&self, op: Op, what: &str, path: &str) -> Result<(), TargetError> {
         self.line.with(op, what, |s| {
             if self.parents(s, path).missing()?.is_empty() {
@@ -134,7 +134,7 @@ impl RemoteFolder {
         Parents::ask(session, file, self.root.len(), SftpSession::stat)
     }
 
-    /// Makes the target's own directory and those above it.
+    /// Creates the target's own directory and its parents.
     pub fn make_root(&self, s: &SftpSession) -> Result<(), SftpError> {
         if s.find(&self.root).wait()?.is_some_and(Attrs::is_dir) {
             return Ok(());
@@ -182,7 +182,7 @@ impl<'a> Parents<'a> {
         Ok(missing)
     }
 
-    /// Asks for the missing ones to be made, and does not wait. Whoever needs them looks again, and gets the errors.
+    /// Requests creation of the missing ones without waiting. Whoever needs them checks again, and gets the errors.
     pub fn make_ahead(self) {
         let s = self.session;
         for dir in self.missing().unwrap_or_default() {
@@ -190,13 +190,13 @@ impl<'a> Parents<'a> {
         }
     }
 
-    /// Makes those that are missing.
+    /// Creates the missing ones.
     pub fn make(self) -> Result<(), SftpError> {
         let s = self.session;
         let look = self.look;
         for dir in self.missing()? {
             match s.make_dir(dir).wait() {
-                // Another was quicker.
+                // Another writer won.
                 Err(SftpError::Status(..)) if look(s, dir).wait()?.is_some_and(Attrs::is_dir) => {}
                 made => made?,
             }

@@ -20,12 +20,11 @@ pub(super) fn cut_at_gap(s: &Arc<SftpSession>, path: &str, len: u64, window: u64
     tail.windows(GAP.len()).position(|run| run == GAP).map_or(Ok(()), |at| cut(s, path, from + at as u64))
 }
 
-/// Cuts a file back, or removes it if the server cannot.
+/// Truncates a file, or removes it if the server cannot.
 pub(super) fn cut(s: &SftpSession, path: &str, len: u64) -> Result<(), SftpError> {
     s.truncate(path, len).wait().or_else(|_| s.remove(path).wait())
 }
 
-/// A write that the server acknowledged.
 pub(super) struct AcknowledgedWrite {
     offset: u64,
     len: usize,
@@ -42,7 +41,7 @@ impl AcknowledgedWrite {
     }
 }
 
-/// Reads writes back, and tells whether the file still holds them all.
+/// Reads writes back, and checks that the file still holds them all.
 pub(super) fn holds(s: &Arc<SftpSession>, path: &str, writes: &[AcknowledgedWrite]) -> Result<bool, SftpError> {
     let mut handles = Handles::default();
     let mut bytes = Vec::new();

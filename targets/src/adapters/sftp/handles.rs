@@ -53,7 +53,7 @@ impl Handles {
         self.get(&extra).map(|handle| (extra, handle))
     }
 
-    /// Hands over the handles of living sessions. The caller closes them.
+    /// Hands over the handles of live sessions. The caller closes them.
     pub fn take(&mut self) -> impl Iterator<Item = (Arc<SftpSession>, SftpHandle)> {
         self.0.drain(..).filter_map(|(s, handle)| Some((s.upgrade().filter(|s| !s.is_broken())?, handle)))
     }

@@ -1,4 +1,4 @@
-//! A sector on its way into a directory behind SSH.
+//! A sector being uploaded to a directory over SSH.
 //!
 //! A write returns when its bytes are sent. They stay in memory until the server acknowledges them, and are sent again
 //! if their session breaks. The next writer resumes at the file's length, so writes go through the main session, in the
@@ -37,7 +37,7 @@ pub(super) struct SftpIncoming {
     /// resume.
     real_files: bool,
     state: Mutex<SftpUploadState>,
-    /// Told when the end moves, or no longer can.
+    /// Notified when the end moves, or cannot.
     moved: Condvar,
     _held: SectorHold,
 }
@@ -158,7 +158,7 @@ impl SftpIncoming {
         Ok((main.clone(), in_main))
     }
 
-    /// Sends the chunks that are not on their way, and waits until at most `keep` bytes are in flight.
+    /// Sends the chunks not yet in flight, and waits until at most `keep` bytes are in flight.
     fn pump(&self, main: &Arc<SftpSession>, state: &mut SftpUploadState, keep: u64) -> Result<(), SftpError> {
         loop {
             for i in 0..state.in_flight.len() {
@@ -190,7 +190,7 @@ impl SftpIncoming {
         }
     }
 
-    /// Like `pump`, through breaks of the line. After a failure nothing is in flight.
+    /// Like `pump`, but survives disconnects. After a failure nothing is in flight.
     fn flush(&self, op: Op, state: &mut SftpUploadState, keep: u64) -> Result<(), TargetError> {
         if state.in_flight.is_empty() {
             return Ok(());
@@ -202,7 +202,7 @@ impl SftpIncoming {
         state.failed = true;
         state.close();
         if !matches!(e, TargetError::Unreachable { .. }) {
-            // A write behind the refused one may have succeeded. Nobody may resume behind that gap.
+            // A write after the refused one may have succeeded. Nobody may resume past that gap.
             let cut = line.with(Op::Abandon, &what, |s| match file_len(s.stat(&self.path))? {
                 Some(len) if len > state.acknowledged => gaps::cut(s, &self.path, state.acknowledged),
                 _ => Ok(()),
@@ -232,7 +232,7 @@ impl SftpIncoming {
     ) -> Result<(), SftpError> {
         let synced = wait_all(synced?);
         if let Err(SftpError::Status(..)) = synced {
-            // The first failure tells more.
+            // The first error matters more.
             let _ = main.remove(&self.path).wait();
         }
         synced
@@ -351,8 +351,8 @@ impl IncomingSector for SftpIncoming {
         let only = self.only_session(&state);
         let mut ahead = only.as_ref().map(|s| (s, self.ask(s, &mut state, &to)));
         if let Err(e) = self.flush(Op::Write, &mut state, 0) {
-            // A disk reports a failed sync only once, so the next writer must not find this file. The write's error
-            // tells more.
+            // A disk reports a failed sync only once, so the next writer must not find this file. Report the write's
+            // error.
             let _ = ahead.map(|(s, asked)| self.wait_durable(s, asked.synced));
             return Err(e);
         }
@@ -382,10 +382,10 @@ impl IncomingSector for SftpIncoming {
 }
 
 impl Drop for SftpIncoming {
-    /// Waits for what was written, so that the next writer goes on where this one ended.
+    /// Waits for pending writes, so that the next writer resumes where this one ended.
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        // Nobody is left to be told: the next writer asks what is held.
+        // Nobody to report to: the next writer asks for the offset.
         let _ = self.flush(Op::Abandon, &mut state, 0);
         state.close();
     }

@@ -25,7 +25,6 @@ use crate::url::SftpUrl;
 const CIPHERS: &str =
     "aes256-gcm@openssh.com,aes128-gcm@openssh.com,chacha20-poly1305@openssh.com,aes256-ctr,aes192-ctr,aes128-ctr";
 
-/// Whether the processor has instructions for AES.
 fn has_aes() -> bool {
     #[cfg(target_arch = "x86_64")]
     return std::arch::is_x86_feature_detected!("aes");
@@ -43,7 +42,6 @@ pub(super) struct SftpLogin {
     user: String,
     key: File,
     known: File,
-    /// The target's URL, for people.
     url: String,
 }
 
@@ -96,7 +94,6 @@ impl SftpLogin {
         Self { host, alias: Some(alias), ..self }
     }
 
-    /// The target's URL, for people.
     pub fn url(&self) -> &str {
         &self.url
     }

@@ -2,32 +2,30 @@
 
 use std::io;
 
-/// Why a call failed.
 #[derive(Clone, Debug)]
 pub(super) enum SftpError {
-    /// The server's answer: its number, and its words made harmless.
+    /// The server's status code and sanitised message.
     Status(u32, String),
-    /// The line does not hold.
+    /// The connection failed.
     Line(io::ErrorKind),
-    /// The answer makes no sense.
+    /// The response is malformed.
     Nonsense(&'static str),
     /// The file ends at this byte.
     End(u64),
     /// More names than any zone has.
     TooMany,
-    /// Something else stands where a directory belongs.
+    /// The path exists, but is not a directory.
     NoDirectory(String),
-    /// Something else stands where a file belongs.
+    /// The path exists, but is not a file.
     NoFile,
 }
 
 pub(super) const NO_SUCH_FILE: u32 = 2;
 pub(super) const DENIED: u32 = 3;
-/// Numbers of later versions, which some servers use all the same.
+/// Codes of later versions, which some servers use anyway.
 pub(super) const NO_SPACE: [u32; 2] = [14, 15];
 pub(super) const EOF: u32 = 1;
 
-/// The attributes of a file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Attrs {
     pub len: u64,
@@ -48,7 +46,6 @@ impl Attrs {
     }
 }
 
-/// A packet that is being made.
 pub(super) struct PacketWriter(Vec<u8>);
 
 impl PacketWriter {
@@ -81,7 +78,6 @@ impl PacketWriter {
     }
 }
 
-/// A packet that is being read.
 pub(super) struct PacketReader<'a>(pub &'a [u8]);
 
 const CUT: SftpError = SftpError::Nonsense("a packet ended early");

@@ -21,7 +21,7 @@ impl PieceStore for SftpTarget {
 
     fn write_piece(&self, piece: JournalPiece, at: u64, bytes: &[u8]) -> Result<(), TargetError> {
         if at == 0 {
-            // The mount point of a disk that is away must stay empty.
+            // The mount point of an absent disk must stay empty.
             self.repair()?;
         }
         let path = self.place.path(&piece.path());
@@ -29,7 +29,7 @@ impl PieceStore for SftpTarget {
             let parents = self.place.parents(s, &path);
             let stat = s.stat(&path);
             parents.make()?;
-            // After a broken line, a part of the bytes may be there.
+            // After a disconnect, some of the bytes may be there.
             let len = file_len(stat)?.unwrap_or(0);
             if len == at {
                 let handle = s.open(&path, if at == 0 { WRITE | CREATE | TRUNCATE } else { WRITE }).wait()?;

@@ -1,8 +1,8 @@
 //! One SFTP session over the standard input and output of `ssh -s sftp`, shared by many threads.
 //!
-//! Sending a request never waits, so requests that do not depend on each other cost one round trip together. Callers
-//! bound what they have in flight. Answers may come in any order. Each has a length limit and a timeout. After a
-//! failure of the line the session is of no use any more.
+//! Sending a request never waits, so independent requests cost one round trip together. Callers bound what they have in
+//! flight. Responses may come in any order. Each has a length limit and a timeout. After a connection failure the
+//! session is unusable.
 
 use std::collections::HashMap;
 use std::io::{self, BufReader, Read, Write};
@@ -153,7 +153,7 @@ impl Shared {
         Ok(())
     }
 
-    /// What `ssh` said before it ended, without control characters.
+    /// The last output of `ssh`, without control characters.
     fn last_words(&self) -> Text {
         let mut words = Vec::new();
         if let Some(said) = self.ssh.lock().program.stderr.take() {
@@ -188,7 +188,7 @@ fn extensions(kind: u8, body: Bytes) -> Result<Vec<Vec<u8>>, SftpError> {
 }
 
 impl SftpSession {
-    /// Greets the server behind a started `ssh`. A failure comes with what `ssh` said.
+    /// Does the handshake over a started `ssh`. A failure includes `ssh` output.
     pub fn greet(ssh: ProcessGroup) -> Result<Self, (SftpError, Text)> {
         // The greeting has the version where other packets have their id.
         let state = Mutex::new(SessionState { next: VERSION, ..SessionState::default() });
@@ -221,7 +221,7 @@ impl SftpSession {
         Ok(())
     }
 
-    /// Sends a request that moves so many `bytes`. Its timeout allows for the requests before it.
+    /// Sends a request that transfers `bytes`. Its timeout allows for the requests before it.
     pub fn send<T>(
         &self,
         packet: PacketWriter,
@@ -240,7 +240,7 @@ impl SftpSession {
             // If the sending thread is gone, the session is about to end.
             let _ = self.outbox.send(packet.finish(id));
         }
-        // The greeting, and the first look at a file.
+        // The handshake, and the first file lookup.
         let is_opening = state.round_trips <= 1 && state.load == 0;
         let silence = if is_opening { OPEN_TIME } else { request_ms(state.load) };
         SftpAnswer {

@@ -1,4 +1,4 @@
-//! The requests of SFTP. Those that return [`SftpAnswer`] are on their way, and the caller decides when to wait.
+//! The SFTP requests. Those that return [`SftpAnswer`] are in flight, and the caller decides when to wait.
 
 use std::collections::VecDeque;
 use std::io;
@@ -35,9 +35,7 @@ const NAMES: u8 = 104;
 const ATTRS: u8 = 105;
 const EXTENDED: u8 = 201;
 
-/// A file that is open in a session.
 pub(super) type SftpHandle = Bytes;
-/// The entries of a directory.
 pub(super) type SftpEntries = Vec<(String, Attrs)>;
 
 fn about(kind: u8, name: impl AsRef<[u8]>) -> PacketWriter {
@@ -69,7 +67,7 @@ impl SftpSession {
     }
 
     pub fn open(&self, path: &(impl AsRef<[u8]> + ?Sized), flags: u32) -> SftpAnswer<SftpHandle> {
-        // Mode 0600 for what is made.
+        // Mode 0600 for new files.
         self.ask(about(3, path).u32(flags).u32(4).u32(0o600), handle)
     }
 
@@ -99,7 +97,6 @@ impl SftpSession {
         self.send(about(5, handle).u64(offset).u32(len as u32), len as u64, len + STATUS_LEN_MAX, data)
     }
 
-    /// Fills `buf` from an offset.
     pub fn read(&self, handle: &[u8], offset: u64, buf: &mut [u8]) -> Result<(), SftpError> {
         let bytes = buf.len() as u64 + self.load();
         let mut progress = Instant::now();
@@ -152,7 +149,6 @@ impl SftpSession {
         self.ask(about(17, path), attrs_if_there)
     }
 
-    /// The attributes of an open file.
     pub fn stat_open(&self, handle: &[u8]) -> SftpAnswer<Attrs> {
         self.ask(about(8, handle), attrs)
     }
@@ -170,26 +166,26 @@ impl SftpSession {
         self.ask(about(18, from).string(to.as_bytes()), done)
     }
 
-    /// Whether it can replace a file at once. Without that no head could ever be put whole.
+    /// Whether it can replace a file atomically, which writing a head requires.
     pub fn can_replace(&self) -> Result<(), SftpError> {
         let lacks =
             SftpError::Nonsense("it does not support posix-rename@openssh.com, which replaces a file atomically");
         if self.knows(b"posix-rename@openssh.com") { Ok(()) } else { Err(lacks) }
     }
 
-    /// Whether it can be told to make a file durable.
+    /// Whether it supports fsync.
     pub fn can_sync(&self) -> bool {
         self.knows(b"fsync@openssh.com")
     }
 
-    /// Renames a file over one that is there, at once.
+    /// Atomically renames a file over an existing one.
     pub fn rename_over(&self, from: &str, to: &str) -> Result<(), SftpError> {
         self.can_replace()?;
         self.ask(about(200, "posix-rename@openssh.com").string(from.as_bytes()).string(to.as_bytes()), done).wait()
     }
 
-    /// Makes a file of `len` bytes durable, if the server can be told to, and closes it. `target add` says where it
-    /// cannot. The protocol has a server carry out the requests about one file in their order.
+    /// Syncs a file of `len` bytes, if the server supports it, and closes it. `target add` warns if it does not. The
+    /// protocol requires a server to execute the requests for one file in order.
     pub fn sync_and_close(&self, handle: &[u8], len: u64) -> Vec<SftpAnswer<()>> {
         let mut answers = Vec::with_capacity(2);
         if self.can_sync() {
@@ -200,7 +196,7 @@ impl SftpSession {
         answers
     }
 
-    /// Bytes that are free where a path lies, if the server tells.
+    /// Free bytes at a path, if the server reports them.
     pub fn free(&self, path: &str) -> Option<SftpAnswer<u64>> {
         let request = about(200, "statvfs@openssh.com").string(path.as_bytes());
         self.knows(b"statvfs@openssh.com").then(|| self.ask(request, free_bytes))
@@ -223,7 +219,7 @@ impl SftpSession {
         })
     }
 
-    /// The entries of some directories, which are read side by side. A missing one has none.
+    /// The entries of some directories, which are read concurrently. A missing one has none.
     pub fn list(&self, paths: &[String]) -> Result<Vec<SftpEntries>, SftpError> {
         let asked: Vec<_> = paths.iter().map(|path| self.open_dir(path.as_bytes())).collect();
         let opened: Vec<_> = asked.into_iter().map(|answer| unless(NO_SUCH_FILE, answer.wait())).collect();

@@ -24,12 +24,11 @@ use crate::url::{RcloneUrl, ServerHost, WebDavUrl};
 /// Bytes of a listing: a folder of 8,200 parts has about 3 MiB.
 const LISTING_LEN_MAX: u64 = 4 * ANSWER_LEN_MAX;
 const PAGES_MAX: usize = 2000;
-/// Folders that are remembered as made.
+/// Folders remembered as created.
 const MADE_MAX: usize = 4096;
 const LIST: &str = "<?xml version=\"1.0\" encoding=\"utf-8\"?><propfind xmlns=\"DAV:\"><prop><resourcetype/>\
                     <getcontentlength/></prop></propfind>";
 
-/// One folder of a server.
 pub(crate) struct DavClient {
     pub(super) wire: Wire,
     /// URL of the folder, for requests.
@@ -39,9 +38,8 @@ pub(crate) struct DavClient {
     server: String,
     auth: Option<HeaderValue>,
     provider: Option<&'static StorageProvider>,
-    /// The target's URL, for people.
     url: String,
-    /// Folders that are there, as this client knows.
+    /// Folders that this client knows to exist.
     made: Mutex<BTreeSet<String>>,
     /// The search for leftovers of earlier processes is done.
     pub swept: AtomicBool,
@@ -49,7 +47,6 @@ pub(crate) struct DavClient {
     stuck: Mutex<BTreeSet<String>>,
 }
 
-/// An entry of a folder.
 #[derive(Debug, PartialEq)]
 pub(crate) struct DavEntry {
     pub name: String,
@@ -77,7 +74,7 @@ impl DavClient {
                 }
                 value
             }
-            // Some servers let everybody in who reaches them.
+            // Some servers need no authentication.
             (None, None) => None,
             _ => {
                 let reason = t!("it needs credentials with user and password");
@@ -105,7 +102,6 @@ impl DavClient {
         Ok(Self { wire: Wire::new(None, &what, looked_at)?.through(rclone), url: what, ..plain })
     }
 
-    /// The target's URL, for people.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -201,16 +197,16 @@ impl DavClient {
         }
     }
 
-    /// Puts a whole file, over one that is there. Folders on the way are made.
+    /// Puts a whole file, replacing any old one. Creates parent folders.
     pub async fn put(&self, op: Op, what: &str, path: &str, bytes: Bytes) -> Result<(), TargetError> {
         let put = self.request("PUT", path, &[], bytes, ANSWER_LEN_MAX).map_err(|e| e.to_target(op, what))?;
         if let Some((folder, _)) = path.rsplit_once('/') {
             self.make(op, what, folder).await?;
             self.keep_pace().await;
-            // If the folder was deleted, nginx answers 500, which looks like a passing error.
+            // If the folder was deleted, nginx returns 500, which looks transient.
             match self.wire.ask_doubting(&put, Some(StatusCode::INTERNAL_SERVER_ERROR)).await {
                 Ok(_) => return Ok(()),
-                // Nextcloud answers 400 if a proxy before it cut the body.
+                // Nextcloud returns 400 if a proxy truncated the body.
                 Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 400 | 404 | 409 | 500) => {}
                 Err(e) => return Err(e.to_target(op, what)),
             }
@@ -236,7 +232,7 @@ impl DavClient {
         }
     }
 
-    /// Puts a file where none is; what is there stays.
+    /// Puts a file if absent; an existing one stays.
     pub async fn put_new(&self, op: Op, what: &str, path: &str, bytes: Bytes) -> Result<(), TargetError> {
         match self.ask("PUT", path, &[(header::IF_NONE_MATCH, "*")], bytes, ANSWER_LEN_MAX).await {
             Ok(_) => Ok(()),
@@ -245,7 +241,7 @@ impl DavClient {
         }
     }
 
-    /// Removes a file; nothing there is fine.
+    /// Removes a file; succeeds if missing.
     pub async fn delete(&self, op: Op, what: &str, path: &str) -> Result<(), TargetError> {
         match self.ask("DELETE", path, &[], Bytes::new(), ANSWER_LEN_MAX).await {
             Ok(_) => Ok(()),
@@ -253,12 +249,11 @@ impl DavClient {
         }
     }
 
-    /// Removes a folder with all in it; nothing there is fine. Its address ends with a slash: some servers take it for
-    /// nothing else's.
+    /// Removes a folder recursively; succeeds if it is missing. Its URL ends with a slash, which some servers require.
     pub async fn delete_folder(&self, op: Op, what: &str, path: &str) -> Result<(), TargetError> {
         self.made.lock().retain(|m| m != path && !m.starts_with(&format!("{path}/")));
         match self.ask("DELETE", &format!("{path}/"), &[], Bytes::new(), ANSWER_LEN_MAX).await {
-            // 207 tells of what could not be removed.
+            // 207 reports what could not be removed.
             Ok(answer) if answer.status == StatusCode::MULTI_STATUS => {
                 let reason = t!("it deleted only part of what was requested");
                 Err(TargetError::Protocol { op, what: what.to_owned(), reason })
@@ -268,7 +263,7 @@ impl DavClient {
         }
     }
 
-    /// Makes a folder and those above it, below the target's own.
+    /// Creates a folder and its parents, below the target's own.
     pub async fn make(&self, op: Op, what: &str, folder: &str) -> Result<(), TargetError> {
         if self.made.lock().contains(folder) {
             return Ok(());
@@ -323,7 +318,7 @@ impl DavClient {
         .await
     }
 
-    /// Makes the target's own folder and those above it, as far as the server lets us.
+    /// Creates the target's own folder and its parents, as far as the server allows.
     pub async fn make_root(&self, op: Op, what: &str) -> Result<(), TargetError> {
         let mut url = self.server.clone();
         let mut last = Ok(());
@@ -372,7 +367,7 @@ impl DavClient {
             }
             all.extend(read_listing(&answer.body, folder).ok_or_else(unclear)?);
             let Some(next) = next_page(&answer.headers) else { return Ok(Some(all)) };
-            // Only the query is taken, so that no link leads the login elsewhere.
+            // Only the query is taken, so no link redirects the credentials.
             let query = next.find('?').map(|at| &next[at..]).filter(|query| *query != page && all.len() <= NAMES_MAX);
             page = query.ok_or_else(unclear)?.to_owned();
         }
@@ -449,7 +444,7 @@ fn read_listing(body: &[u8], folder: &str) -> Option<Vec<DavEntry>> {
     }
 }
 
-/// The name of what an address stands for, if it lies directly in `folder`.
+/// The name that an address refers to, if it is directly in `folder`.
 fn name_in(href: &str, folder: &str) -> Option<String> {
     let decoded = crate::url::decode(href)?;
     let path = decoded.trim_end_matches('/');
@@ -457,7 +452,6 @@ fn name_in(href: &str, folder: &str) -> Option<String> {
     (above == folder || above.ends_with(&format!("/{folder}"))).then(|| name.to_owned())
 }
 
-/// Percent-encodes what a path cannot hold.
 fn encode(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, crate::url::IN_PATH).to_string()
 }

@@ -1,7 +1,7 @@
-//! Objects that are replaced whole on a server that is not sure to replace a file whole.
+//! Atomic replacement of objects on a server that may not replace files atomically.
 //!
-//! Each version is a file of its own, `<name>.<number>.<SHA-256>`: a reader takes the highest one whose bytes are those
-//! of its name, so that one that is half there does not count. The last two are kept.
+//! Each version is a separate file, `<name>.<number>.<SHA-256>`: a reader takes the highest one whose content matches
+//! its name, so a partial one is ignored. The last two are kept.
 
 use bytes::Bytes;
 use zoneward_base::crypto::sha256;
@@ -13,7 +13,7 @@ use crate::limits::REPLACED_MAX;
 use crate::target::ObjectName;
 use crate::transfer::net::object_names;
 
-/// How often a reader looks again because what it found was replaced meanwhile.
+/// How often a reader retries because what it found was replaced meanwhile.
 const LOOKS_MAX: usize = 16;
 
 /// Its number, and its whole name: in the order of versions.
@@ -82,7 +82,7 @@ pub(super) async fn get(
         for (_, version) in all {
             match client.get(op, &what, &format!("{folder}/{version}"), limit).await {
                 Ok(bytes) if version.ends_with(&sha256(&[&bytes]).to_string()) => return Ok(bytes),
-                // On its way, or damaged: the one before it counts.
+                // Uploading, or damaged: use the previous one.
                 Ok(_) => torn = true,
                 Err(e) if e.is_not_found() => {}
                 // Apache says so too of a file that went away after it had looked: it counts if it is still there.

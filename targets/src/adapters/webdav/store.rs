@@ -22,7 +22,7 @@ use crate::transfer::net::object_names::{self, exact};
 use crate::transfer::net::parts::{AssemblyError, PartStore, SectorKey, UploadedPart};
 
 const SUFFIX: &str = ".zws";
-/// Folders that are looked through at once.
+/// Folders that are scanned at once.
 const SHARDS_AT_ONCE: usize = 8;
 
 /// A sealed sector: how long it is, and which parts make it.
@@ -49,7 +49,6 @@ fn note(which: SectorKey) -> String {
     format!("{}/{}", object_names::incoming(which.alias), which.copy)
 }
 
-/// Parses the name of a seal.
 fn read_seal(name: &str) -> Option<(CopyId, DavSeal)> {
     let mut parts = name.strip_suffix(SUFFIX)?.split('.');
     let copy = parts.next()?;
@@ -63,7 +62,7 @@ fn is_upload(text: &str) -> bool {
     text.len() == 16 && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
-/// Sorts what one of the 256 folders holds into a listing. Parts without a seal are on their way.
+/// Sorts one of the 256 folders into a listing. Parts without a seal are still uploading.
 pub(super) fn sort(shard: &str, entries: Vec<DavEntry>, out: &mut SectorListing) {
     for e in entries {
         let ours = e.name.starts_with(shard);
@@ -82,7 +81,7 @@ pub(super) async fn sealed(client: &DavClient, op: Op, which: SectorKey) -> Resu
     Ok(seals.find(|(copy, _)| *copy == which.copy).map(|(_, sealed)| sealed))
 }
 
-/// A folder of parts: whose, and its name.
+/// A folder of parts: its copy and name.
 type Parts = (CopyId, String);
 
 /// The folders of parts in a shard that no seal names.
@@ -148,7 +147,7 @@ pub(super) async fn remove(client: &DavClient, which: SectorKey) -> Result<(), T
     Ok(())
 }
 
-/// Looks through a few other shards of a zone, from a random one on. All 256 would use up what some providers allow.
+/// Scans a few other shards of a zone, from a random one on. All 256 would exhaust some providers' request limits.
 async fn sweep_some(client: &DavClient, alias: ZoneAlias, but: &str) -> Result<(), TargetError> {
     let folder = object_names::sectors(alias);
     let all = client.list(Op::Remove, &folder).await?.into_iter();
@@ -165,7 +164,7 @@ async fn sweep_some(client: &DavClient, alias: ZoneAlias, but: &str) -> Result<(
     stream::iter(shards).take(SHARDS_AT_ONCE).map(one).buffer_unordered(SHARDS_AT_ONCE).try_collect().await
 }
 
-/// Removes the parts in a shard that are nobody's. Each that cannot be removed is tried once by each handle.
+/// Removes the orphaned parts in a shard. Each that cannot be removed is tried once per handle.
 async fn sweep(client: &DavClient, alias: ZoneAlias, shard: &str, loose: Vec<Parts>) -> Result<(), TargetError> {
     let new = loose.into_iter().filter(|(_, name)| !client.stuck().contains(name)).collect();
     for (copy, name) in dead(client, alias, shard, new).await? {
@@ -177,9 +176,9 @@ async fn sweep(client: &DavClient, alias: ZoneAlias, shard: &str, loose: Vec<Par
     Ok(())
 }
 
-/// Those of these parts that belong to no living sector, neither a sealed one nor one on its way.
+/// Those of these parts that belong to no live sector, whether sealed or still uploading.
 ///
-/// A writer makes its note, then the parts, then the seal, and only then removes the note. So the order here matters:
+/// A writer creates its note, then the parts, then the seal, and only then removes the note. So the order here matters:
 /// the parts were listed first, then no note is found, and then still no seal.
 async fn dead(client: &DavClient, alias: ZoneAlias, shard: &str, parts: Vec<Parts>) -> Result<Vec<Parts>, TargetError> {
     let op = Op::Remove;

@@ -32,7 +32,6 @@ const LOGON_TYPE_NOT_GRANTED: NtStatus = NtStatus(0xC000_015B);
 const NO_LONGER_ENCRYPTS: &str = "its server no longer offers encryption, so nothing is fetched. Enable SMB \
      encryption on the server. To fetch without it, add \"encryption\": \"optional\" to the credentials";
 
-/// A connection to a share.
 pub(super) struct ShareConnection {
     pub connection: Connection,
     pub params: NegotiatedParams,
@@ -103,7 +102,7 @@ async fn log_in_with_aes_256(
     Ok(())
 }
 
-/// The cipher that the server has. SMB 3.0 knows only one, and tells of it by a capability.
+/// The cipher that the server has. SMB 3.0 has only one, and signals it by a capability.
 fn cipher_of(params: &NegotiatedParams) -> Option<Cipher> {
     match params.dialect {
         Dialect::Smb3_1_1 => params.cipher,
@@ -135,7 +134,7 @@ async fn log_in(
     Ok(())
 }
 
-/// Why a login has failed, in words that lead to the remedy.
+/// Why a login failed, worded to suggest the remedy.
 fn refusal(e: Error) -> RemoteFault {
     // Samba gives this for an unknown user, if it takes them for a guest and insists on encryption.
     let is_denied = matches!(e, Error::Protocol { status: NtStatus::ACCESS_DENIED, command: Command::SessionSetup });

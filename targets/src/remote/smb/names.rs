@@ -11,7 +11,7 @@ use smb2::msg::query_directory::FileInformationClass;
 use smb2::pack::{Pack, ReadCursor, WriteCursor};
 
 pub(super) const LISTING: FileInformationClass = FileInformationClass::FileBothDirectoryInformation;
-/// The places of a name's length and of the name in an entry of that class (MS-FSCC 2.4.8).
+/// The offsets of the name's length and the name in an entry of that class (MS-FSCC 2.4.8).
 const NAME_LEN_AT: usize = 60;
 const NAME_AT: usize = 94;
 
@@ -63,7 +63,6 @@ pub(super) fn entries(mut page: Vec<u8>) -> Result<Vec<(Vec<u8>, DirectoryInfoEn
     Ok(names.into_iter().zip(parse_entries(LISTING, &page)?).collect())
 }
 
-/// A request to open a path.
 pub(super) struct OpenRequest {
     request: CreateRequest,
     name: Vec<u16>,

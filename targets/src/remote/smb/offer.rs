@@ -12,16 +12,16 @@ use smb2::transport::{ReceiveProgress, TcpTransport, TransportReceive, Transport
 
 use crate::limits::OPEN_TIME;
 
-/// The place of the capabilities in a NEGOTIATE, and their bit for encryption.
+/// The offset of the capabilities in a NEGOTIATE, and their encryption bit.
 const CAPABILITIES_AT: usize = 72;
 const ENCRYPTION: u8 = 0x40;
 
-/// How a message in clear begins, and the place and the bytes of the command SESSION_SETUP in it.
+/// A cleartext message's prefix, and the offset and bytes of the command SESSION_SETUP in it.
 const IN_CLEAR: &[u8] = b"\xfeSMB";
 const COMMAND_AT: usize = 12;
 const SESSION_SETUP: &[u8] = &[1, 0];
 
-/// A connection, with the messages that a session's keys depend on, as they passed the line.
+/// A connection, with the messages that a session's keys depend on, as sent on the wire.
 pub(super) struct SmbTransport {
     tcp: TcpTransport,
     request: OnceLock<Vec<u8>>,
@@ -73,7 +73,7 @@ pub(super) async fn negotiated(address: SocketAddr, name: &str) -> Result<(Conne
     let mut connection = Connection::from_transport(Box::new(line.clone()), Box::new(line.clone()), name);
     connection.set_compression_requested(false);
     connection.negotiate().await?;
-    // The session's keys depend on both messages. The answer must be the one that the library has believed.
+    // The session's keys depend on both messages. The response must be the one that the library accepted.
     let (request, answer) = line.request.get().zip(line.answer.get()).ok_or(Error::Disconnected)?;
     let hash_with = |request: &[u8]| {
         let mut hasher = PreauthHasher::new();

@@ -8,18 +8,14 @@ use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use crate::target::ObjectName;
 
-/// The marker's name.
 pub(crate) const MARKER: &str = crate::marker::NAME;
-/// The folder of all zones.
 pub(crate) const ZONES: &str = "zones";
 const SUFFIX: &str = ".zws";
 
-/// A zone's folder.
 pub(crate) fn zone(alias: ZoneAlias) -> String {
     format!("{ZONES}/{alias}")
 }
 
-/// The folder of a zone's sealed sectors.
 pub(crate) fn sectors(alias: ZoneAlias) -> String {
     format!("{ZONES}/{alias}/sectors")
 }

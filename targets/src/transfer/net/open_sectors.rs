@@ -16,7 +16,7 @@ fn all() -> MutexGuard<'static, BTreeSet<Key>> {
     HELD.lock()
 }
 
-/// A sector in the hands of one writer, until it is dropped.
+/// One writer's hold on a sector, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct SectorHold(Key);
 
@@ -25,7 +25,7 @@ impl SectorHold {
     pub fn take(url: &str, alias: ZoneAlias, copy: CopyId) -> Option<Self> {
         let key = (url.to_owned(), alias, copy);
         let new = all().insert(key.clone());
-        // Only what was taken may be let go of.
+        // Only what was taken may be released.
         new.then(|| Self(key))
     }
 }

@@ -27,7 +27,6 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     journals: JournalSupport::Pieces,
 };
 
-/// A sector of a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SectorKey {
     pub alias: ZoneAlias,
@@ -46,7 +45,6 @@ impl SectorKey {
     }
 }
 
-/// A part that the store holds.
 #[derive(Clone, Debug)]
 pub(crate) struct UploadedPart {
     /// From 0; the part begins at this many times [`PART_LEN`].
@@ -72,22 +70,20 @@ impl From<TargetError> for AssemblyError {
 /// A store of parts. Each call has its own limits of time and tries.
 #[async_trait]
 pub(crate) trait PartStore: Send + Sync + 'static {
-    /// The target's URL.
     fn url(&self) -> &str;
 
     /// Bytes of a sealed sector; `None` if there is none.
     async fn sealed_len(&self, op: Op, which: SectorKey) -> Result<Option<u64>, TargetError>;
 
-    /// The note of a sector on its way, at most `limit` bytes; `None` if there is none.
+    /// An unfinished sector's note, at most `limit` bytes; `None` if there is none.
     async fn get_note(&self, op: Op, which: SectorKey, limit: u64) -> Result<Option<Bytes>, TargetError>;
 
-    /// Replaces the note.
     async fn put_note(&self, op: Op, which: SectorKey, bytes: Bytes) -> Result<(), TargetError>;
 
-    /// Removes the note; nothing there is fine.
+    /// Removes the note; succeeds if missing.
     async fn remove_note(&self, op: Op, which: SectorKey) -> Result<(), TargetError>;
 
-    /// Begins to take parts; answers what the store calls that.
+    /// Begins an upload; returns the store's id for it.
     async fn begin(&self, which: SectorKey) -> Result<String, TargetError>;
 
     /// The parts of an upload, in any order; `None` if the store no longer has the upload.
@@ -98,7 +94,7 @@ pub(crate) trait PartStore: Send + Sync + 'static {
         upload: &str,
     ) -> Result<Option<Vec<UploadedPart>>, TargetError>;
 
-    /// Takes a part, over one that is there.
+    /// Puts a part, replacing any old one.
     async fn put_part(
         &self,
         which: SectorKey,
@@ -119,10 +115,10 @@ pub(crate) trait PartStore: Send + Sync + 'static {
     /// Makes these bytes the sealed sector: one that is no longer than a part.
     async fn put_whole(&self, which: SectorKey, bytes: Bytes) -> Result<(), TargetError>;
 
-    /// Throws away what was begun; nothing there is fine.
+    /// Aborts an upload; succeeds if it is missing.
     async fn throw_away(&self, op: Op, which: SectorKey, upload: &str) -> Result<(), TargetError>;
 
-    /// Throws away all that was begun of a sector. Its note names the last of it, if parts were sent.
+    /// Discards all uploads of a sector. Its note names the last one, if parts were sent.
     async fn clear(&self, op: Op, which: SectorKey, noted: Option<&str>) -> Result<(), TargetError>;
 }
 
@@ -138,7 +134,7 @@ pub(crate) struct UploadNote {
     /// Where the bytes behind the line belong.
     #[serde(default)]
     pub tail_at: u64,
-    /// SHA-256 of those bytes: a note that is half there has no tail.
+    /// SHA-256 of those bytes: a partly written note has no tail.
     #[serde(default)]
     tail_hash: Option<Digest>,
     #[serde(skip)]
@@ -159,14 +155,14 @@ impl UploadNote {
 
     fn to_bytes(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.tail.len() + 256);
-        // Plain values always become JSON; a vector takes every byte.
+        // Serialising plain values into a vector cannot fail.
         let _ = serde_json::to_writer(&mut out, self);
         out.push(b'\n');
         out.extend_from_slice(&self.tail);
         out.into()
     }
 
-    /// Reads a note. One that makes no sense tells nothing: what was begun is begun again.
+    /// Parses a note. A malformed one counts as empty: the upload starts over.
     fn from_bytes(bytes: &[u8]) -> UploadNote {
         let end = bytes.iter().take(LINE_LEN_MAX as usize).position(|b| *b == b'\n').unwrap_or(0);
         let (line, rest) = bytes.split_at(end);
@@ -199,11 +195,11 @@ pub(crate) fn discard_unless_held(store: &Arc<impl PartStore>, which: SectorKey)
     run(store, op, &what, |store| discard(store, op, which))
 }
 
-/// Throws away what was begun of a sector and not sealed; nothing there is fine.
+/// Discards the unsealed upload of a sector; succeeds if there is none.
 pub(crate) async fn discard(store: Arc<dyn PartStore>, op: Op, which: SectorKey) -> Result<(), TargetError> {
     let Some(note) = UploadNote::read(&*store, op, which).await? else { return Ok(()) };
     store.clear(op, which, note.upload.as_deref()).await?;
-    // Last: while parts are there, something must tell of them.
+    // Last: while parts exist, something must refer to them.
     store.remove_note(op, which).await
 }
 

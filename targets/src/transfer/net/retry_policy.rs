@@ -1,7 +1,7 @@
-//! Time limits for retrying a request that fails for the moment.
+//! Time limits for retrying a request after a transient failure.
 //!
 //! A router takes minutes to restart, and a growing store may throttle for as long. A transfer that has begun waits,
-//! because giving up would cost more. Opening a target or asking for its state does not wait.
+//! because aborting would cost more. Opening a target or asking for its state does not wait.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +15,7 @@ tokio::task_local! {
     static OF_TASK: RequestTimeouts;
 }
 
-/// The patience of a request. It is stored in the task, because the storage library cannot pass it on.
+/// The retry policy of a request. It is task-local, because the storage library cannot pass it on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestTimeouts {
     /// A few tries, and little time for them: it is not known yet whether the server works at all.
@@ -27,7 +27,7 @@ pub(crate) enum RequestTimeouts {
 }
 
 impl RequestTimeouts {
-    /// That of an operation.
+    /// An op's policy.
     pub fn of(op: Op) -> RequestTimeouts {
         match op {
             Op::Open | Op::Write | Op::Seal | Op::Read | Op::Remove | Op::PutObject | Op::GetObject => {
@@ -38,33 +38,33 @@ impl RequestTimeouts {
         }
     }
 
-    /// That of the task that asks.
+    /// The current task's policy.
     pub fn now() -> RequestTimeouts {
         OF_TASK.try_with(|p| *p).unwrap_or(RequestTimeouts::Short)
     }
 
-    /// Carries something out with it.
+    /// Runs work under this policy.
     pub async fn with<T>(self, work: impl Future<Output = T>) -> T {
         OF_TASK.scope(self, work).await
     }
 }
 
-/// The pauses before what is asked of one server again.
+/// The backoff between retries to one server.
 #[derive(Default)]
 pub(crate) struct Pauses {
     clock: Clock,
-    /// Somebody waited as long as anybody does, and nothing was answered since: the next ones need not wait too.
+    /// A request used up the longest timeout, and nothing was answered since: later ones need not wait too.
     away: AtomicBool,
 }
 
 impl Pauses {
-    /// For something new that is asked.
+    /// Starts tracking a new request.
     pub fn begin(&self, timeouts: RequestTimeouts) -> Trial<'_> {
         let pause = Duration::from_millis(PAUSE_MS);
         Trial { all: self, timeouts, tries: 1, since: None, silence: Duration::ZERO, pause }
     }
 
-    /// The server does again what it is asked.
+    /// The server is responding again.
     pub fn answered(&self) {
         self.away.store(false, Ordering::Relaxed);
     }
@@ -94,7 +94,7 @@ impl Pauses {
     }
 }
 
-/// Something that is asked until it is answered.
+/// The retry state of one request.
 pub(crate) struct Trial<'p> {
     all: &'p Pauses,
     pub timeouts: RequestTimeouts,
@@ -107,7 +107,7 @@ pub(crate) struct Trial<'p> {
 }
 
 impl Trial<'_> {
-    /// Notes that the last try was waited for in vain for so long. That counts as waiting, and uses up a few tries.
+    /// Records that the last try timed out after this long. That counts as waiting, and uses up a few tries.
     pub fn was_silent(&mut self, time: Duration) {
         if self.since.is_none() {
             self.silence = time;
@@ -115,8 +115,8 @@ impl Trial<'_> {
         self.tries = TRIES;
     }
 
-    /// After a failure that passes: how long to wait before the next try; `None` if it was asked often enough. The
-    /// server may have `asked` for a pause.
+    /// After a transient failure: how long to wait before the next try; `None` if the retries are used up. The server
+    /// may have `asked` for a pause.
     pub fn again(&mut self, asked: Option<Duration>) -> Option<Duration> {
         let wait = asked.unwrap_or_default().max(self.pause);
         let now = self.all.clock.now();

@@ -1,13 +1,13 @@
 //! When the parts of an upload start, or its appends.
 //!
-//! Parts that start together share the line, and end together. Then the line idles while the store answers them all.
+//! Parts that start together share the link, and end together. Then the link idles while the store answers them all.
 //! Spread out, some parts send while another one waits.
 
 use std::time::{Duration, Instant};
 
 use crate::limits::{PART_LEN, PARTS_IN_FLIGHT, QUICK_PARTS_IN_FLIGHT};
 
-/// A part that takes longer shows a slow line. More parts would not fill it better, and a cut would lose more.
+/// A longer part time shows a slow link. More parts would not fill it better, and an outage would lose more.
 const QUICK: Duration = Duration::from_secs(10);
 /// The longest wait between two starts. It covers a store's usual time to answer.
 const GAP_MAX: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ impl Cadence {
         if self.took.is_some_and(|took| took < QUICK) { QUICK_PARTS_IN_FLIGHT } else { PARTS_IN_FLIGHT }
     }
 
-    /// The same under an upload limit of so many bytes a second. One part is enough to reach a low limit.
+    /// The same under an upload limit in bytes per second. One part is enough to reach a low limit.
     pub fn width_at(&self, limit: Option<u64>) -> usize {
         match limit {
             Some(rate) if rate <= PART_LEN / QUICK.as_secs() => 1,

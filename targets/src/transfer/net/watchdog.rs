@@ -1,4 +1,4 @@
-//! The timeout of a request. It counts from the last progress, so a slow line or a low limit never causes it.
+//! The timeout of a request. It counts from the last progress, so a slow link or a low limit never causes it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 
 use crate::limits::{PROGRESS_LEN, REQUEST_TIME};
 
-/// A request may stand behind others in a router's queue. While its server is heard, it gets up to so many extensions.
+/// A request may queue behind others in a router. While its server responds, it gets up to this many extensions.
 const EXTENSIONS_MAX: u32 = 8;
 
-/// When any request last heard from one server.
+/// When a server last sent data on any request.
 #[derive(Clone, Default)]
 pub(crate) struct LastHeard(Arc<Mutex<Option<Instant>>>);
 

@@ -1,7 +1,7 @@
-//! Requests over HTTP with a limit on everything: silence, tries, and bytes of the answer, whatever its server says.
+//! HTTP requests with a limit on everything: idle time, tries, and response size, whatever the server says.
 //!
-//! All requests that are sent here may be sent twice: they put a whole thing, ask, or remove. [`meaning`] says what an
-//! answer means, for all stores alike.
+//! All requests that are sent here are idempotent: they put a whole object, read, or remove. [`meaning`] classifies a
+//! response, for all stores alike.
 
 mod rclone;
 
@@ -32,7 +32,7 @@ use crate::transfer::xml;
 
 /// Bytes of an error's name in an answer.
 const CODE_LEN_MAX: usize = 64;
-/// The credentials that a server's words must not repeat.
+/// Credentials to redact from a server's messages.
 const SECRETS: [&str; 3] = ["password", "secret_access_key", "session_token"];
 /// The header that names a bucket's own region.
 pub(crate) const BUCKET_REGION: &str = "x-amz-bucket-region";
@@ -40,11 +40,10 @@ pub(crate) const BUCKET_REGION: &str = "x-amz-bucket-region";
 /// The meaning of a refusal, for all kinds of stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefusalKind {
-    /// The same request does better soon.
+    /// Transient: a retry may succeed.
     Passes,
-    /// So it does, and it is asked for less often.
+    /// Transient, and the client must slow down.
     Throttled,
-    /// There is no space.
     Full,
     /// The server takes no request of this length.
     TooLong,
@@ -92,7 +91,7 @@ pub(crate) fn meaning(status: StatusCode, code: &str, said: &str) -> RefusalKind
         return *meaning;
     }
     match status.as_u16() {
-        // 423 is a lock of a moment, 425 asks for the same again; from 520 on a proxy says that its server is away.
+        // 423 is a brief lock, 425 asks for a retry; from 520 on, a proxy reports that its server is unreachable.
         408 | 423 | 425 | 500 | 502 | 504 | 520..=524 => RefusalKind::Passes,
         429 | 503 => RefusalKind::Throttled,
         402 | 507 => RefusalKind::Full,
@@ -111,7 +110,7 @@ pub(crate) struct Wire {
     client: reqwest::Client,
     /// Takes the place of `client`, for a drive.
     rclone: Option<Arc<Rclone>>,
-    /// Looks at what comes as a success.
+    /// Checks each successful response.
     look: AnswerCheck,
     /// The target's URL, for people.
     url: String,
@@ -124,7 +123,7 @@ pub(crate) struct Wire {
     open_time: Duration,
 }
 
-/// Looks at a successful answer: some stores say there that they failed.
+/// Checks a successful response: some stores report failures in it.
 pub(crate) type AnswerCheck = fn(&WireRequest, HttpAnswer) -> Result<HttpAnswer, WireError>;
 
 impl fmt::Debug for Wire {
@@ -143,7 +142,7 @@ pub(crate) struct WireRequest {
 }
 
 impl WireRequest {
-    /// A proxy or rclone may take a whole body at once, and pass it on beside others. A dead line shows sooner, in TCP.
+    /// A proxy or rclone may take a whole body at once, and pass it on beside others. A dead link shows sooner, in TCP.
     fn silence(&self) -> Duration {
         let answer_len = self.answer_max.saturating_mul(2).min(ANSWER_LEN_MAX).max(self.answer_max);
         request_ms(answer_len.saturating_add(self.body.len() as u64 * PARTS_IN_FLIGHT as u64))
@@ -173,13 +172,13 @@ pub(crate) enum WireError {
     Status {
         status: StatusCode,
         code: String,
-        /// The server's own words, made harmless.
+        /// The server's message, sanitised.
         said: String,
         wait: Option<Duration>,
         /// The region that it names.
         region: Option<String>,
     },
-    /// Something that is not only read is there now.
+    /// A redirect of a request that is not a read.
     #[error("it redirects to {0}: if the target is there, use that address")]
     Elsewhere(String),
     #[error("{0}")]
@@ -198,7 +197,7 @@ impl WireError {
         WireError::Status { status, code, said: String::new(), wait: None, region: None }
     }
 
-    /// Whether the same request may soon do better.
+    /// Whether the error is transient.
     pub fn passes(&self) -> bool {
         match self {
             WireError::Unreachable(_) | WireError::TimedOut(_) | WireError::Short => true,
@@ -240,7 +239,7 @@ impl WireError {
     }
 }
 
-/// How long a request may seem silent while so many bytes move where this process cannot see them.
+/// The idle timeout of a request while this many bytes move where this process cannot see them.
 pub(crate) fn request_ms(bytes: u64) -> Duration {
     Duration::from_millis(REQUEST_MS + bytes.saturating_mul(1000) / SLOWEST_BYTES_PER_S)
 }
@@ -253,7 +252,7 @@ impl Wire {
             .user_agent(concat!("zoneward/", env!("CARGO_PKG_VERSION")))
             .http1_only()
             .connect_timeout(Duration::from_millis(CONNECT_MS))
-            // A router that started anew knows nothing of this connection, and says nothing.
+            // A restarted router has forgotten this connection, and stays silent.
             .tcp_user_timeout(SILENCE)
             .tcp_keepalive(SILENCE / 4)
             .tcp_keepalive_interval(SILENCE / 4)
@@ -306,7 +305,7 @@ impl Wire {
         (self.sent.load(Ordering::Relaxed), self.received.load(Ordering::Relaxed))
     }
 
-    /// Sends a request until it is answered, or until its patience ends.
+    /// Sends a request until it is answered or times out.
     pub async fn ask(&self, ask: &WireRequest) -> Result<HttpAnswer, WireError> {
         self.ask_doubting(ask, None).await
     }
@@ -459,7 +458,7 @@ impl Wire {
             return WireError::Nonsense(t!("it does not support TLS; its URL without TLS is {plain}"));
         }
         if let Some(rustls::Error::InvalidCertificate(why)) = causes(e).find_map(|e| e.downcast_ref()) {
-            // This may pass: the login page of a hotel's network looks the same.
+            // This may be transient: a hotel's captive portal looks the same.
             let anew = how_to_certify(&reasons(e), url.host_str().unwrap_or_default());
             return WireError::Unreachable(anew.unwrap_or_else(|| t!("{}; {:t}", reasons(e), certificate_advice(why))));
         }
@@ -482,7 +481,7 @@ fn is_range(asked: &HeaderMap, answer: &HeaderMap) -> bool {
     named.is_some_and(|(range, _)| asked == Some(range))
 }
 
-/// Where an answer sends us, if it does. What S3 says of regions is for its adapter.
+/// The redirect target, if any. S3's region hints are left to its adapter.
 fn elsewhere(response: &reqwest::Response, from: &Url) -> Option<Url> {
     if !response.status().is_redirection() {
         return None;
@@ -500,7 +499,7 @@ fn same_server(from: &Url, to: &Url) -> bool {
         || from.host() == to.host() && from.scheme() == "http" && to.scheme() == "https" && usual(from) && usual(to)
 }
 
-/// How long a server asks to wait: in seconds, or until a moment by its own clock.
+/// How long a server asks to wait: in seconds, or until a time by its own clock.
 fn wait_of(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let text = |name| headers.get(name).and_then(|v| v.to_str().ok()).map(str::trim);
     let date = |text: &str| text.parse::<actix_http::header::HttpDate>().ok().map(SystemTime::from);

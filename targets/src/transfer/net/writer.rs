@@ -1,9 +1,8 @@
-//! A sector on its way into a store of parts.
+//! A sector being uploaded to a store of parts.
 //!
-//! Bytes are gathered into parts of [`PART_LEN`]; each that is full is sent while the next ones fill. Memory is bounded
-//! by the parts that are open and those on their way. When a writer is dropped, the bytes that fill no part yet are put
-//! beside the parts, so that whoever opens the sector next goes on at the very byte; a writer that is killed loses only
-//! them.
+//! Bytes are gathered into parts of [`PART_LEN`]; each full one is sent while the next ones fill. Memory is bounded by
+//! the open parts and those in flight. When a writer is dropped, the bytes that fill no part yet are stored beside the
+//! parts, so that the next writer resumes at the exact byte; a writer that is killed loses only those.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,10 +77,10 @@ struct WriterState {
     upload: Option<String>,
     /// The end of what was written.
     end: u64,
-    /// A part could not be sent: the first reason is told once.
+    /// Sending a part failed: the first error is reported once.
     failed: bool,
     why: Option<TargetError>,
-    /// Sealed or thrown away: nothing is to be kept.
+    /// Sealed or discarded: nothing is to be kept.
     done: bool,
 }
 
@@ -114,7 +113,6 @@ impl PartUpload {
     }
 }
 
-/// How a writer begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriterStart {
     /// It asks the store what earlier writers left, or sealed.
@@ -125,7 +123,6 @@ pub(crate) enum WriterStart {
     Unnoted,
 }
 
-/// The writer of one sector.
 pub(crate) struct MultipartWriter {
     shared: Arc<PartUpload>,
     start: WriterStart,
@@ -154,7 +151,7 @@ impl MultipartWriter {
         Ok(Self { shared, start, offset, _held: held })
     }
 
-    /// Sends a part that is full, when there is space for it among those on their way.
+    /// Sends a full part, once there is a free slot among those in flight.
     fn send(&self, index: u64, bytes: Bytes) -> Result<(), TargetError> {
         let shared = &self.shared;
         let upload = self.upload()?;
@@ -204,7 +201,7 @@ impl MultipartWriter {
             let upload = store.begin(which).await?;
             let noted = UploadNote::new(Some(upload.clone())).write(&*store, Op::Write, which).await;
             if noted.is_err() {
-                // Nobody would ever know of it. The first failure tells more.
+                // Nobody would ever know of it. The first error matters more.
                 let _ = store.throw_away(Op::Write, which, &upload).await;
             }
             noted.map(|()| upload)
@@ -214,7 +211,7 @@ impl MultipartWriter {
         Ok(upload)
     }
 
-    /// Puts bytes into the parts they belong to; answers the parts that are full now.
+    /// Puts bytes into the parts they belong to; returns the parts that are full now.
     fn fill(&self, offset: u64, bytes: &[u8]) -> Result<Vec<(u64, Bytes)>, TargetError> {
         let mut state = self.shared.lock();
         let state = &mut *state;
@@ -257,7 +254,7 @@ impl MultipartWriter {
         Ok(())
     }
 
-    /// Sends the short last part beside those that are still on their way. It stays here too, in case the seal fails.
+    /// Sends the short last part alongside those still in flight. It stays here too, in case the seal fails.
     fn send_last(&self, len: u64) -> Result<(), TargetError> {
         let index = len / PART_LEN;
         let state = self.shared.lock();
@@ -275,7 +272,7 @@ impl MultipartWriter {
         TargetError::Poisoned { op, what: self.shared.which.incoming() }
     }
 
-    /// Waits until nothing is on its way.
+    /// Waits until nothing is in flight.
     fn settle(&self) -> MutexGuard<'_, WriterState> {
         self.shared.wait_until(self.shared.lock(), |s| s.in_flight == 0)
     }
@@ -291,7 +288,7 @@ impl MultipartWriter {
         let rest = (len % PART_LEN) as usize;
         let mut parts = Vec::new();
         for index in 0..whole_parts {
-            // A gap: what is before it is what there is.
+            // A gap: only the bytes before it count.
             parts.push(state.sent.get(&index).cloned().ok_or_else(|| wrong(index * PART_LEN))?);
         }
         if rest == 0 {
@@ -326,7 +323,7 @@ async fn find(store: &dyn PartStore, which: SectorKey, start: WriterStart) -> Re
         state.upload = Some(upload);
         parts = held.into_iter().map(|p| (p.index, p)).collect();
     }
-    // Whole parts from the first without a gap count; what is behind one is sent again.
+    // Complete parts count up to the first gap; those after it are sent again.
     while let Some(part) = parts.remove(&(state.sent.len() as u64)).filter(|p| p.len == PART_LEN) {
         state.sent.insert(part.index, part);
     }
@@ -417,7 +414,7 @@ impl IncomingSector for MultipartWriter {
         let sealed: Result<(), AssemblyError> = wait(RequestTimeouts::Long, task).map_err(self.shared.io(op))?;
         let never = sealed.as_ref().is_err_and(|e| e.never);
         if never {
-            // Nobody should go on with them.
+            // Nobody should resume them.
             let store = self.shared.store.clone();
             let _ = wait(RequestTimeouts::Short, async move { discard(store, op, which).await });
         }

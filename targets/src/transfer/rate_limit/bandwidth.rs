@@ -1,7 +1,7 @@
 //! One rate limiter for all connections of a process.
 //!
-//! A piece reserves the next free stretch of time, and passes when that begins. So the connections take turns, and none
-//! is silent for so long that its server hangs up.
+//! A piece reserves the next free time slot, and passes when that begins. So the connections take turns, and none is
+//! idle for so long that its server hangs up.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! Writers and readers under a [`Flow`].
 //!
-//! A download is limited by asking for short ranges. Reading a long answer slowly would not do: the kernel, `ssh` and
-//! QUIC each take MiB from the line before anybody reads them.
+//! A download is limited by asking for short ranges. Reading a long response slowly would not do: the kernel, `ssh` and
+//! QUIC each buffer MiB before anybody reads them.
 
 use std::ops::Range;
 

@@ -1,9 +1,9 @@
 //! A large file that changes all the time would keep the follower reading without a pause. So a file that was slow to
-//! read *rests*: its changes are deferred for a multiple of that time. Files that are too large for the journal, or
-//! cannot be read, are left out too.
+//! read gets a cooldown: its changes are deferred for a multiple of that time. Files that are too large for the
+//! journal, or unreadable, are skipped too.
 //!
-//! All of these are *late*: the moment lacks their last change, and says so. A file's hard links and a database's logs
-//! are deferred with it, so that a moment never has one without the other.
+//! All of these are *late*: the recovery point lacks their last change, and says so. A file's hard links and a
+//! database's logs are deferred with it, so that a recovery point never has one without the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -18,11 +18,11 @@ use zoneward_zone::util::path_warnings::told;
 use super::to_read;
 use crate::journal::spool::COMPACT_LEN;
 
-/// A file rests for this many times as long as its reading took.
+/// A file's cooldown, as a multiple of its read time.
 const REST_FACTOR: f64 = 10.0;
-/// A shorter file rests only if it is a database in use. Bytes.
+/// Bytes. A smaller file gets a cooldown only if it is a database in use.
 const REST_LEN_MIN: u64 = 8 << 20;
-/// A database rests this long if copying it held up its program, or gave no whole copy.
+/// A database's cooldown if copying it blocked its program, or gave no intact copy.
 const TROUBLED_REST: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,7 +35,7 @@ enum Why {
 #[derive(Clone, Default)]
 pub(super) struct LateFiles {
     files: BTreeMap<Vec<u8>, Why>,
-    /// The end of each rest. A file rests whether or not it has changed again.
+    /// The end of each cooldown. It applies whether or not the file has changed again.
     resting: BTreeMap<Vec<u8>, Instant>,
 }
 
@@ -52,7 +52,7 @@ impl LateFiles {
         self.files.values().any(|why| *why == Why::TooLarge)
     }
 
-    /// The changed files whose rest is over.
+    /// The changed files whose cooldown is over.
     pub fn due(&self) -> impl Iterator<Item = &[u8]> {
         let resting = self.files.iter().filter(|(_, why)| **why == Why::Resting).map(|(path, _)| path.as_slice());
         resting.filter(move |path| self.has_rested(path))
@@ -87,7 +87,7 @@ impl LateFiles {
         });
     }
 
-    /// Why the content of a changed file is not read now, with so much `room` in the journal.
+    /// Why a changed file's content is not read now, given `room` in the journal.
     fn why_not_now(&self, change: &EntryChange, space: u64) -> Option<Why> {
         let (path, len) = to_read(change)?;
         if len > space.clamp(REST_LEN_MIN, COMPACT_LEN) {
@@ -99,7 +99,7 @@ impl LateFiles {
         }
     }
 
-    /// Lets the files rest that had a large share in a reading.
+    /// Starts a cooldown for files that were a large share of a read.
     pub fn were_read(&mut self, sizes: Vec<(Vec<u8>, u64)>, took: Duration) {
         let all = sizes.iter().map(|(_, len)| len).sum::<u64>() as f64;
         for (path, len) in sizes.into_iter().filter(|(_, len)| *len >= REST_LEN_MIN) {
@@ -110,14 +110,14 @@ impl LateFiles {
         }
     }
 
-    /// Lets the databases in use rest after a slow reading, which has probably waited for their locks.
+    /// Starts a cooldown for databases in use after a slow read, which probably waited for their locks.
     pub fn were_copied(&mut self, databases: Vec<Vec<u8>>, took: Duration, verdict: &SourceVerdict) {
         for path in databases {
             let is_doubtful = verdict.doubtful.contains_key(&path);
             let is_troubled =
                 is_doubtful || verdict.notes.iter().any(|note| note.english().starts_with(told(&path, "").english()));
             if is_doubtful {
-                // Its copy may not be consistent, so it is read again after its rest.
+                // Its copy may be inconsistent, so it is reread after its cooldown.
                 self.files.insert(path.clone(), Why::Resting);
             }
             if is_troubled {

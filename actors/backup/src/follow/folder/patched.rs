@@ -1,6 +1,7 @@
-//! A large file that changes in place is stored as a patch on its former content. A scan offers the last moment's
-//! content for that. But the state directory has block hashes only for the base's, and a moment must not name content
-//! in another journal. So this module remembers the base's content of such files, and each moment patches that.
+//! A large file that changes in place is stored as a patch on its former content. A scan offers the last recovery
+//! point's content for that. But the state directory has block hashes only for the base's, and a recovery point must
+//! not refer to another journal. So this module remembers the base's content of such files, and each point patches
+//! that.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use zoneward_zone::Zone;
 
 use super::line_of;
 
-/// A file with more extents is cut anew. With those of its changes, its line might not fit into a record.
+/// A file with more extents is rechunked. With those of its changes, its line might not fit in a record.
 const EXTENTS_MAX: usize = 64 << 10;
 
 /// The base's content of the large files that have changed in this run.
@@ -22,8 +23,8 @@ const EXTENTS_MAX: usize = 64 << 10;
 pub(super) struct PatchedFiles(HashMap<Vec<u8>, Extents>);
 
 impl PatchedFiles {
-    /// Gives each file the base's content as its former one. The scan gave it that of the last moment, which differs
-    /// from the base by `changed`.
+    /// Sets each file's former content to the base's. The scan set that of the last recovery point, which differs from
+    /// the base by `changed`.
     pub fn set_formers(&mut self, zone: &Zone, base: &[LayerId], changed: &[CatalogLine], changes: &mut [EntryChange]) {
         let mut gone: Option<Arc<BTreeSet<u32>>> = None;
         for change in changes {

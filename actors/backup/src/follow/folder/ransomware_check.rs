@@ -1,6 +1,6 @@
-//! Ransomware must raise an alarm quickly, but only a checkpoint can raise one: moments do not pass the zone's log. So
-//! a follower watches its own moments for corrupted files ([`crate::ransomware`]), and asks for a backup if it finds
-//! them.
+//! Ransomware must raise an alarm quickly, but only a checkpoint can raise one: recovery points bypass the zone's log.
+//! So a follower checks its own points for corrupted files ([`crate::ransomware`]), and requests a backup if it finds
+//! any.
 
 use zoneward_model::records::Source;
 use zoneward_sectors::catalog::CatalogLine;
@@ -10,7 +10,7 @@ use zoneward_zone::errors::ZoneError;
 
 use crate::ransomware;
 
-/// The possibly damaged files in the moments of one run.
+/// Possibly damaged files in one run's recovery points.
 #[derive(Default)]
 pub(super) struct RansomwareSuspicion {
     /// The number of such files that were recorded since the last comparison with the base.

@@ -1,6 +1,5 @@
-//! Renaming a large folder makes all its files look new, which may be too much to read for one moment. This module
-//! recognizes them by inode, size and modification time. They keep their stored content until the next backup reads
-//! them.
+//! Renaming a large folder makes all its files look new, which may be too much to read for one recovery point. This
+//! module recognizes them by inode, size and mtime. They keep their stored content until the next backup reads them.
 
 use std::collections::HashMap;
 

@@ -1,10 +1,10 @@
-//! Whole sectors restore nothing if the catalog that lists their files is unreadable, or points outside them. This part
-//! of a check reads the catalog of every backup, in sweeps (see `sweep`), and verifies that each extent is inside a
-//! known sector.
+//! Intact sectors restore nothing if the catalog that lists their files is unreadable, or points outside them. This
+//! part of a check reads the catalog of every backup, in sweeps (see `sweep`), and verifies that each extent is inside
+//! a known sector.
 //!
-//! On the way it names the files that damage reaches, finds backups that hold a zone's keys, and checks that the stored
-//! log of a database has no hole. It must run after the copies were read, because it needs their damage. A write-only
-//! catalog that cannot be opened here is counted, and is no finding.
+//! It also lists the files affected by damage, finds backups that hold a zone's keys, and checks that the stored log of
+//! a database has no gap. It must run after the copies were read, because it needs their damage. A write-only catalog
+//! that cannot be opened here is counted, but is not a finding.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
@@ -133,7 +133,7 @@ impl Checker<'_> {
 
 /// The part of an entry that a check needs.
 struct Facts {
-    /// If damage reaches it: whether other copies hold it whole.
+    /// If it is damaged: whether other copies hold it intact.
     other_copy: Option<bool>,
     has_links: bool,
     rare: Option<Box<RareFacts>>,
@@ -170,9 +170,9 @@ struct ChainBatch<'a, 'z> {
 struct Seen {
     broken: BTreeSet<usize>,
     homes: BTreeMap<usize, HomeFinder>,
-    /// Damaged files that have further names, which are as damaged: their chains, and `other_copy`.
+    /// Damaged files with hard links, which are equally damaged: their chains, and `other_copy`.
     holders: HashMap<Vec<u8>, Vec<(Range<usize>, bool)>>,
-    /// The last damaged path beyond [`FILES_MAX`] that other copies hold whole, and the last that none does. The
+    /// The last damaged path beyond [`FILES_MAX`] that other copies hold intact, and the last that none does. The
     /// versions of a path count as one file.
     last_counted_held: Vec<u8>,
     last_counted_lost: Vec<u8>,
@@ -298,7 +298,7 @@ impl ChainBatch<'_, '_> {
         }
     }
 
-    /// Reports what only a whole chain shows: homes, and holes in a database's log.
+    /// Reports what only a complete chain shows: state directories, and gaps in a database's log.
     fn finish(mut self) -> Result<(), ZoneError> {
         let mut seen = std::mem::take(&mut self.seen);
         for (chain, finder) in seen.homes {

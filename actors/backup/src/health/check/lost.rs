@@ -1,8 +1,8 @@
-//! A damaged copy need not mean a lost file: a restore takes each segment from whichever copy has it right. This module
-//! combines the bad segments of all copies of a sector. It maps them to ranges of the sector's tar stream, and so tells
-//! for a file whether damage reaches it, and whether another copy still holds it.
+//! A damaged copy need not mean a lost file: a restore takes each segment from whichever copy has it intact. This
+//! module combines the bad segments of all copies of a sector. It maps them to ranges of the sector's tar stream, and
+//! so determines whether a file is affected, and whether another copy still holds it.
 //!
-//! In doubt, more counts as damaged. Without a seek table, a bad segment reaches the whole sector.
+//! In doubt, more counts as damaged. Without a seek table, a bad segment affects the whole sector.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -16,7 +16,6 @@ use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::tree::entry::Extent;
 use zoneward_sectors::tree::extents::Extents;
 
-/// The unreadable parts of a copy.
 #[derive(Debug)]
 pub(super) enum LostParts {
     All,
@@ -30,7 +29,6 @@ impl Default for LostParts {
 }
 
 impl LostParts {
-    /// The parts that one error shows to be bad.
     pub fn of(e: &SectorReadError) -> Self {
         match e {
             SectorReadError::Segment(i) => Self::Segments(BTreeSet::from([*i])),
@@ -48,9 +46,9 @@ impl LostParts {
 /// The damage that remains when all copies of a sector are combined.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct CombinedDamage {
-    /// Wrong in some copy.
+    /// Damaged in some copy.
     some: Parts,
-    /// Wrong in each.
+    /// Damaged in all.
     every: Parts,
 }
 
@@ -94,17 +92,17 @@ impl CombinedDamage {
         Self { some: if is_one_all_lost { Parts::All } else { Parts::of(some) }, every }
     }
 
-    /// Whether all content can be had from some copy or other.
+    /// Whether all content is available from some copy.
     pub fn is_whole(&self) -> bool {
         self.every == Parts::None
     }
 
-    /// Whether it takes a seek table to tell which files are concerned.
+    /// Whether a seek table is needed to find the affected files.
     pub fn needs_table(&self) -> bool {
         matches!(self.every, Parts::Segments(_)) || matches!(self.some, Parts::Segments(_))
     }
 
-    /// The damaged ranges of the tar stream. Without a seek table, any damage reaches all of it.
+    /// The damaged ranges of the tar stream. Without a seek table, any damage affects all of it.
     pub fn reach(&self, table: Option<&SeekTable>) -> DamageReach {
         let ranges = |parts: &Parts| match (parts, table) {
             (Parts::None, _) => Vec::new(),
@@ -123,14 +121,14 @@ pub(super) struct DamageReach {
 }
 
 impl DamageReach {
-    /// The reach of a sector without any copy.
+    /// The damage of a sector without any copy.
     pub fn everywhere() -> Self {
         CombinedDamage::of([&LostParts::All], false).reach(None)
     }
 }
 
 /// The sectors of kept backups that have no copy left, each with the numbers of those backups. Sectors with a copy in
-/// `seen` are left out: reading that has told of them.
+/// `seen` are omitted: reading it has reported them.
 pub(super) fn without_copy(state: &State, seen: impl Iterator<Item = CopyId>) -> BTreeMap<SectorId, Vec<u64>> {
     let mut gone = state.gone();
     for copy in seen.filter_map(|id| state.copies.get(&id)) {
@@ -176,7 +174,7 @@ fn touches(ranges: &[Range<u64>], offset: u64, len: u64) -> bool {
     ranges.get(after).is_some_and(|r| r.start < offset.saturating_add(len))
 }
 
-/// `None` if no damage reaches this content. Otherwise whether other copies have all of it.
+/// `None` if this content is undamaged. Otherwise whether other copies have all of it.
 pub(super) fn reached(extents: &Extents, of: &HashMap<u32, DamageReach>) -> io::Result<Option<bool>> {
     if of.is_empty() {
         return Ok(None);
@@ -195,15 +193,13 @@ pub(super) fn reached(extents: &Extents, of: &HashMap<u32, DamageReach>) -> io::
     Ok(reached)
 }
 
-/// Copies of one sector with which something is wrong.
 #[derive(Default)]
 pub(super) struct DamagedCopies<'a> {
     copies: Vec<(&'a BackupCopy, &'a LostParts)>,
-    /// The sector also has a whole copy.
+    /// The sector also has an intact copy.
     is_one_whole: bool,
 }
 
-/// Groups the damaged ones among these copies by sector.
 pub(super) fn by_sector<'a>(
     copies: &[&'a BackupCopy],
     lost: &'a BTreeMap<CopyId, LostParts>,
@@ -225,8 +221,8 @@ impl DamagedCopies<'_> {
         CombinedDamage::of(self.copies.iter().map(|(_, l)| *l), self.is_one_whole)
     }
 
-    /// The copy that must go on counting for the sector although it is damaged. That is the case if all copies are
-    /// damaged and are whole together, because whole ones are then rebuilt from them. If only one copy is wanted, none
+    /// The copy that must still count for the sector although it is damaged. That applies if all copies are damaged but
+    /// together have all the data, because intact ones are then rebuilt from them. If only one copy is configured, none
     /// would be.
     pub fn standing(&self, copies_wanted: u8) -> Option<CopyId> {
         let are_all_damaged = !self.is_one_whole && self.copies.len() >= 2;

@@ -2,7 +2,7 @@
 //! then reads all segments or a random share of them on several threads.
 //!
 //! Copies are taken a few sectors at a time, which bounds memory and open files. All copies of a sector are in the same
-//! batch, because only together do they show which content is lost. A target that keeps failing to answer is skipped.
+//! batch, because only together do they show which content is lost. A target that keeps failing to respond is skipped.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,10 +26,9 @@ use crate::health::verify_copy::{ExaminedCopy, SegmentBuffers};
 /// Sectors whose copies are open at once. Each copy holds a file and its tables.
 const OPEN_MAX: usize = if cfg!(test) { 2 } else { 64 };
 
-/// The time that one target may cost with reads that fail without an answer.
+/// The most time spent on one target's reads that get no response.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// A copy's record, and its open file.
 type OpenCopy<'c> = (&'c BackupCopy, ExaminedCopy<'c>);
 
 /// The time lost on each target that does not answer. Beyond a limit the target is skipped, or a check would wait for
@@ -68,7 +67,7 @@ impl TargetTimeouts {
 }
 
 impl Checker<'_> {
-    /// Checks every copy that still matters, on the targets at hand.
+    /// Checks every copy that still matters, on the available targets.
     pub(super) fn copies(&mut self) -> Result<(), ZoneError> {
         let state = self.zone.state();
         let stored = state.copies.values().filter(|copy| copy.is_stored());
@@ -89,7 +88,7 @@ impl Checker<'_> {
         };
         let mut all: Vec<&BackupCopy> = state.copies.grouped().filter(matters).collect();
         self.report.sectors = all.chunk_by(|a, b| a.sector == b.sector).count() as u64;
-        // A target that is away was named already.
+        // An offline target was already reported.
         all.retain(|c| self.zone.target(c.target).is_some());
         self.progress.total.store(self.estimate(&all), Ordering::Relaxed);
         let by_sector = Vec::from_iter(all.chunk_by(|a, b| a.sector == b.sector));
@@ -112,7 +111,6 @@ impl Checker<'_> {
         copies.iter().map(len).sum()
     }
 
-    /// Checks all copies of some sectors.
     fn sectors(&mut self, copies: &[&BackupCopy]) -> Result<(), ZoneError> {
         let opener = self.opener;
         let mut opened: Vec<OpenCopy<'_>> = Vec::new();
@@ -188,7 +186,7 @@ impl Checker<'_> {
             let combined = of_sector.together();
             let known_table = tables.get(&sector).copied();
             let lacks_table = combined.needs_table() && known_table.is_none();
-            // If no copy has its seek table right, that is found by reading, as a restore does it.
+            // If no copy has an intact seek table, it is found by reading, as in a restore.
             let reach = if lacks_table
                 && self.depth == CheckDepth::Everything
                 && let Ok(reader) = self.opener.sector(number)
@@ -205,7 +203,6 @@ impl Checker<'_> {
         }
     }
 
-    /// A copy, as progress shows it.
     fn label(&self, copy: &BackupCopy) -> Text {
         let target = self.zone.state().targets.get(&copy.target).map_or("", |t| &t.name);
         t!("{target}: sector {}", copy.sector)

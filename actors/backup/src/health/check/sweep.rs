@@ -69,7 +69,6 @@ pub(super) trait SweepVisitor {
     fn broken(&mut self, chains: &[usize], error: &ZoneError);
 }
 
-/// A position in a layer.
 struct Cursor<T> {
     layer: LayerId,
     chains: Range<usize>,
@@ -81,7 +80,7 @@ struct Cursor<T> {
     next_part: usize,
     next_line: usize,
     next_suffix: usize,
-    /// The failure that cut `part` short. It is returned after the lines before it.
+    /// The failure that truncated `part`. It is returned after the lines before it.
     error: Option<ZoneError>,
 }
 
@@ -154,7 +153,6 @@ impl<T> PartialEq for Cursor<T> {
 
 impl<T> Eq for Cursor<T> {}
 
-/// The number of first layers that two chains share.
 fn shared_len(a: &[LayerId], b: &[LayerId]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
@@ -217,7 +215,7 @@ pub(super) fn sweep(chains: &[&[LayerId]], visitor: &mut impl SweepVisitor) -> R
     }
 }
 
-/// Gives each chain the line of its latest layer among these, which stand at one path and are in preorder.
+/// Gives each chain the line of its latest layer among these, which are at the same path and in preorder.
 fn visit_path<V: SweepVisitor>(cursors: &[Cursor<V::Facts>], unbroken: &[usize], visitor: &mut V) {
     for (i, cursor) in cursors.iter().enumerate() {
         let Some(facts) = &cursor.facts else { continue };

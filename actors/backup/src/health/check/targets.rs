@@ -1,6 +1,6 @@
-//! After a disaster, a recovery has no state: it relies on a target's head, its key files and its listing. So whole
-//! sectors are not enough, and this part of a check compares those with what the zone wrote. It also reports the signs
-//! of a failing disk that cost no data yet: files that parity has repaired, and a changed reserve.
+//! Disaster recovery has no state: it relies on a target's head, key files and listing. So intact sectors are not
+//! enough, and this part of a check compares those with what the zone wrote. It also reports signs of a failing disk
+//! that have cost no data yet: files that parity has repaired, and a changed reserve.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use super::Checker;
 use crate::copies::listing;
 use crate::health::parity_repair;
 
-/// How long a head may be on its way into the state, and how often it is looked for.
+/// The timeout for a head to appear in the state, and the polling interval.
 const HEAD_WAIT: Duration = Duration::from_secs(3);
 const HEAD_LOOK: Duration = Duration::from_millis(100);
 
@@ -87,7 +87,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Names the damage that this check has met and parity has repaired. No copy is lost by it.
+    /// Reports the damage that this check found and parity repaired. It loses no copy.
     pub(super) fn mended(&mut self, before: &BTreeMap<TargetId, Vec<RepairedFile>>) {
         let state = self.zone.state();
         parity_repair::tend(self.zone, ParityWork::Sweep, |_| true);
@@ -100,7 +100,7 @@ impl Checker<'_> {
                 }
                 let file = match mended.copy {
                     None => MARKER_NAME.to_owned(),
-                    // It is no copy of the zone's, or it has further damage and was reported for that.
+                    // It is not one of the zone's copies, or it was reported for further damage.
                     Some(copy) if !state.copies.contains_key(&copy) || self.lost.contains_key(&copy) => continue,
                     Some(copy) => format!("{copy}.zws"),
                 };
@@ -142,7 +142,7 @@ impl Checker<'_> {
                         self.warn(id, what);
                     }
                 }
-                // The listing below reports a target that does not answer.
+                // The listing below reports an unresponsive target.
                 Err(e) if e.retry() == zoneward_targets::TargetRetry::Later => {}
                 Err(e) => self.find(Some(id), None, None, chain(&e), false),
             }

@@ -1,4 +1,4 @@
-//! Finds the earlier file whose place each candidate has taken, once the history is replayed.
+//! Finds the earlier file that each candidate has replaced, once the history is replayed.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -21,7 +21,7 @@ fn ending(path: &[u8]) -> &[u8] {
     name.iter().rposition(|b| *b == b'.').map_or(&[], |dot| &name[dot..])
 }
 
-/// The paths that `path` may have been made of by lengthening its last name, the longest first.
+/// The paths from which `path` may have come by lengthening its file name, longest first.
 fn shorter_paths(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     let name_start = path.len() - split(path).1.len();
     (name_start + 1..path.len()).rev().filter(|end| !path[*end].is_ascii_alphanumeric()).map(|end| &path[..end])
@@ -40,7 +40,7 @@ impl Candidate {
 }
 
 impl Earlier {
-    /// The old name must have gone at most one backup before the new one came.
+    /// The old name must have vanished at most one backup before the new one appeared.
     fn went_in_time_for(&self, candidate: &Candidate, now: HistoryPoint) -> bool {
         self.gone.unwrap_or(now).shown_by() + 1 >= candidate.came(now)
     }
@@ -101,7 +101,7 @@ impl RansomwareInquiry {
     fn judge_in_place(&mut self, path: Vec<u8>, candidate: &Candidate, earlier: Earlier, now: HistoryPoint) {
         if candidate.version.size == 0 {
             if could_be_missed(&path) {
-                // Python's mark of a package is empty as often as not. A source of one file has no path.
+                // Python's package marker is often empty. A single-file source has no path.
                 let is_clear = path.is_empty() || (has_known_ending(&path) && !path.ends_with(b"__init__.py"));
                 self.add(earlier, Some(path), FileHarm::Emptied, is_clear, now);
             }
@@ -169,7 +169,7 @@ impl RansomwareInquiry {
         true
     }
 
-    /// Pairs the files that went with those that came to their folder at that time, by size. Returns the others.
+    /// Pairs deleted files with those that appeared in their folder at that time, by size. Returns the others.
     fn judge_other_names(
         &mut self,
         nameless: Vec<(Vec<u8>, Candidate)>,
@@ -220,7 +220,7 @@ impl RansomwareInquiry {
                 self.add(earlier, Some(key.3.clone()), FileHarm::OtherName, is_clear, now);
             } else if fitting.iter().any(|sizes| all.range(sizes.clone()).take(PARTNERS_MAX).any(|(key, _)| fits(&key)))
             {
-                // A file that a person has deleted may have taken its partner. One file too many is the smaller harm.
+                // A file that a user deleted may have taken its partner. One file too many is the smaller harm.
                 self.add(earlier, None, FileHarm::OtherName, false, now);
             }
         }
@@ -230,7 +230,7 @@ impl RansomwareInquiry {
         unpaired
     }
 
-    /// People empty and replace files too. A few such files are not undone together with corruption of another kind.
+    /// Users empty and replace files too. A few such files are not undone together with corruption of another kind.
     fn spare_without_company(&mut self, harm: FileHarm) {
         let own = self.ruin.evidence().filter(|file| file.harm == harm).count();
         let is_the_only_kind = own > 0 && own == self.ruin.evidence().count();
@@ -240,7 +240,7 @@ impl RansomwareInquiry {
         }
     }
 
-    /// Most new files without a former version have nothing to do with an attack. Names the others.
+    /// Most new files without a former version are unrelated to an attack. Reports the others.
     fn sort_new_files(&mut self, new: Vec<(Vec<u8>, Candidate)>) {
         let renamed =
             self.ruin.evidence().filter(|file| matches!(file.harm, FileHarm::LongerName | FileHarm::OtherName));
@@ -285,7 +285,7 @@ impl RansomwareInquiry {
     }
 }
 
-/// Noise under a longer name needs no comparison: nothing but encryption leaves that.
+/// Random data under a longer name needs no comparison: only encryption leaves that.
 fn is_renamed_and_damaged(former: &FileVersion, now: &FileVersion) -> bool {
     !now.is_same_as(former) && (now.looks_odd() || compare(former, now, true) == Verdict::Damaged)
 }

@@ -1,6 +1,6 @@
 //! A killed command leaves open sectors in the state, and unfinished files on the targets. The next one cleans up.
 //!
-//! The clean-up takes all open work for interrupted, which is true only while the command holds the state directory's
+//! The clean-up treats all open work as interrupted, which is true only while the command holds the state directory's
 //! lock.
 
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(in crate::work) struct UnfinishedSectors(Vec<(Arc<dyn Target>, ZoneAlias, Ve
 
 impl UnfinishedSectors {
     pub fn list(zone: &Zone) -> Self {
-        // Beside an offline backup, the zone may be writing them.
+        // During an offline backup, the zone may be writing them.
         if zone.is_offline() {
             return Self(Vec::new());
         }
@@ -83,8 +83,8 @@ fn remove_given_up(zone: &mut Zone) -> Result<(), ZoneError> {
     Runner::new(zone, 1, &Arc::default()).run(zone, |_, work| is_removal(work))
 }
 
-/// Gives up open system sectors, and the open copies of sealed sectors that cannot be resumed. Nobody else works in
-/// this state directory, so all of those were interrupted. `is_meant` chooses the sectors whose copies are looked at.
+/// Abandons open system sectors, and the open copies of sealed sectors that cannot be resumed. Nobody else works in
+/// this state directory, so all of those were interrupted. `is_meant` chooses the sectors whose copies are checked.
 pub(super) fn give_up_cut_work(zone: &mut Zone, is_meant: fn(&RawSector) -> bool) -> Result<(), ZoneError> {
     let state = zone.state();
     let systems: Vec<SectorId> =

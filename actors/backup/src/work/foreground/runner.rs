@@ -59,7 +59,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// What each target takes, as far as is known by now.
+    /// What each target accepts, as far as is known.
     pub fn takes(&self, state: &State) -> TargetCapacities {
         self.refused.narrow(state, self.reported.clone())
     }
@@ -111,7 +111,6 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// The work that was done, and what is left undone.
     pub fn finish(mut self, state: &State) -> SettleReport {
         if self.give_way.has_left_copies {
             self.report
@@ -137,7 +136,7 @@ impl<'a> Runner<'a> {
         batches(plan)
     }
 
-    /// Tells the display of progress how much waits for the targets that are here.
+    /// Reports the backlog of the available targets to the progress display.
     fn count_backlog(&self, state: &State, takes: &TargetCapacities) {
         let mut waiting = queue::bytes(state, takes, |_| true);
         waiting.retain(|target, _| !self.away.contains(target));
@@ -196,7 +195,6 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// Splits a plan into claims.
 fn batches(mut plan: Vec<Work>) -> Vec<Vec<Work>> {
     let removals = |a: &Work, b: &Work| matches!((a, b), (Work::RemoveCopy { .. }, Work::RemoveCopy { .. }));
     for run in plan.chunk_by_mut(removals) {

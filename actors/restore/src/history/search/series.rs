@@ -27,7 +27,7 @@ fn is_carried(before: Option<&Task>, now: &Task) -> bool {
 }
 
 impl<T> Searched<T> {
-    /// Goes on to a checkpoint with the same sources. True if a layer is no longer used.
+    /// Advances to a checkpoint with the same sources. True if a layer is no longer used.
     fn advance(&mut self, before: &Checkpoint, now: &Checkpoint) -> bool {
         let is_nested = self.sources.len() > 1;
         let mut drops_layer = false;

@@ -1,9 +1,9 @@
-//! A lost device leaves things to its *heir*, the device that takes its place: sources, consent, mirrors, disks of the
-//! store, people and targets. This file turns each of them into a row of the list, or sees in the state that it is
-//! back.
+//! A lost node's *successor*, the node that replaces it, inherits its sources, consent, mirrors, store disks, users and
+//! targets. This file turns each of them into a row of the list, or finds in the state that it is restored.
 //!
-//! The kind of a row decides whether `recover --rest` may write and run things without a choice of a person. The record
-//! of a loss is not signed, so a row gets such a kind only from signed settings, or from what the heir already has.
+//! The kind of a row decides whether `recover --rest` may write and run things without the user's decision. The record
+//! of a loss is not signed, so a row gets such a kind only from signed settings, or from what the successor already
+//! has.
 
 use zoneward_model::records::{Source, State};
 use zoneward_model::sources::workloads::Workload;
@@ -14,8 +14,8 @@ use zoneward_zone::device_records::{DeviceLoss, DeviceRecords, DeviceSettings, L
 use super::signed::SignedSettings;
 use super::{PendingItem, PendingItemKind};
 
-/// Whether a source may still have the corrupted files that were restored at `back_ms`. Ruin from moments has no alarm
-/// until the next backup judges it.
+/// Whether a source may still have the corrupted files restored at `back_ms`. Ransomware damage in recovery points
+/// raises no alarm until the next backup.
 fn is_still_corrupted(state: &State, source: SourceId, back_ms: u64) -> bool {
     let mut is_answered = false;
     for alarm in state.alarm_records().filter(|alarm| alarm.source == source && alarm.is_of_corruption()) {
@@ -33,7 +33,7 @@ fn is_still_corrupted(state: &State, source: SourceId, back_ms: u64) -> bool {
     newest.as_of_ms < back_ms
 }
 
-/// The device of the zone that stands in for a lost one now. An heir may have been lost in turn.
+/// The node that now replaces a lost one. A successor may have been lost in turn.
 fn successor_of<'a>(state: &State, records: &'a DeviceRecords, mut loss: &'a DeviceLoss) -> Option<NodeId> {
     for _ in 0..records.0.len() {
         match loss.heir? {
@@ -44,7 +44,7 @@ fn successor_of<'a>(state: &State, records: &'a DeviceRecords, mut loss: &'a Dev
     None
 }
 
-/// The kind of row for a source's content. `None` if the content was not on the lost device.
+/// The kind of row for a source's content. `None` if the content was not on the lost node.
 fn part_of(state: &State, source: &Source) -> Option<PendingItemKind> {
     Some(match source.workload() {
         None if state.is_in_store(source) => PendingItemKind::Bucket,
@@ -62,17 +62,17 @@ fn part_of(state: &State, source: &Source) -> Option<PendingItemKind> {
     })
 }
 
-/// One lost device that has an heir.
+/// One lost node that has a successor.
 pub(super) struct Inheritance<'a> {
     state: &'a State,
     pub lost: NodeId,
     pub loss: &'a DeviceLoss,
-    /// The settings that the lost device has signed.
+    /// The settings that the lost node has signed.
     settings: Option<&'a DeviceSettings>,
     pub heir: NodeId,
 }
 
-/// All lost devices that have an heir, and what each device has signed.
+/// All lost nodes that have a successor, and what each node has signed.
 pub(super) struct LostNodes<'a> {
     pub all: Vec<Inheritance<'a>>,
     signed: &'a SignedSettings,
@@ -89,8 +89,8 @@ impl<'a> LostNodes<'a> {
         Self { all, signed }
     }
 
-    /// Whether a lost device had allowed a source as it is now, and its heir has not decided since. After a second
-    /// loss, the consent of the first device still counts.
+    /// Whether a lost node had allowed a source as it is now, and its successor has not decided since. After a second
+    /// loss, the first node's consent still counts.
     pub fn was_allowed(&self, heir: NodeId, source: &Source) -> bool {
         for inheritance in &self.all {
             let loss = inheritance.loss;
@@ -106,8 +106,8 @@ impl<'a> LostNodes<'a> {
 }
 
 impl<'a> Inheritance<'a> {
-    /// The lost device's sources that are now on the heir. An import is left out: it has no place to come back to, and
-    /// only its own command reads it.
+    /// The lost node's sources that are now on the successor. An import is skipped: it has no location to be restored
+    /// to, and only its own command reads it.
     fn sources(&self) -> impl Iterator<Item = &'a Source> {
         let all = self.loss.sources.iter().filter_map(|id| self.state.sources.get(id));
         all.filter(|source| source.is_on(self.heir) && source.taken_ms.is_none())
@@ -117,7 +117,7 @@ impl<'a> Inheritance<'a> {
         self.settings.is_some_and(|settings| settings.permits.contains(permit))
     }
 
-    /// The items that the state shows to be back.
+    /// The items that the state shows as restored.
     pub fn returned_items(&self) -> Vec<LostItem> {
         let Self { state, loss, heir, .. } = *self;
         let mut items = Vec::new();
@@ -194,11 +194,11 @@ impl<'a> Inheritance<'a> {
         }
     }
 
-    /// The kind of row for the lost device's folder of a mirrored source. `None` if nothing needs to come back.
+    /// The kind of row for the lost node's folder of a mirrored source. `None` if nothing needs to be restored.
     fn part_of_mirror(&self, estate: &LostNodes<'_>, id: SourceId, folder: &LostFolder) -> Option<PendingItemKind> {
         let source = self.state.sources.get(&id)?;
         if source.is_live_on(self.heir) {
-            // Release 0.3 left no record. Its row only says so, and must not reset settings that the heir has.
+            // Release 0.3 left no record. Its row only says so, and must not reset the successor's settings.
             let is_unrecorded =
                 !estate.signed.0.contains_key(&self.lost) && !source.mirrors.folders.contains_key(&self.heir);
             let may_have_had_program = self.has_settings(id) || is_unrecorded;
@@ -217,7 +217,7 @@ impl<'a> Inheritance<'a> {
         let name = state.full_name(source);
         let was_allowed = estate.was_allowed(heir, source);
         let is_allowed = was_allowed || estate.signed.permits(heir, &allowed::permit(state, heir, source));
-        // Another device still reads a shared source, so its content was not lost.
+        // Another node still reads a shared source, so its content was not lost.
         let is_elsewhere = source.nodes.iter().any(|id| *id != heir && state.nodes.contains_key(id));
         if let Some(mut part) = part_of(state, source)
             && state.newest_version_or_part(source.id).is_some()
@@ -238,7 +238,7 @@ impl<'a> Inheritance<'a> {
         {
             self.add(all, PendingItemKind::Ruined, &name, LostItem::Ruin(source.id));
         }
-        // Each device has its own consent to a shared source.
+        // Each node has its own consent to a shared source.
         if !state.can_read(heir, source) {
             return;
         }

@@ -1,9 +1,9 @@
-//! A device reads a source, runs a command or writes a folder only with a person's consent. The heir of a lost device
+//! A node reads a source, runs a command or writes a folder only with the user's consent. The successor of a lost node
 //! should get that consent without asking for all of it again.
 //!
-//! Any device can change the state and the description of a loss, so neither grants anything. Consent comes only from
-//! the settings that the lost device has signed, or from a person on the heir itself. The exception is reading: the
-//! heir may read a source that the lost device has stored, unless that device had closed it.
+//! Any node can change the state and the description of a loss, so neither grants anything. Consent comes only from the
+//! settings that the lost node has signed, or from a user on the successor itself. The exception is reading: the
+//! successor may read a source that the lost node has stored, unless that node had closed it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use zoneward_sources::consent::{admission, allowed};
 use zoneward_zone::device_records::{DeviceRecords, DeviceSettings};
 use zoneward_zone::errors::ZoneError;
 
-/// The settings of each device that has signed any.
+/// The settings of each node that has signed any.
 #[derive(Default)]
 pub(super) struct SignedSettings(pub BTreeMap<NodeId, DeviceSettings>);
 
@@ -24,7 +24,7 @@ impl SignedSettings {
         Self(records.0.keys().filter_map(|id| Some((*id, records.settings(*id, &owner)?))).collect())
     }
 
-    /// Like [`Self::of`], with the sources that this device allows now. Its record may be some seconds old.
+    /// Like [`Self::of`], with the sources that this node allows now. Its record may be some seconds old.
     pub fn seen_from(here: ReadingDevice<'_>, records: &DeviceRecords) -> Self {
         if records.losses().next().is_none() {
             return Self::default();
@@ -37,7 +37,7 @@ impl SignedSettings {
         all
     }
 
-    /// The settings of a lost device. One that still works in the zone is not lost, whatever a record says.
+    /// The settings of a lost node. One that is still active in the zone is not lost, whatever a record says.
     pub fn of_lost(&self, state: &State, device: NodeId) -> Option<&DeviceSettings> {
         match state.nodes.get(&device).map(|node| node.standing) {
             None | Some(MemberState::Faulty | MemberState::Standby) => self.0.get(&device),
@@ -50,16 +50,16 @@ impl SignedSettings {
     }
 }
 
-/// The consent that a recovered device takes over from the devices that it replaces.
+/// The consent that a recovered node inherits from the nodes that it replaces.
 pub struct InheritedConsent {
-    /// The sources that it may read without a question.
+    /// The sources that it may read without asking.
     pub readable: BTreeSet<SourceId>,
-    /// Folders with another device's files, which the replaced one had not allowed. The recovery does not write them.
+    /// Folders with another node's files, which the replaced one had not allowed. The recovery does not write them.
     pub held_back: BTreeSet<SourceId>,
 }
 
 impl InheritedConsent {
-    /// `state` is that of the lost zone. Without `replaces`, all devices are replaced.
+    /// `state` is that of the lost zone. Without `replaces`, all nodes are replaced.
     pub fn of(state: &State, records: &DeviceRecords, replaces: Option<NodeId>) -> Self {
         let signed = SignedSettings::of(state, records);
         let stored = admission::stored_by_replaced(state, replaces);
@@ -73,7 +73,7 @@ impl InheritedConsent {
                 continue;
             }
             let may_be_written = if was_stored {
-                // It was closed, but its files are those of a device that it is on.
+                // It was closed, but its files are those of a node that it is on.
                 source.grounds.keys().any(|reader| source.is_on(*reader))
             } else {
                 readers.iter().any(|(id, _)| signed.permits(**id, &allowed::permit(state, **id, source)))
@@ -86,7 +86,7 @@ impl InheritedConsent {
     }
 }
 
-/// Whether the consent to a source was taken back. Release 0.4.0 signed no closed sources, so its refusals count too.
+/// Whether the consent to a source was revoked. Release 0.4.0 signed no closed sources, so its refusals count too.
 fn was_closed(state: &State, source: &Source, readers: &[(&NodeId, &DeviceSettings)]) -> bool {
     let all_closed = !readers.is_empty() && readers.iter().all(|(_, settings)| settings.closed.contains(&source.id));
     all_closed || admission::last_refusal(state, source.id) == Some(ZoneError::PATH_NOT_ALLOWED)

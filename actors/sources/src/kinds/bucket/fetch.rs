@@ -31,7 +31,6 @@ pub(super) struct ObjectFetcher {
     failure: Arc<Mutex<Option<WorkloadError>>>,
 }
 
-/// What was requested for a step.
 enum Request {
     Content(PendingRequest<ObjectDownload>),
     Head(PendingRequest<(Object, Vec<u8>)>),
@@ -114,7 +113,8 @@ impl ObjectFetcher {
         asked: Option<PendingRequest<ObjectDownload>>,
     ) -> Option<EntryChange> {
         let (object, body) = match asked.map(PendingRequest::wait) {
-            // A proxy that rewrites keys says 404 of objects that are there. No backup would ever have them, or say so.
+            // A proxy that rewrites keys returns 404 for objects that exist. No backup would ever have them, or report
+            // that.
             Some(Err(e)) if e.is_not_found() && !is_folder && self.is_deleted(listed.as_ref()) => {
                 (listed, FetchedBody::Failed(io::ErrorKind::NotFound.into()))
             }
@@ -122,7 +122,7 @@ impl ObjectFetcher {
                 *self.failure.lock() = Some(failed(&self.objects, &e));
                 return None;
             }
-            // The objects below a folder need it, also if its mark cannot be read.
+            // The objects below a folder need it, even if its marker cannot be read.
             Some(Err(_)) if is_folder => (listed, FetchedBody::Short(Vec::new())),
             None => (None, FetchedBody::Short(Vec::new())),
             Some(Err(e)) => (listed, FetchedBody::Failed(io::Error::other(chain(&e)))),

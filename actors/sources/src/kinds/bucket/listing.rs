@@ -1,6 +1,6 @@
-//! The whole listing of a bucket, in the order of a catalog.
+//! The complete listing of a bucket, in catalog order.
 //!
-//! S3 sorts otherwise, and a listing may not fit into memory. So it is in an SQLite file without a name.
+//! S3 sorts differently, and a listing may not fit into memory. So it is in an anonymous SQLite file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -43,7 +43,7 @@ pub struct ListingRow {
 #[derive(Clone)]
 pub struct BucketListing {
     table: Arc<Mutex<Connection>>,
-    /// The objects that the source's patterns leave out.
+    /// The objects that the source's patterns exclude.
     pub excluded: u64,
 }
 

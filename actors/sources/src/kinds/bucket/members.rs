@@ -6,7 +6,7 @@ use zoneward_targets::objects::Object;
 
 use crate::kinds::shared::names::escaped;
 
-/// The beginning of each attribute's name. A header's name follows, or [`KEY`].
+/// The prefix of each attribute's name. A header's name follows, or [`KEY`].
 const ATTRIBUTE: &str = "user.s3.";
 const KEY: &str = "key";
 

@@ -33,7 +33,6 @@ const BATCH_OBJECTS: usize = 256;
 const BATCH_LEN: u64 = 16 << 20;
 const REQUESTS: usize = 8;
 
-/// The fate of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyAction {
     Same,
@@ -43,14 +42,14 @@ pub enum KeyAction {
     Deletes,
 }
 
-/// Hears of each key of a dry run: its name, its fate, its stored size, and where the present object would be kept.
+/// Called for each key of a dry run, with its name, its action, its stored size, and where the current object would be
+/// kept.
 pub type KeyPreview<'a> = &'a (dyn Fn(&[u8], KeyAction, u64, Option<&[u8]>) + Sync);
 
-/// A stored bucket, and the objects that are wanted of it.
 pub struct BucketRestore<'a> {
     pub source: SourceId,
     pub path: &'a [u8],
-    /// The path as this device shows it.
+    /// The path as this node shows it.
     pub name: &'a [u8],
     pub layers: &'a [LayerId],
     pub wanted: &'a dyn Fn(&[u8], bool) -> bool,
@@ -61,7 +60,7 @@ pub struct BucketRestore<'a> {
 
 struct Job {
     key: String,
-    /// `None`: the object is to go.
+    /// `None`: the object is to be deleted.
     wanted: Option<Entry>,
     /// The entry of this path in the newest backup.
     newest: Option<Entry>,
@@ -80,7 +79,7 @@ struct BucketRestoreRun<'a> {
     fingerprint_key: [u8; 32],
     overwrite: Overwrite,
     verify: bool,
-    /// The beginning of the keys that are put aside.
+    /// The prefix of the keys that are moved aside.
     aside: String,
     preview: Option<KeyPreview<'a>>,
     progress: &'a RestoreProgress,
@@ -97,7 +96,7 @@ pub fn restore(
 ) -> Result<(), ZoneError> {
     let opener = Arc::new(zone.opener());
     let objects = open(zone, request.path, progress.stop.clone())?;
-    // The answer to a question for one object does not tell a missing bucket from an empty one.
+    // A request for one object does not distinguish a missing bucket from an empty one.
     objects.list(None).wait().map_err(|e| failed(&objects, &e).of(request.path))?;
     let source = if request.delete { zone.state().source_ever(request.source) } else { None };
     let extra =
@@ -121,7 +120,7 @@ pub fn restore(
 
     let catalogs = zone.catalogs(&run.opener);
     let newest = zone.state().base_chain(request.source, CheckpointKind::Incremental);
-    // Without a whole newest backup, everything that is replaced is kept.
+    // Without a complete newest backup, everything that is replaced is kept.
     let newest = || {
         let whole = match catalogs.entries(&newest) {
             Ok(entries) if zone.state().gone_under(&newest).is_empty() => Some(entries),
@@ -213,7 +212,7 @@ impl BucketRestoreRun<'_> {
         }))
     }
 
-    /// `None` for a single object, and if any is damaged. Then each is read by itself.
+    /// `None` for a single object, and if any is damaged. Then each is read separately.
     fn read_together(&self, jobs: &[Job]) -> Option<Vec<Vec<u8>>> {
         jobs.get(1)?;
         let extents = jobs.iter().flat_map(|job| &job.wanted).flat_map(|entry| entry.extents.iter());

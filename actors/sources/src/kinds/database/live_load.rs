@@ -1,7 +1,7 @@
 //! Loads a backup into the live server of a source, which may hold the only copy of newer data.
 //!
-//! A dump is loaded directly. The history of a continuous database is first replayed in a private copy, and that copy
-//! is dumped into the live server. A database that exists there is dropped only if the caller's [`DroppableDatabases`]
+//! A dump is loaded directly. The history of a continuous database is first replayed in a test instance, which is then
+//! dumped into the live server. A database that exists there is dropped only if the caller's [`DroppableDatabases`]
 //! allows it, and only after all of them were checked. Otherwise the load fails, and changes nothing.
 
 use std::collections::BTreeSet;

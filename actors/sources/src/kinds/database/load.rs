@@ -1,8 +1,8 @@
-//! Loads a stored server, database or table into a running server: a live one, or a private copy.
+//! Loads a stored server, database or table into a running server: a live one, or a test instance.
 //!
-//! A load makes new databases, or fills an empty built-in one. If a name is taken, it fails before it changes anything.
-//! After a failure, the databases and users that it has made are removed again. A load into a live server is recorded
-//! in [`unfinished`] first, so that a half-loaded database does not pass for a whole one after a kill.
+//! A load creates new databases, or fills an empty built-in one. If a name is taken, it fails before it changes
+//! anything. After a failure, the databases and users that it has created are removed again. A load into a live server
+//! is recorded in [`unfinished`] first, so that a half-loaded database does not pass for a complete one after a kill.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +19,6 @@ use crate::Admitted;
 use crate::kinds::shared::tool::WaitLimits;
 use crate::restore_request::DroppableDatabases;
 
-/// One database of a backup.
 #[derive(Clone, Copy, Debug)]
 pub struct DatabasePart<'a> {
     pub database: &'a str,
@@ -27,7 +26,6 @@ pub struct DatabasePart<'a> {
     pub table: Option<&'a str>,
 }
 
-/// The result of a load.
 #[derive(Debug, Default)]
 pub struct LoadReport {
     /// The new databases or volumes.
@@ -37,7 +35,6 @@ pub struct LoadReport {
     pub warnings: Vec<Text>,
 }
 
-/// How a load treats statements that the server refuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoadErrors {
     Fail,
@@ -60,7 +57,6 @@ pub(super) struct DatabaseLoad<'a> {
 }
 
 impl DatabaseLoad<'_> {
-    /// Gives a dump to the tool that loads it.
     pub fn feed(&self, tool: ToolCall, dump: impl std::io::Read + Send) -> Result<()> {
         match tool.feed(dump) {
             Err(WorkloadError::Failed(_)) if self.errors == LoadErrors::Skip => Ok(()),
@@ -68,13 +64,12 @@ impl DatabaseLoad<'_> {
         }
     }
 
-    /// Whether a user comes along. One database must not bring back a removed user who had no part in it.
+    /// Whether a user is loaded too. One database must not restore a removed user who had no part in it.
     pub fn needs_user(&self, user: &str) -> bool {
         self.is_whole || self.names.keys().any(|name| self.stored.about.databases[*name].users.contains(user))
     }
 }
 
-/// The live server that a load goes into.
 #[derive(Clone, Copy)]
 pub struct LiveServer<'a> {
     pub home: &'a Path,
@@ -84,7 +79,7 @@ pub struct LiveServer<'a> {
     pub room: DroppableDatabases,
 }
 
-/// Loads one part, or else everything. `live` is `None` for a private copy.
+/// Loads one part, or else everything. `live` is `None` for a test instance.
 pub(super) fn into_server(
     stored: &StoredDump,
     part: Option<DatabasePart<'_>>,
@@ -148,7 +143,6 @@ pub(super) fn into_server(
     Ok(load.done)
 }
 
-/// The new name of each stored database that is to be loaded.
 fn new_names<'a>(stored: &'a StoredDump, part: Option<DatabasePart<'a>>) -> Result<BTreeMap<&'a str, &'a str>> {
     let all = &stored.about.databases;
     let Some(DatabasePart { database, new_name, .. }) = part else {

@@ -31,19 +31,19 @@ use crate::kinds::shared::workload::ContentStream;
 
 /// The receiver's folder, as the receiver names it. It may run as an account that cannot enter the state directory.
 pub(super) const INBOX: &str = "/proc/self/fd/0/";
-/// The fact that names the user of a private copy, if the base brings its own users.
+/// The fact that names the user of a test instance, if the base brings its own users.
 pub(super) const ADMIN: &str = "admin";
 
 /// The warning about a server whose log has statements. It refuses a new source, and is a problem of an older one.
 pub const NEEDS_ROWS: &str = "the server logs statements, which may replay to other rows. Put binlog_format=ROW under [mysqld], and restart the server";
 
-/// A server's word on its log.
+/// A server's report on its log.
 pub(super) struct LogStatus {
     /// Differs if the log cannot continue an earlier one.
     pub identity: String,
     pub end: LogPosition,
     pub clock_ms: u64,
-    /// Commits of so many last milliseconds may still lie beyond the end.
+    /// Commits within this many last milliseconds may still be beyond the end.
     pub lag_ms: u64,
 }
 
@@ -114,11 +114,10 @@ pub(super) trait EngineLog: Sync {
     /// Like [`Engine::set_up`](super::DatabaseEngine::set_up). Either this or `replay_into` replays the log.
     fn set_up(&self, site: &ToolSite, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ToolCall>;
 
-    /// Ends a replay in the copy that runs by now.
+    /// Finishes a replay in the instance, which is running by now.
     fn replay_into(&self, copy: &DatabaseServer, folder: &CopyFolder, replay: &Replay<'_>) -> Result<ReplayReport>;
 }
 
-/// The instructions of a receiver.
 pub(super) struct ReceiverOrder<'a> {
     /// The name of this one process, and the name that all receivers of its source share.
     pub name: &'a str,
@@ -127,7 +126,7 @@ pub(super) struct ReceiverOrder<'a> {
     pub file: &'a str,
 }
 
-/// A client that stays connected, so that a look costs no process and no login.
+/// A client that stays connected, so that a poll costs no process and no login.
 pub(super) struct LogSession {
     name: &'static str,
     client: BufReader<Tool>,
@@ -153,7 +152,7 @@ impl LogSession {
     /// Sends statements whose rows are then fetched one by one.
     pub fn send(&mut self, statements: &str) -> Result<()> {
         let sent = self.client.get_mut().send([statements, r"; select '.';", "\n"].concat());
-        // A client that has ended says why when it is read.
+        // A client that has exited reports why when it is read.
         Ok(sent.or_else(|e| std::io::copy(&mut self.client, &mut std::io::sink()).and(Err(e)))?)
     }
 

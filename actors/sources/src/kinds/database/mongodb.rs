@@ -25,11 +25,11 @@ use crate::kinds::shared::tool::unexpected;
 const ARCHIVE: &str = "dump.archive";
 /// The fact that is set if the archive has the changes that were made while it was written.
 const OPLOG: &str = "oplog";
-/// The tools take a password in no variable, but in a file of options, which a pipe can be.
+/// The tools take no password from a variable, only from an options file, which can be a pipe.
 const WITH_PASSWORD: &str = r#"exec "$@" --config=/dev/fd/4 4<<END
 password: $MONGO_PASSWORD
 END"#;
-/// The tools write the path of a socket in small letters. So they find it through their working folder.
+/// The tools lowercase a socket's path. So they find it through their working directory.
 const IN_FOLDER: &str = r#"cd "$0" && exec "$@""#;
 
 pub(super) struct Mongodb;
@@ -79,7 +79,6 @@ fn has_oplog(server: &DatabaseServer) -> Result<bool> {
     }
 }
 
-/// A name in a pattern of `mongorestore`.
 fn escaped(name: &str) -> String {
     name.replace('\\', r"\\").replace('*', r"\*")
 }
@@ -175,7 +174,7 @@ impl DatabaseEngine for Mongodb {
         }
         load.done.made.extend(load.names.values().map(|name| (*name).into()));
         match restore.clone().feed(load.stored.read(ARCHIVE)?) {
-            // Documents of different moments may break a unique index.
+            // Documents from different times may break a unique index.
             Err(WorkloadError::Failed(why)) if load.errors != LoadErrors::Fail && load.server.is_private => {
                 restore.args(["--drop", "--noIndexRestore"]).feed(load.stored.read(ARCHIVE)?)?;
                 load.done

@@ -28,14 +28,14 @@ use crate::kinds::shared::tool::{is_program, program_folders, unexpected};
 
 const GLOBALS: &str = "globals.sql";
 const BUILT_IN: &str = "postgres";
-/// The fact that is set if the user may read passwords and rules of access.
+/// The fact that is set if the user may read passwords and access rules.
 const SUPERUSER: &str = "superuser";
 const CRON_DATABASE: &str = "cron.database_name";
 const DROP: &str = r#"select pg_terminate_backend(pid) from pg_stat_activity
     where datname = :'name' and application_name = 'zoneward'; drop database :"name""#;
-/// Bytes of a name. The server would cut a longer one.
+/// Bytes of a name. The server would truncate more.
 const NAME_LEN_MAX: usize = 63;
-/// The settings of a private copy: no network, and no background work that extensions or subscriptions could start.
+/// The settings of a test instance: no network, and no background work that extensions or subscriptions could start.
 const PRIVATE: [&str; 5] = [
     "listen_addresses=",
     "port=5432",
@@ -44,7 +44,7 @@ const PRIVATE: [&str; 5] = [
     "unix_socket_permissions=0700",
 ];
 
-/// The settings of a server that refuse a dump, or let it in.
+/// The server settings that decide whether a dump is accepted.
 const OF_LOADS: [&str; 7] = [
     "DateStyle",
     "IntervalStyle",
@@ -57,7 +57,7 @@ const OF_LOADS: [&str; 7] = [
 
 pub(super) struct Postgres;
 
-/// The file of a database. Signs that a file's name cannot have are written as `%2F`.
+/// The file of a database. Characters that a file name cannot have are written as `%2F`.
 fn file_of(database: &str) -> String {
     let sign = |c: char| if c.is_ascii_control() || "/%".contains(c) { format!("%{:02X}", c as u8) } else { c.into() };
     format!("databases/{}.dump", database.chars().map(sign).collect::<String>())
@@ -97,7 +97,7 @@ fn program(site: &ToolSite, name: &str, version: &str) -> Result<ToolCall> {
     })
 }
 
-/// Leads a tool to a database. A bare name with `=` in it would count as settings of the connection.
+/// Points a tool at a database. A bare name with `=` in it would count as a connection string.
 fn connected(call: ToolCall, server: &DatabaseServer, database: &str) -> ToolCall {
     let place = match &server.address {
         ServerAddress::Socket(path) if Path::new(path).is_dir() => Some((&**path, "5432".into())),
@@ -132,7 +132,7 @@ fn has_cron(database: &DatabaseInfo) -> bool {
     database.extensions.iter().any(|extension| extension.split(' ').next() == Some("pg_cron"))
 }
 
-/// Has the server's program run a private copy.
+/// Has the server's program run a test instance.
 fn serve(postgres: ToolCall, folder: &CopyFolder, about: &DatabaseAbout) -> ToolCall {
     let libraries = about.facts.get("libraries").map(|names| format!("shared_preload_libraries={names}"));
     // The extension can be made only in the database that this setting names.
@@ -187,7 +187,7 @@ fn load_one(load: &mut DatabaseLoad<'_>, mut restore: ToolCall, old: &str, new: 
         restore = restore.arg("--exclude-schema=cron");
         load.done.warnings.push(t!("the pg_cron jobs were skipped, because {CRON_DATABASE} is not {new}"));
     }
-    // Dropping the subscription of a copy would drop the slot of the live one.
+    // Dropping the subscription of a copy would drop the live one's slot.
     let restore = connected(restore.args((old != new).then_some("--no-subscriptions")), server, new);
     let strict = restore.clone().arg(if is_new { "--exit-on-error" } else { "--single-transaction" });
     match strict.clone().feed(edits.apply(load.stored.read(&file_of(old))?)?) {

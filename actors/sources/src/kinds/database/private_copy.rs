@@ -1,4 +1,4 @@
-//! Runs a stored server in a folder of its own. The copy listens on one socket in that folder, and never runs as root.
+//! Runs a stored server as a test instance in its own folder. It listens on one socket there, and never runs as root.
 
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Seek, SeekFrom};
@@ -28,9 +28,9 @@ use crate::kinds::shared::scratch::{Scratch, in_new_folder};
 use crate::kinds::shared::server_address::ServerAddress;
 use crate::kinds::shared::tool::{Tool, WaitLimits, cause};
 
-/// The server's log in the copy's folder. It also tells a private copy from a server that needs a backup.
+/// The server's log in the instance's folder. It also distinguishes a test instance from a server that needs a backup.
 pub(crate) const LOG: &str = "zoneward-copy.log";
-/// The name of the user of a temporary copy.
+/// The user name of a temporary instance.
 const ACCOUNT: &str = "zoneward-copy";
 /// Runs the server in the folder `$0`, with its output in the log.
 const LOGGED: &str = r#"cd "$0" && exec "$@" >>zoneward-copy.log 2>&1"#;
@@ -41,7 +41,7 @@ const NOT_OWN: &str =
     "this node does not back up that server, so the test instance and its folder belong to the user nobody";
 const LOOK: Duration = Duration::from_millis(100);
 
-/// A running copy. Dropping it stops the server cleanly.
+/// A running test instance. Dropping it stops the server cleanly.
 pub struct PrivateCopy {
     pub(super) server: DatabaseServer,
     pub warnings: Vec<Text>,
@@ -52,8 +52,8 @@ pub struct PrivateCopy {
 }
 
 impl PrivateCopy {
-    /// Starts a copy that a person keeps, in a new or empty folder. After a failure the folder is as it was. A backup
-    /// can hold programs, so only one that `is_own` runs under the account of this device's live servers.
+    /// Starts an instance that the user keeps, in a new or empty folder. After a failure the folder is as it was. A
+    /// backup can hold programs, so only one that `is_own` runs under the account of this node's live servers.
     pub fn start(stored: &StoredDump, dir: &Path, is_own: bool, stop: &Arc<AtomicBool>) -> Result<Self> {
         let is_root = geteuid().is_root();
         let of_server = stored.engine.defaults().accounts.iter().find_map(|name| SystemAccount::called(name));
@@ -69,7 +69,8 @@ impl PrivateCopy {
         Ok(copy)
     }
 
-    /// Starts a copy for a drill or a load. A backup can hold programs, so root runs it as a user that no service is.
+    /// Starts an instance for a drill or a load. A backup can hold programs, so root runs it as a user that no service
+    /// uses.
     pub fn temporary(
         stored: &StoredDump,
         scratch: &Scratch,
@@ -132,7 +133,7 @@ impl PrivateCopy {
             Some(replay) => replay.log.set_up(site, &copy.folder, replay),
             None => engine.set_up(site, &copy.folder, stored),
         };
-        // A copy that may skip errors is to hold all that it can.
+        // An instance that may skip errors should load all that it can.
         let is_like_source = replay.is_none() && errors == LoadErrors::Fail;
         let settings = if is_like_source { engine.load_settings(stored)? } else { Vec::new() };
         let call = call?.args(settings).through(LOGGED, top).through(TETHER, defaults.stop_signal);
@@ -247,7 +248,7 @@ impl PrivateCopy {
         Ok(())
     }
 
-    /// Fails unless the copy has all tables that the live server had. Returns their number.
+    /// Fails unless the instance has all tables that the live server had. Returns their number.
     pub fn check_tables(&self, stored: &StoredDump) -> Result<usize> {
         let wanted = stored.tables()?;
         let found = stored.engine.tables(&self.server, &wanted.keys().cloned().collect())?;

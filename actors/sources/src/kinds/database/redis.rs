@@ -68,7 +68,6 @@ fn info(server: &DatabaseServer) -> Result<BTreeMap<String, String>> {
     }
 }
 
-/// A number of bytes in a server's `INFO`.
 fn bytes_in(info: &BTreeMap<String, String>, name: &str) -> Result<u64> {
     info.get(name).and_then(|len| len.parse().ok()).ok_or_else(|| unexpected("redis-cli"))
 }
@@ -81,8 +80,8 @@ fn encodings(stored: &StoredDump) -> Result<Vec<String>> {
     Ok(lines.windows(2).filter(is_one).flat_map(|pair| [format!("--{}", pair[0]), pair[1].into()]).collect())
 }
 
-/// Bytes that a server needs while it takes the largest value of a private copy: as a request, unpacked, and for its
-/// replicas.
+/// Bytes that a server needs while it receives the largest value of a test instance: as a request, unpacked, and for
+/// its replicas.
 fn passing_len(copy: &DatabaseServer) -> Result<u64> {
     let mut largest = 0;
     for name in keyspaces(copy)?.keys() {
@@ -92,7 +91,6 @@ fn passing_len(copy: &DatabaseServer) -> Result<u64> {
     Ok(3 * largest)
 }
 
-/// Fails if a server has dropped keys since it had dropped `before`.
 fn check_evictions(server: &DatabaseServer, before: u64) -> Result<()> {
     match bytes_in(&info(server)?, "evicted_keys")?.saturating_sub(before) {
         0 => Ok(()),
@@ -102,7 +100,7 @@ fn check_evictions(server: &DatabaseServer, before: u64) -> Result<()> {
     }
 }
 
-/// Fails unless the keys that are left in a private copy fit below a server's limit, with `passing_len` bytes more. At
+/// Fails unless the keys that are left in a test instance fit below a server's limit, with `passing_len` bytes more. At
 /// its limit, a server drops live keys or refuses writes.
 fn check_space(copy: &DatabaseServer, server: &DatabaseServer, passing_len: u64) -> Result<()> {
     let live = info(server)?;
@@ -136,14 +134,13 @@ fn if_permitted(server: &DatabaseServer, command: &[&str]) -> Result<Option<Stri
         .filter(|text| !text.starts_with("ERR ") && !text.starts_with("NOPERM ")))
 }
 
-/// The names of the server's libraries of functions.
 fn libraries(server: &DatabaseServer) -> Result<BTreeSet<String>> {
     let list = if_permitted(server, &["function", "list"])?.unwrap_or_default();
     let lines = Vec::from_iter(list.lines());
     Ok(lines.windows(3).filter(|l| l[0] == "library_name" && l[2] == "engine").map(|l| l[1].to_owned()).collect())
 }
 
-/// Removes from a private copy the libraries that a server has: they outlive its keys. Returns whether any are left.
+/// Removes from a test instance the libraries that a server has: they outlive its keys. Returns whether any are left.
 fn keep_missing_libraries(copy: &DatabaseServer, server: &DatabaseServer) -> Result<bool> {
     let stored = libraries(copy)?;
     let there = libraries(server)?;
@@ -153,7 +150,6 @@ fn keep_missing_libraries(copy: &DatabaseServer, server: &DatabaseServer) -> Res
     Ok(!stored.is_subset(&there))
 }
 
-/// A command in the server's protocol.
 fn encoded<'a>(words: impl Iterator<Item = &'a str> + Clone) -> String {
     format!("*{}\r\n", words.clone().count())
         + &String::from_iter(words.map(|word| format!("${}\r\n{word}\r\n", word.len())))
@@ -251,7 +247,7 @@ impl DatabaseEngine for Redis {
         Ok(Some(facts))
     }
 
-    /// All its databases come back together, so one that was cleared is like one emptied table.
+    /// All its databases are restored together, so one that was cleared is like one emptied table.
     fn part_of<'a>(&self, database: &'a str, table: &'a str) -> (&'a str, &'a str) {
         (table, database)
     }
@@ -296,7 +292,7 @@ impl DatabaseEngine for Redis {
         true
     }
 
-    /// No command gives a running server a dump. So a private copy loads it, and hands its keys over.
+    /// No command gives a running server a dump. So a test instance loads it, and hands its keys over.
     fn load(&self, load: &mut DatabaseLoad<'_>) -> Result<()> {
         let to = client(load.server)?.arg("-e");
         for new in load.names.values() {

@@ -1,7 +1,7 @@
-//! Loads stored databases into a live server, and starts or drills a private copy.
+//! Loads stored databases into a live server, and starts or drills a test instance.
 //!
 //! This module checks the request and opens the backup; [`super::live_load`] decides what may be changed in the server.
-//! The destination is named by its source, which must be admitted on this device: a load uses that source's address and
+//! The destination is named by its source, which must be admitted on this node: a load uses that source's address and
 //! password.
 
 use std::path::Path;
@@ -95,7 +95,7 @@ fn start_with(
     Ok(copy)
 }
 
-/// Returns the number of tables in the copy.
+/// Returns the number of tables in the test instance.
 pub(crate) fn drill(drill: &DrillRequest<'_>) -> Result<usize, ZoneError> {
     let stored = StoredDump::open(drill.zone, drill.checkpoint, drill.source, drill.read.clone())?;
     let task = drill.checkpoint.tasks.iter().find(|task| task.source == drill.source.id);
@@ -104,8 +104,8 @@ pub(crate) fn drill(drill: &DrillRequest<'_>) -> Result<usize, ZoneError> {
     test_with_space(drill, &stored, len_min).map_err(|e| e.of(&drill.source.path))
 }
 
-/// Tests a copy in a temporary folder that has space for `len_min` bytes. The test ends early if that disk gets too
-/// full.
+/// Tests an instance in a temporary folder that has space for `len_min` bytes. The test ends early if that disk gets
+/// too full.
 fn test_with_space(drill: &DrillRequest<'_>, stored: &StoredDump, len_min: u64) -> Result<usize, WorkloadError> {
     let scratch = Scratch::new(drill.zone.node())?;
     scratch.check_space(len_min)?;

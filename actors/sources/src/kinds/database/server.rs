@@ -1,4 +1,4 @@
-//! The way to a running server: where its tools run, and how they log in.
+//! Access to a running server: where its tools run, and how they log in.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -28,7 +28,7 @@ pub(super) struct DatabaseServer {
     pub password: Option<Zeroizing<String>>,
     /// The id and the name of its container's image.
     pub image: Vec<String>,
-    /// It is a private copy, which has nothing to lose.
+    /// It is a test instance, which has nothing to lose.
     pub is_private: bool,
 }
 
@@ -64,7 +64,7 @@ impl DatabaseServer {
         Ok(Self { site, address, user, password, image, is_private: false })
     }
 
-    /// The way for removing what a failed or interrupted load has made.
+    /// Access for removing what a failed or interrupted load has created.
     pub fn to_clean_up(&self) -> Self {
         self.with_timeouts(WaitLimits::unstoppable(600))
     }

@@ -1,4 +1,4 @@
-//! The place where an engine's tools run: this device, or a container.
+//! Where an engine's tools run: this node, or a container.
 
 use std::io::Read;
 use std::os::unix::process::CommandExt;
@@ -25,7 +25,6 @@ const FIND: &str = r#"for name; do command -v "$name" && break; done; exit 0"#;
 /// Puts the file `$0` in the place of the system's accounts, with the program `mount` in `$1`.
 const OWN_ACCOUNTS: &str = r#""$1" -n --bind "$0" /etc/passwd"#;
 
-/// A user and a group of the system.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SystemAccount {
     pub uid: u32,
@@ -41,7 +40,6 @@ impl SystemAccount {
     }
 }
 
-/// The paths of a private copy.
 pub(super) struct CopyFolder {
     pub top: String,
     pub data: String,
@@ -51,7 +49,7 @@ pub(super) struct CopyFolder {
 #[derive(Clone)]
 pub(super) struct ToolSite {
     pub container: Option<String>,
-    /// The account that runs the tools on this device, if it is not ours.
+    /// The account that runs the tools on this node, if it is not ours.
     pub account: Option<SystemAccount>,
     /// Set if the system does not know that account. The tools then see this file as `/etc/passwd`, and have no
     /// network.
@@ -74,7 +72,7 @@ impl ToolSite {
         }
     }
 
-    /// Runs a program on this device, as the site's account.
+    /// Runs a program on this node, as the site's account.
     fn command(&self, program: &str) -> Result<Command> {
         let mut command = Command::new(program);
         match (self.account, &self.passwd) {
@@ -109,7 +107,6 @@ pub(super) struct ToolCall {
     words: Vec<String>,
     variables: Vec<(&'static str, Zeroizing<String>)>,
     secret: Option<Zeroizing<String>>,
-    /// The program's version, if it was asked already.
     version: Option<String>,
 }
 
@@ -165,7 +162,6 @@ impl ToolCall {
         Ok(Tool::start_on(&self.name, &mut command, input, timeouts)?.hiding(self.secret).launched(is_launched))
     }
 
-    /// The output of a program that has no input.
     pub fn output(self) -> Result<Tool> {
         let timeouts = self.site.timeouts.clone();
         match self.site.container {
@@ -189,7 +185,6 @@ impl ToolCall {
         self
     }
 
-    /// The first line of the program's `--version`.
     pub fn version(self) -> Result<String> {
         if let Some(known) = self.version {
             return Ok(known);

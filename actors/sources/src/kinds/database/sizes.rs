@@ -1,4 +1,4 @@
-//! The sizes of a server's tables, for the sanity checks. Each backup stores them, so that a new device knows them too.
+//! The sizes of a server's tables, for the sanity checks. Each backup stores them, so that a new node knows them too.
 
 use std::io::Cursor;
 
@@ -14,7 +14,7 @@ use crate::kinds::shared::workload;
 /// Its path comes after those of the data.
 const SIZES: &str = "sizes.json";
 
-/// A server that refuses the question is still backed up, with a warning.
+/// A server that refuses the query is still backed up, with a warning.
 pub(super) fn measure(
     engine: &dyn DatabaseEngine,
     server: &DatabaseServer,

@@ -29,13 +29,13 @@ const AHEAD_LEN: u64 = 16 << 20;
 pub struct StoredDump {
     pub(super) engine: &'static dyn DatabaseEngine,
     pub(super) about: DatabaseAbout,
-    /// The device that reads it.
+    /// The node that reads it.
     pub(super) node: NodeId,
     /// The files of a history, and the time up to which it is replayed.
     pub(super) layout: LogLayout,
     pub(super) until_ms: Option<u64>,
     files: BTreeMap<Vec<u8>, Extents>,
-    /// In the place of files: a private copy, which is dumped for each read.
+    /// Instead of files: a test instance, which is dumped for each read.
     of_copy: Option<OfCopy>,
     opener: Arc<SectorOpener>,
     key: [u8; 32],
@@ -84,7 +84,7 @@ impl StoredDump {
         Ok(Self { about: stored.json(ABOUT).map_err(of_source)?, ..stored })
     }
 
-    /// A dump of some databases of a private copy, as if it were stored.
+    /// A dump of some databases of a test instance, as if it were stored.
     pub(super) fn dump_of(&self, copy: &DatabaseServer, databases: &BTreeSet<String>) -> Result<Self> {
         let about = self.engine.about(copy, databases)?;
         let paths = self.engine.members(copy, &about)?.into_iter().map(|member| member.path).collect();
@@ -152,7 +152,6 @@ impl StoredDump {
         Ok(self.about.databases.keys().map(|name| (name.clone(), tables.remove(name).unwrap_or_default())).collect())
     }
 
-    /// The marks of a history, in order.
     pub fn marks(&self) -> Result<Vec<LogMark>> {
         let parse = |line: String| LogMark::parse(&line).ok_or_else(|| unexpected(MARKS));
         let lines = BufReader::new(self.read_all(self.paths_in(MARKS))?).lines();

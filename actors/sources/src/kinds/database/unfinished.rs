@@ -1,8 +1,8 @@
 //! Remembers the loads into live servers that have not ended.
 //!
-//! A load that is killed leaves a database that looks whole, and lacks rows. So each load writes a record before it
-//! makes anything, and holds that file's lock while it runs. A record without a lock is that of a load which was
-//! interrupted. It stays until its databases are dropped or loaded again, or a person confirms them.
+//! A load that is killed leaves a database that looks complete, but lacks rows. So each load writes a record before it
+//! creates anything, and holds that file's lock while it runs. A record without a lock belongs to an interrupted load.
+//! It stays until its databases are dropped or loaded again, or the user confirms them.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -24,7 +24,6 @@ const HALF_LOADED: &str = "a load into it has not finished, so a database is mis
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The source whose server is loaded.
     pub server: SourceId,
     pub databases: BTreeSet<String>,
     /// They have the names under which that same source stored them, so a backup would take their place.
@@ -50,17 +49,16 @@ fn all(home: &Path) -> Vec<Found> {
     all
 }
 
-/// The loads of this device that were interrupted.
+/// The loads of this node that were interrupted.
 pub fn cut(home: &Path) -> Vec<Record> {
     all(home).into_iter().filter(|found| found.is_cut).map(|found| found.record).collect()
 }
 
-/// Whether an interrupted load has made this database.
 pub(super) fn is_half_loaded(home: &Path, server: SourceId, database: &str) -> bool {
     cut(home).iter().any(|record| record.server == server && record.databases.contains(database))
 }
 
-/// Forgets the databases of cut loads that are no longer `there`. Returns whether it knew any.
+/// Forgets the databases of interrupted loads that are no longer `there`. Returns whether it knew any.
 pub(super) fn keep_only(home: &Path, server: SourceId, there: &BTreeSet<String>) -> bool {
     let mut has_forgotten = false;
     for Found { path, mut record, is_cut } in all(home) {
@@ -78,7 +76,7 @@ pub(super) fn keep_only(home: &Path, server: SourceId, there: &BTreeSet<String>)
     has_forgotten
 }
 
-/// Judges a backup of a server, which would store the databases that `list` gives. Returns its warning.
+/// Checks a backup of a server, which would store the databases that `list` gives. Returns its warning.
 pub(super) fn before_backup(
     home: &Path,
     server: SourceId,

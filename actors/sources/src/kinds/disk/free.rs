@@ -1,6 +1,6 @@
 //! Finds the free space of file systems.
 //!
-//! Only a clean file system is believed: a journal that is not applied may own blocks that look free.
+//! Only a clean file system is trusted: an unapplied journal may own blocks that look free.
 
 mod btrfs;
 pub(super) mod fat;
@@ -31,7 +31,6 @@ const LINE_LEN_MAX: u64 = 16 << 20;
 /// Takes a free range, which counts from the partition's start. It may be empty.
 type FreeRangeSink<'a> = &'a mut dyn FnMut(Range<u64>);
 
-/// A disk whose file systems are examined.
 #[derive(Clone, Copy)]
 pub struct ExaminedDisk<'a> {
     pub path: &'a Path,
@@ -145,7 +144,6 @@ fn require_clean(is_clean: bool) -> Result<()> {
     Ok(())
 }
 
-/// Reads a little-endian number of a superblock.
 fn field(disk: &File, at: u64, len: usize) -> io::Result<u64> {
     let mut bytes = [0; 8];
     fsx::read_exact_at(disk, &mut bytes[..len], at).map(|()| u64::from_le_bytes(bytes))
@@ -213,14 +211,13 @@ fn lines(tool: Tool) -> impl Iterator<Item = Result<String>> {
     std::iter::from_fn(move || next().transpose())
 }
 
-/// The beginning of a program's output.
 fn head(tool: Tool) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     tool.take(8192).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Whether the log is empty or closed, and Windows does not sleep.
+/// Whether the log is empty or closed, and Windows is not hibernated.
 fn is_clean_ntfs(sandbox: &Sandbox, timeouts: &WaitLimits) -> Result<bool> {
     let read = |name: &str| {
         let mut call = sandbox.call("ntfscat", "")?;
@@ -233,7 +230,7 @@ fn is_clean_ntfs(sandbox: &Sandbox, timeouts: &WaitLimits) -> Result<bool> {
     Ok(!sleeps && log.len() == 8192 && log.chunks(4096).all(is_closed_ntfs_log))
 }
 
-/// Judges a restart page. Windows leaves one of version 2 after a crash, and for its fast startup.
+/// Checks a restart page. Windows leaves one of version 2 after a crash, and for its fast startup.
 fn is_closed_ntfs_log(page: &[u8]) -> bool {
     let word = |at: usize| Some(usize::from(u16::from_le_bytes(*page.get(at..)?.first_chunk()?)));
     let is_closed = || {

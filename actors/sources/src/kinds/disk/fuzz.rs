@@ -38,7 +38,7 @@ pub fn partition_table(data: &[u8]) {
     }
 }
 
-/// The first bytes of a partition of 3 MiB. Its free ranges ascend, and lie in it.
+/// The first bytes of a partition of 3 MiB. Its free ranges ascend, and are within it.
 pub fn fat(data: &[u8]) {
     let partition = Partition { size: 3 << 20, ..Partition::default() };
     let (disk, _) = file_of(data, partition.size);

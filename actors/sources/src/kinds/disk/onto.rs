@@ -1,7 +1,7 @@
 //! Writes a stored image onto a disk, or into a file. A mistyped destination would destroy another disk's data.
 //!
 //! So all checks come before the first write. The destination must not be in use, must fit the image in size and sector
-//! size, and must be blank unless the person has asked to overwrite it. The partition table is written last, so that a
+//! size, and must be blank unless the user has asked to overwrite it. The partition table is written last, so that a
 //! half-written disk does not boot.
 
 use std::fs::File;
@@ -34,7 +34,7 @@ use crate::kinds::shared::tool::{Tool, WaitLimits, program, unexpected};
 const HEAD_LEN: u64 = 1 << 20;
 /// Extents that are in memory at once.
 const BATCH: usize = 32 << 10;
-/// Bytes that are zeroed between two looks at the stop flag, and the unit in which a disk does that itself.
+/// Bytes that are zeroed between two checks of the stop flag, and the unit in which a disk does that itself.
 const ZEROED_MAX: u64 = 256 << 20;
 const BLOCK_LEN: u64 = 4096;
 
@@ -99,7 +99,7 @@ fn onto_existing(
     let about = stored.about::<DiskAbout>()?;
     let head = image.read(0, HEAD_LEN).map_err(|e| stored.cause_of(e.into()))?;
 
-    // A GPT begins in the second sector, so its place tells the size of a sector.
+    // A GPT begins in the second sector, so its offset gives the sector size.
     let gpt_at = [512, 4096].into_iter().find(|at| has_magic(&head, *at, br"EFI PART"));
     let old = gpt_at.or(stored.sector_len(name)?).unwrap_or(512);
     let has_boot_sector = has_magic(&head, 510, b"\x55\xaa");
@@ -242,7 +242,6 @@ impl Writer<'_> {
         self.file.sync_all().map_err(failed)
     }
 
-    /// The offset from which nothing is written.
     fn end(&self) -> u64 {
         match &self.smaller {
             Some((_, disk_len)) => *disk_len,

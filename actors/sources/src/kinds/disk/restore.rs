@@ -1,5 +1,5 @@
 //! Writes a stored image onto a device, describes a machine that boots it, or serves it. One disk of a stored machine
-//! comes back this way too. [`super::onto`] decides whether a device may be overwritten.
+//! is restored this way too. [`super::onto`] decides whether a device may be overwritten.
 
 use std::path::Path;
 

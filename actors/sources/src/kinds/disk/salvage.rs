@@ -1,4 +1,4 @@
-//! Reads a dying disk. Sectors that it refuses become zeros, and a list names them.
+//! Reads a failing disk. Unreadable sectors become zeros, and are listed.
 
 use std::io::{self, Cursor};
 use std::ops::Range;
@@ -20,10 +20,9 @@ pub const PATTERN: &str = "unreadable";
 pub(super) const LIST: &str = "unreadable.txt";
 /// The kernel reads whole pages.
 const BLOCK_LEN: usize = 4096;
-/// A disk that refuses more has died, and each further try may take half a minute.
+/// A disk with more read errors is dead, and each further try may take half a minute.
 const LOST_LEN_MAX: u64 = 256 << 20;
 
-/// The ranges that could not be read.
 #[derive(Clone, Default)]
 pub(super) struct LostRanges(Arc<Mutex<Vec<Range<u64>>>>);
 
@@ -59,12 +58,12 @@ impl LostRanges {
     }
 }
 
-/// The failure of a backup that has no leave to go on after a refused read.
+/// The failure of a backup that may not continue after a read error.
 pub(super) fn refused(refusal: &io::Error) -> WorkloadError {
     WorkloadError::Failed(t!("{refusal}; to back up the rest of it, use --exclude {PATTERN}"))
 }
 
-/// A disk, with or without leave to go on after a refused read.
+/// A disk, with or without permission to continue after a read error.
 pub(super) struct SalvagingDisk {
     pub blocks: Box<dyn DiskBlocks>,
     pub lost: Option<LostRanges>,

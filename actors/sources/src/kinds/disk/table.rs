@@ -5,7 +5,7 @@ use crc_fast::{CrcAlgorithm, checksum};
 /// The four entries of a master boot record, and the type of the one that protects a GPT.
 const ENTRIES: std::ops::Range<usize> = 446..510;
 const PROTECTIVE: u8 = 0xee;
-/// Places in the header of a GPT.
+/// Offsets in the GPT header.
 const HEADER_LEN: usize = 12;
 const HEADER_SUM: usize = 16;
 const OWN_SECTOR: usize = 24;
@@ -53,7 +53,7 @@ impl PartitionTable {
         // Linux also takes a partition of type 0.
         let used = Vec::from_iter(head[ENTRIES].chunks(16).filter(|entry| entry[4] != 0 || entry[12..] != [0; 4]));
         if used.iter().all(|entry| entry[4] != PROTECTIVE) {
-            // The first sector of a file system has the same mark, and code or text in this place.
+            // The first sector of a file system has the same signature, and code or text here.
             let end = |entry: &&[u8]| {
                 let start = number::<4>(entry, 8).filter(|start| *start > 0 && entry[0] & 0x7f == 0)?;
                 Some(start + number::<4>(entry, 12)?)
@@ -80,7 +80,6 @@ impl PartitionTable {
         self.gpt.as_ref().map_or(0, |(_, entries)| 1 + (entries.len() as u64).div_ceil(self.sector_len))
     }
 
-    /// Bytes of the smallest disk that takes all partitions.
     pub fn needed_len(&self) -> u64 {
         self.end.saturating_add(self.tail()).saturating_mul(self.sector_len)
     }

@@ -1,4 +1,4 @@
-//! Brings a Compose project back as one thing, under its own name and at its own place.
+//! Restores a Compose project as a unit, under its own name and at its own location.
 //!
 //! The steps are [`StoredApplication::unpack`], [`StoredApplication::create`] and [`StoredApplication::start`]. Before
 //! the last, a database's container can be started alone, and get a dump that is newer than its volume.
@@ -42,14 +42,14 @@ impl<'a> StoredApplication<'a> {
         Ok(Self { source, name: name_of(source), about: ProjectAbout::stored(source, files)?, files, progress })
     }
 
-    /// The folders and files of this device that it writes. The project's own folder is the first.
+    /// The folders and files of this node that it writes. The project's own folder is the first.
     pub fn places(&self) -> Vec<&Path> {
         let bound = self.about.volumes.values().filter_map(StoredVolume::bound_to);
         let elsewhere = self.about.elsewhere.values().map(PathBuf::as_path);
         self.about.folder.as_deref().into_iter().chain(bound).chain(elsewhere).collect()
     }
 
-    /// The stored container in which a server ran. A socket does not tell, because its clients mount it too.
+    /// The stored container in which a server ran. A socket is ambiguous, because its clients mount it too.
     pub fn container_at(&self, address: &ServerAddress) -> Option<String> {
         let is_here = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let serves = |(name, it): &(&String, &StoredContainer)| match address {
@@ -87,7 +87,7 @@ impl<'a> StoredApplication<'a> {
         e.of(&self.source.path)
     }
 
-    /// Pulling an image may take long, and Compose says little meanwhile.
+    /// Pulling an image may take long, and Compose prints little meanwhile.
     fn timeouts(&self) -> WaitLimits {
         WaitLimits::long(&self.progress.stop)
     }
@@ -134,7 +134,7 @@ impl<'a> StoredApplication<'a> {
             warnings.extend(aside.map(|(from, to)| t!("{from} may not be in any checkpoint: it is kept as {to}")));
             report.is_reported();
         }
-        // A folder of this device, or another project, may have brought such a file back, and a newer one.
+        // A folder of this node, or another project, may have restored such a file, and a newer one.
         for (at, path) in self.about.elsewhere.iter().filter(|(_, path)| path.symlink_metadata().is_err()) {
             if self.files.holds(&self.stored(at))? {
                 self.files.restore_file(&self.stored(at), path, self.progress)?;
@@ -145,8 +145,7 @@ impl<'a> StoredApplication<'a> {
         Ok(warnings)
     }
 
-    /// Has Compose make the containers, and fills the volumes without a name that it has made for them. Returns the
-    /// warnings.
+    /// Has Compose create the containers, and fills their new anonymous volumes. Returns the warnings.
     pub fn create(&self) -> Result<Vec<Text>, ZoneError> {
         if self.about.folder.is_none() {
             return Ok(Vec::new());
@@ -197,7 +196,7 @@ impl<'a> StoredApplication<'a> {
         if looks_anonymous && is_new { Some((container, mount)) } else { None }
     }
 
-    /// The new container in the place of a stored one. Compose 1 and 2 join the parts of a name differently.
+    /// The new container that replaces a stored one. Compose 1 and 2 join the parts of a name differently.
     fn successor<'c>(&self, stored: &str, all: &'c [Container]) -> Option<&'c Container> {
         let plain = |name: &str| name.replace('_', "-");
         let service = self.about.containers.get(stored).and_then(|it| it.service.as_deref());
@@ -259,7 +258,6 @@ impl<'a> StoredApplication<'a> {
     }
 }
 
-/// `docker compose`, or else the older `docker-compose`.
 fn compose_program(timeouts: &WaitLimits) -> Result<Command, WorkloadError> {
     if client::run(["compose", "version"], timeouts).is_err() {
         return program("docker-compose").map_err(|_| not_installed("docker compose"));

@@ -1,4 +1,4 @@
-//! Asks Docker, through its own command.
+//! Queries Docker through its CLI.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,10 +10,9 @@ use zoneward_zone::errors::WorkloadError;
 
 use crate::kinds::shared::tool::{Tool, WaitLimits, not_installed, unexpected, which};
 
-/// The label with the name of a Compose project.
 pub const PROJECT: &str = "com.docker.compose.project";
 pub const SERVICE: &str = "com.docker.compose.service";
-/// How often a list is asked for, because one of its items may go before it is inspected.
+/// How often a list is requested, because an item may vanish before it is inspected.
 const TRIES: usize = 5;
 
 type Labels = Option<BTreeMap<String, String>>;
@@ -138,17 +137,16 @@ impl Container {
         (!self.state.running || self.state.restarting) && self.state.exit_code != 0
     }
 
-    /// Whether a word is its name, or its id in full or in short.
     pub fn is_called(&self, word: &str) -> bool {
         word == self.name() || (word.len() >= 12 && self.id.starts_with(word))
     }
 
-    /// Whether it lives in the network, the processes or the shared memory of another.
+    /// Whether it shares the network, PID or IPC namespace of another.
     pub fn borrows_from(&self, other: &Self) -> bool {
         self.lenders().any(|word| other.is_called(word))
     }
 
-    /// The names or ids of those that it borrows from.
+    /// The names or ids of those whose namespaces it shares.
     pub fn lenders(&self) -> impl Iterator<Item = &str> {
         let HostConfig { network_mode, pid_mode, ipc_mode, .. } = &self.host_config;
         let modes = [network_mode, pid_mode, ipc_mode].into_iter().flatten();

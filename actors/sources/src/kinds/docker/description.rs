@@ -19,7 +19,7 @@ pub(super) struct ProjectAbout {
     /// The Compose files, in their order, and the files of `--env-file`.
     pub files: Vec<PathBuf>,
     pub variables: Vec<PathBuf>,
-    /// The place of each stored file that lay outside the folder.
+    /// The location of each stored file that was outside the folder.
     pub elsewhere: BTreeMap<String, PathBuf>,
     pub containers: BTreeMap<String, StoredContainer>,
     pub volumes: BTreeMap<String, StoredVolume>,
@@ -30,9 +30,9 @@ pub(super) struct ProjectAbout {
 pub(super) struct StoredContainer {
     pub service: Option<String>,
     pub running: bool,
-    /// Those of the host that led into it.
+    /// The host ports that were published for it.
     pub ports: Vec<u16>,
-    /// The volume or the path that each place in it had.
+    /// The volume or the path at each of its mount points.
     pub mounts: BTreeMap<String, String>,
 }
 
@@ -48,7 +48,7 @@ impl ProjectAbout {
             .map_err(|e| WorkloadError::Failed(t!("{ABOUT:t}: {e}")).of(&source.path))
     }
 
-    /// The container and the place in it, if Docker has made up this volume's name.
+    /// The container and its mount point, if this volume is anonymous.
     pub fn anonymous_at(&self, volume: &str) -> Option<(&str, &str)> {
         let is_made_up = volume.len() == 64 && volume.bytes().all(|b| b.is_ascii_hexdigit());
         if !is_made_up {

@@ -1,5 +1,5 @@
-//! Finds the containers that would not come back from a stop as they were. Most have a manager that takes a stop for
-//! their end: it then removes them, replaces them, or ends its whole project.
+//! Finds the containers that would not survive a stop unchanged. Most have a manager that treats a stop as their end:
+//! it then removes them, replaces them, or ends its whole project.
 
 use std::path::{Path, PathBuf};
 
@@ -8,13 +8,13 @@ use super::client::{Container, PROJECT};
 /// The labels of the containers of Swarm, Kubernetes and Nomad.
 const MANAGED: [&str; 3] = ["com.docker.swarm.task.id", "io.kubernetes.pod.name", "com.hashicorp.nomad.alloc_id"];
 
-/// Whether this program runs in the container. Nobody could let that one go on.
+/// Whether this program runs in the container. Nothing could resume that one.
 pub(super) fn is_own(container: &Container) -> bool {
     let own_file = format!("/{}/hostname /etc/hostname ", container.id);
     std::fs::read_to_string("/proc/self/mountinfo").is_ok_and(|all| all.contains(&own_file))
 }
 
-/// A command of Docker or Compose that runs on this device.
+/// A command of Docker or Compose that runs on this node.
 struct Client {
     words: Vec<String>,
     /// `None` if the process is another user's.

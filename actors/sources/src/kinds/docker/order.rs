@@ -1,4 +1,4 @@
-//! Plans how containers are held still: which stop, which are only paused, and in which order they go on.
+//! Plans how containers are quiesced: which stop, which are only paused, and in which order they resume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ const DEPENDS_ON: &str = "com.docker.compose.depends_on";
 const HEALTHY: &str = "service_healthy";
 const FILE_LEN_MAX: u64 = 1 << 20;
 
-/// The ids of containers that need none of each other. They stop together, and start together.
+/// The ids of mutually independent containers. They stop together, and start together.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct ContainerGroup {
@@ -25,7 +25,7 @@ pub(super) struct ContainerGroup {
     pub awaited: Vec<String>,
 }
 
-/// The place of a file that a label names. Compose 1 notes the path as it was typed, in a folder that it does not note.
+/// The location of a file that a label names. Compose 1 records the path as typed, in a folder that it does not record.
 pub(super) fn place_in(dir: &Path, typed: &Path) -> PathBuf {
     let parts = Vec::from_iter(typed);
     let mut tails = (0..parts.len()).map(|first| dir.join(PathBuf::from_iter(&parts[first..])));
@@ -55,7 +55,7 @@ fn services_needed(container: &Container) -> Vec<(String, bool)> {
     all
 }
 
-/// Whether a container comes back from a stop, and so do all that live in its namespaces. Those end with it.
+/// Whether a container survives a stop, and so do all that share its namespaces. Those end with it.
 fn survives(container: &Container, all: &[Container], managers: &Managers, depth: usize) -> bool {
     let mut borrowers = all.iter().filter(|other| other.state.running && other.borrows_from(container));
     depth <= all.len()
@@ -65,7 +65,7 @@ fn survives(container: &Container, all: &[Container], managers: &Managers, depth
         && borrowers.all(|other| survives(other, all, managers, depth + 1))
 }
 
-/// The waves that hold the `writers` still, in the order in which they start.
+/// The waves that quiesce the `writers`, in the order in which they start.
 pub(super) fn waves(writers: &[Container], all: &[Container], managers: &Managers) -> Vec<ContainerGroup> {
     let held = Vec::from_iter(writers.iter().filter(|c| c.is_active() && !is_own(c)));
     let (mut stopped, paused): (Vec<_>, Vec<_>) = held.into_iter().partition(|c| survives(c, all, managers, 0));
@@ -86,7 +86,7 @@ pub(super) fn waves(writers: &[Container], all: &[Container], managers: &Manager
         }
         needs.extend(all.iter().filter(|lender| one.borrows_from(lender)).map(|lender| (one, lender, false)));
     }
-    // The number of rounds bounds a circle.
+    // The number of rounds bounds a cycle.
     let mut ranks: BTreeMap<&str, usize> = BTreeMap::new();
     for (one, needed, _) in (0..all.len()).flat_map(|_| &needs) {
         let after = ranks.get(needed.id.as_str()).map_or(1, |rank| rank + 1);

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use zoneward_base::message::Text;
-use zoneward_model::records::{CheckpointKind, Source, SourceMounts};
+use zoneward_model::records::{CheckpointKind, InnerMount, RootMount, Source, SourceMounts};
 use zoneward_model::sources::consistency::SnapshotKind;
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::PackTask;
@@ -19,17 +19,18 @@ use zoneward_sectors::scan::diff::{DiffCounts, Differ, EntryChange, GeneratedEnt
 use zoneward_sectors::scan::walk::{LOOK_AT, WalkItem};
 use zoneward_sectors::tree::entry::{EntryKind, is_below, path_cmp};
 use zoneward_zone::errors::{WorkloadError, ZoneError};
+use zoneward_zone::mounts::probe::is_read;
 use zoneward_zone::util::log::chain;
 
 use super::client::{self, Container};
-use super::disks::checked_mount;
 use super::managers::Managers;
 use super::pause::ContainerPause;
-use super::project::{FOLDER, Project, goes_on};
+use super::project::{FOLDER, Project, ProjectRoot, goes_on};
 use super::sizes::RootSizes;
 use crate::excludes::{left_out, restricted};
 use crate::facts::SourceFacts;
 use crate::kinds::folder::exclude_rules::FolderRules;
+use crate::kinds::folder::mounts::lasting_points;
 use crate::kinds::folder::scan::{BaseEntries, FolderScan, survey_by, with_findings};
 use crate::kinds::shared::sqlite::SqliteCopier;
 use crate::kinds::shared::tool::WaitLimits;
@@ -167,7 +168,7 @@ impl Passes {
         if self.has_any_run(&self.project.writers_among(now?)) { Err(started_early()) } else { Ok(()) }
     }
 
-    /// Whether one of these writers runs or has run, though it should be still.
+    /// Whether one of these writers runs or has run, though it should be stopped.
     fn has_any_run(&self, now: &[Container]) -> bool {
         let managers = Managers::here();
         let is_as_before = |c: &Container| {
@@ -302,7 +303,7 @@ impl SourceShape for Passes {
         match self.stage {
             Stage::Unread => self.stage = Stage::FirstPass,
             Stage::FirstPass => self.stop_containers().map_err(|e| {
-                // Containers that stay stopped are the more urgent news.
+                // Containers that stay stopped are the more urgent error.
                 self.pause.take().and_then(|mut pause| pause.end().err()).unwrap_or(e).of(&self.source.path)
             })?,
             _ => {}
@@ -359,6 +360,37 @@ impl SourceShape for Passes {
             doubtful,
             own_files,
             ..end_workload(&mut self.prepared, has_failed, refusal.map(|e| e.of(&self.source.path)))
+        }
+    }
+}
+
+// The disks that a project's folders are on. One that is not mounted leaves an empty folder, which containers go on
+// using. A backup would record its files as deleted.
+
+/// The mount points above the roots and inside them. Refuses the source if one from its last backup is not mounted now.
+pub(super) fn checked_mount(pass: Pass<'_>, source: &Source, roots: &[ProjectRoot]) -> Result<SourceMounts, ZoneError> {
+    let left_out = left_out(source)?;
+    let is_used_by = |point: &Path, root: &ProjectRoot| match point.strip_prefix(&root.live) {
+        _ if root.live.starts_with(point) => true,
+        Ok(rest) if !source.one_file_system => {
+            is_read(Path::new(""), &Path::new(&root.at).join(rest), &|at| left_out(at, true))
+        }
+        _ => false,
+    };
+    let is_used = |point: &String| point != "/" && roots.iter().any(|root| is_used_by(Path::new(point), root));
+    let was = source.grounds.get(&pass.zone.node()).into_iter().flat_map(|ground| &ground.below);
+    let was = Vec::from_iter(was.map(|mount| &mount.path).filter(|point| is_used(point)));
+    // A disk that is mounted on demand comes when its folder is opened.
+    let _opened = Vec::from_iter(was.iter().map(std::fs::read_dir));
+    let below = Vec::from_iter(lasting_points().into_iter().filter(|point| is_used(point)));
+    match was.into_iter().find(|point| !pass.allow_empty && !below.contains(point)) {
+        Some(point) => {
+            let [was, now] = [true, false].map(|is_mount_point| Text::of(RootMount { is_mount_point, identity: None }));
+            Err(ZoneError::DiskChanged { path: source_path(source), at: point.into(), was, now })
+        }
+        None => {
+            let below = below.into_iter().map(|path| InnerMount { path, is_persistent: true }).collect();
+            Ok(SourceMounts { below, ..SourceMounts::default() })
         }
     }
 }

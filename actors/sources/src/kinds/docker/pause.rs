@@ -1,6 +1,6 @@
-//! Stops or pauses containers, and sees to it that exactly those run again.
+//! Stops or pauses containers, and ensures that exactly those run again.
 //!
-//! A shell of its own does both, so they also start if this process is killed or hangs. If the shell dies too, as in a
+//! A separate shell does both, so they also start if this process is killed or hangs. If the shell dies too, as in a
 //! power cut, a record in the state directory tells the next run.
 
 use std::fs::File;
@@ -22,10 +22,10 @@ use super::client::{self, Container};
 use super::order::ContainerGroup;
 use crate::kinds::shared::tool::WaitLimits;
 
-/// Takes the seconds of a step, of the stay and of the wait for health, and the steps that hold containers and let them
-/// go on. Prints a line when they are still, and lets them go on when its input ends.
+/// Takes the timeouts in seconds of a step, of the pause and of the wait for health, and the steps that quiesce and
+/// resume containers. Prints a line when they are quiesced, and resumes them when its input ends.
 ///
-/// Docker goes on with a stop whose client has died, and ignores a start meanwhile. So a failed stop is waited for.
+/// Docker continues a stop whose client has died, and ignores a start meanwhile. So a failed stop is waited for.
 const WATCHDOG: &str = r#"trap '' HUP INT TERM PIPE; most=$1; stay=$2; health=$3; failed=0
 see() { timeout -s KILL "$most" docker "$@"; }
 ask() { see "$@" >/dev/null; }
@@ -44,7 +44,6 @@ const HEALTH_S: u64 = 300;
 /// The time after its start in which a server may not answer yet.
 const SETTLING: Duration = Duration::from_secs(120);
 
-/// When this process last started containers.
 static STARTED: Mutex<Option<Instant>> = Mutex::new(None);
 
 pub(crate) fn is_settling() -> bool {
@@ -137,7 +136,7 @@ impl ContainerPause {
 impl Drop for ContainerPause {
     fn drop(&mut self) {
         dropped("start stopped containers", self.end());
-        // A child that is being started shares the lock, so closing would not end it.
+        // A child that is being started shares the lock, so closing would not release it.
         dropped("release a lock", self.lock.unlock());
     }
 }
@@ -177,7 +176,6 @@ fn resume(record: &Record) -> Result<(), WorkloadError> {
         .map_err(|e| WorkloadError::Failed(t!("containers that were stopped for a backup are not running again: {e}")))
 }
 
-/// Whether a backup has stopped containers, now or before it was killed.
 pub fn has_records(home: &Path) -> bool {
     let all = std::fs::read_dir(files::STOPPED_CONTAINERS.path(home)).into_iter().flatten().flatten();
     all.into_iter().any(|entry| is_record(&entry.path()))

@@ -27,14 +27,13 @@ const ELSEWHERE: &str = "compose";
 const SYSTEM_MOUNTS: [&str; 8] =
     ["/dev", "/proc", "/sys", "/run", "/var/run", "/lib/modules", "/etc/localtime", "/etc/timezone"];
 
-/// A folder or file that is stored.
 #[derive(Clone)]
 pub(super) struct ProjectRoot {
     /// Its path in the source.
     pub at: String,
-    /// Its path on this device, with links followed.
+    /// Its path on this node, with links followed.
     pub live: PathBuf,
-    /// Whether containers have it. If not, it describes them.
+    /// Whether containers mount it. If not, it describes them.
     pub is_data: bool,
 }
 
@@ -44,7 +43,7 @@ pub(super) struct Project {
     pub roots: Vec<ProjectRoot>,
     /// The project's containers, and others that may write to its data.
     pub writers: Vec<Container>,
-    /// The plan that holds them still. It is empty if they are to keep running.
+    /// The plan that quiesces them. It is empty if they are to keep running.
     pub waves: Vec<ContainerGroup>,
     /// Compose files and other paths that the project uses, and that are not stored.
     omitted: BTreeSet<PathBuf>,
@@ -53,7 +52,6 @@ pub(super) struct Project {
     pub about: Value,
 }
 
-/// The `NAME` of a source.
 pub fn name_of(source: &Source) -> String {
     String::from_utf8_lossy(&source.path).rsplit('/').next().unwrap_or_default().to_owned()
 }
@@ -219,7 +217,7 @@ pub(super) fn needs_backup(source: &Source, mount: &Path) -> bool {
     !is_excluded && !SYSTEM_MOUNTS.iter().any(|system| mount.starts_with(system))
 }
 
-/// The warning about a container that is not held still.
+/// The warning about a container that is not quiesced.
 pub(super) fn goes_on(container: &Container) -> Text {
     t!(
         "the container {} could not be restarted after a stop, so it keeps running and may write while its files are \

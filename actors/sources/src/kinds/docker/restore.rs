@@ -27,7 +27,6 @@ use crate::restore_request::{
 /// Marks a volume as made by one restore.
 const MARK: &str = "zoneward.restore";
 
-/// The volumes to restore.
 pub(super) struct WantedVolumes<'a> {
     pub source: &'a Source,
     /// The name of the new volume, or of the new project.

@@ -92,7 +92,7 @@ fn name_len(text: &str) -> usize {
     text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len())
 }
 
-/// The place of the brace that ends a reference, whose default may hold further ones.
+/// The index of the brace that ends a reference, whose default may hold further ones.
 fn closing_brace(text: &str) -> Option<usize> {
     let mut depth = 0;
     for (at, c) in text.char_indices() {

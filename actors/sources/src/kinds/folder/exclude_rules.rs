@@ -30,10 +30,8 @@ use crate::excludes::{fits, left_out, patterns_of};
 use crate::survey::LeftOut;
 use crate::{ReadingDevice, source_path};
 
-/// Sees each result of a scan.
 pub(super) type ScanObserver = Arc<dyn Fn(&WalkItem) + Send + Sync>;
 
-/// The rules by which one source is read.
 #[derive(Clone)]
 pub struct FolderRules {
     patterns: Arc<Excludes>,
@@ -51,10 +49,10 @@ pub struct FolderRules {
     ground: Option<SourceMounts>,
     /// The node's state directory, where it is in the source.
     home: Option<Vec<u8>>,
-    /// Places whose last version stays.
+    /// Paths whose last version is kept.
     lost: Arc<Vec<LostPlace>>,
     one_file_system: bool,
-    /// The source is an old backup that is moved in. Its own path is only a name.
+    /// The source is an old backup that is being imported. Its own path is only a name.
     pub(super) is_import: bool,
     caches: bool,
     spill: NameSpill,
@@ -99,7 +97,7 @@ impl FolderRules {
     pub fn new(source: &Source, home: &Path, live: &Path) -> Result<Self, ZoneError> {
         refuse_own(home, source, live)?;
         let place = real(live);
-        // In a folder that is left out nothing is touched: it may be a share that does not answer.
+        // Nothing in an excluded folder is touched: it may be an unresponsive share.
         let left_out = left_out(source)?;
         let is_seen = |folder: &Path| is_read(&place, folder, &|inside| left_out(inside, true));
         let kits = kits::among(home, |kit| kit.parent().is_some_and(is_seen))?;
@@ -126,7 +124,7 @@ impl FolderRules {
         })
     }
 
-    /// Like [`Self::new`], and leaves out the zone's backups: each one would store the earlier ones again.
+    /// Like [`Self::new`], and excludes the zone's backups: each one would store the earlier ones again.
     pub fn of(zone: &Zone, source: &Source, live: &Path) -> Result<Self, ZoneError> {
         let stores = own::stores(zone);
         if real(live).iter().any(|name| stores.contains(name.as_bytes())) {
@@ -162,13 +160,12 @@ impl FolderRules {
         &self.lost
     }
 
-    /// The line that names the files that a scan excluded as Zoneward's own. This node's state directory is no news.
+    /// The line that lists the files that a scan excluded as Zoneward's own, except this node's state directory.
     pub fn own_line(&self, counts: &DiffCounts) -> Option<Text> {
         let others: Vec<_> = counts.own_paths.iter().filter(|p| self.home.as_ref() != Some(*p)).cloned().collect();
         own::line(counts.own - (counts.own_paths.len() - others.len()) as u64, &others)
     }
 
-    /// The paths of stricter sources, relative to this source.
     pub(crate) fn restricted_paths(&self) -> impl Iterator<Item = Vec<u8>> {
         self.restricted.iter().map(|path| match self.within.is_empty() {
             true => path.clone(),
@@ -182,7 +179,6 @@ impl FolderRules {
         Self { scales: Some(Arc::new(Mutex::new(scales))), ..self }
     }
 
-    /// The measured amount for each pattern.
     pub(super) fn weights(&self) -> Vec<LeftOut> {
         let scales = self.scales.as_ref().map(|s| s.lock());
         scales.map_or_else(Vec::new, |mut s| s.take())
@@ -235,8 +231,8 @@ impl FolderRules {
     }
 }
 
-/// Whether databases in use at `root` are stored as whole copies. A snapshot of a folder has them with their logs, of
-/// one moment. A source that is the database alone has no log.
+/// Whether databases in use at `root` are stored as complete copies. A folder's snapshot has them consistent with their
+/// logs. A source that is the database alone has no log.
 pub(super) fn copies_databases(root: &Path, live: bool) -> bool {
     live || !root.is_dir()
 }

@@ -1,7 +1,7 @@
 //! The file systems of a source: that of its root, and those mounted inside it.
 //!
 //! An unmounted disk leaves an empty or outdated folder, and a backup would record its files as deleted. So each backup
-//! compares the mounts with those of the last one, and a person decides. Restores and rollbacks check the same, because
+//! compares the mounts with those of the last one, and the user decides. Restores and rollbacks check the same, because
 //! they would write below the mount.
 
 use std::collections::BTreeSet;
@@ -26,30 +26,30 @@ use zoneward_zone::mounts::{Mount, mounts};
 
 /// Names of block devices by the UUID of the file system on them.
 const BY_UUID: &str = "/dev/disk/by-uuid";
-/// File systems that nothing tells from others but where they are mounted.
+/// File systems that only their mount points identify.
 const IN_MEMORY: [&str; 2] = ["ramfs", "tmpfs"];
-/// Stands between the kind of such a file system and its place.
+/// Separates the type of such a file system from its mount point.
 const AT: &str = " at ";
 
-/// A mount whose content outlives a restart: not `tmpfs`, `proc` and their like, which come and go.
+/// A mount whose content survives a restart: not `tmpfs`, `proc` and the like, which are transient.
 fn lasts(m: &Mount) -> bool {
     let from = m.device.as_os_str().as_bytes();
     from.starts_with(b"/") || from.contains(&b':') || matches!(&*m.fs_type, "zfs" | "9p" | "virtiofs")
 }
 
-/// Another one that files may be kept on: in memory, or shown by a program. What containers are made of is none.
+/// A transient mount that may hold files: in memory, or served by a program. Container layers do not count.
 fn passes(m: &Mount) -> bool {
     !lasts(m) && !m.is_made_up() && !matches!(&*m.fs_type, "autofs" | "devtmpfs" | "overlay")
 }
 
-/// It is named by where it comes from, not by a device that may have another name tomorrow.
+/// It is identified by its origin, not by a device whose name may change.
 fn is_remote(m: &Mount) -> bool {
     lasts(m) && !m.device.starts_with("/dev/")
 }
 
-/// The current file systems of the source at `path`.
 pub fn mounts_of_path(path: &Path, one_file_system: bool) -> Result<SourceMounts, ZoneError> {
-    // Without such a list (another system, a jail), file systems have no identity, and only their edges are compared.
+    // Without such a list (another system, a jail), file systems have no identity, and only their boundaries are
+    // compared.
     let mounts = mounts().unwrap_or_default();
     let mut found = mount_of(path, &mounts)?;
     if !one_file_system {
@@ -58,7 +58,7 @@ pub fn mounts_of_path(path: &Path, one_file_system: bool) -> Result<SourceMounts
     Ok(found)
 }
 
-/// The network share that a path is on, if any. Other devices may see the same folder there.
+/// The network share that a path is on, if any. Other nodes may see the same folder there.
 pub fn share_of(path: &Path) -> Option<RootMount> {
     let mounts = mounts().ok()?;
     let here = kernel::mount_id(path, AtFlags::empty()).ok()??;
@@ -68,12 +68,12 @@ pub fn share_of(path: &Path) -> Option<RootMount> {
     mount_of(path, &mounts).ok()?.root
 }
 
-/// Whether a ground is on a share, as [`share_of`] names it.
+/// Whether a mount is on a share, as [`share_of`] names it.
 pub(crate) fn is_on_share(ground: &SourceMounts, share: &RootMount) -> bool {
     share.identity.is_some() && ground.identity() == share.identity.as_deref()
 }
 
-/// All places where something is mounted that lasts, as text.
+/// All persistent mount points, as text.
 pub(crate) fn lasting_points() -> BTreeSet<String> {
     let all = mounts().unwrap_or_default();
     all.iter().filter(|m| lasts(m) && !m.repeats(&all)).map(|m| text(&m.point)).collect()
@@ -88,7 +88,7 @@ pub fn mounts_in(dir: &Path, and_on: bool) -> io::Result<Vec<PathBuf>> {
 fn mount_of(path: &Path, mounts: &[Mount]) -> Result<SourceMounts, ZoneError> {
     let mount_id = |p: &Path| {
         let id = kernel::mount_id(p, AtFlags::empty());
-        // Before Linux 3.15 only the list of mounts tells.
+        // Before Linux 3.15 only the mount list shows this.
         let listed = || zoneward_zone::mounts::mount_of(mounts, &real(p)).map(|m| m.id);
         id.map(|id| id.or_else(listed)).map_err(|e| ZoneError::Source { path: path.to_owned(), source: e.into() })
     };
@@ -103,7 +103,7 @@ fn mount_of(path: &Path, mounts: &[Mount]) -> Result<SourceMounts, ZoneError> {
     Ok(SourceMounts { root: Some(RootMount { is_mount_point, identity }), birth, ..SourceMounts::default() })
 }
 
-/// Tells a file system from any other that may be mounted in its place, and stays the same across restarts.
+/// Distinguishes a file system from any other that may be mounted there, and is stable across restarts.
 fn identity(path: &Path, mount: &Mount, mounts: &[Mount]) -> Option<String> {
     if IN_MEMORY.contains(&&*mount.fs_type) {
         return Some(format!("{}{AT}{}", mount.fs_type, mount.outermost(mounts).point.display()));
@@ -156,9 +156,9 @@ fn short_id(identity: &str) -> Option<(&'static str, u64)> {
     }
 }
 
-/// Folders inside a path that file systems are mounted on. Those that last come first where there is no space for all.
+/// The mount points inside a path. Persistent ones come first if not all fit.
 fn below(path: &Path, mounts: &[Mount]) -> BTreeSet<InnerMount> {
-    // Another one may never answer: only what is inside is asked, and of that only what is on a disk of this machine.
+    // Other mounts may hang: only those inside the path, and on a local disk, are accessed.
     let is_dir = |m: &Mount| m.may_hang() || m.point.is_dir();
     let inside = |m: &&Mount| m.point.starts_with(path) && m.point != path;
     let of = |counts: &dyn Fn(&Mount) -> bool| {
@@ -175,13 +175,12 @@ fn text(path: &Path) -> String {
     String::from_utf8_lossy(path.as_os_str().as_bytes()).into_owned()
 }
 
-/// Whether a ground may say nothing: before Linux 5.8, older releases took every place for a plain directory without an
-/// identity.
+/// Whether a mount record may be meaningless: before Linux 5.8, older releases took every path for a plain directory
+/// without an identity.
 pub fn is_blind(was: &SourceMounts) -> bool {
     !was.is_mount_point() && was.identity().is_none() && !kernel::statx_tells_mounts()
 }
 
-/// Whether a source is a mount point, or has one inside.
 pub fn has_mount_point(ground: &SourceMounts) -> bool {
     ground.is_mount_point() || !ground.below.is_empty()
 }
@@ -191,12 +190,12 @@ fn has_other_edge(was: &SourceMounts, now: &SourceMounts) -> bool {
     was.is_mount_point() != now.is_mount_point() && !is_blind(was)
 }
 
-/// Whether two grounds are on one file system; `None` if nothing tells.
+/// Whether two mounts are on one file system; `None` if that is unknown.
 pub fn is_same_disk(a: &SourceMounts, b: &SourceMounts) -> Option<bool> {
     match ((a.identity(), a.birth), (b.identity(), b.birth)) {
         ((Some(a), _), (Some(b), _)) => Some(is_same(a, b)),
         ((_, Some(a)), (_, Some(b))) => a.is_same_disk(b),
-        // Only XFS has a birth.
+        // Only XFS has a birth time.
         ((Some(identity), None), (None, Some(_))) | ((None, Some(_)), (Some(identity), None)) => {
             (!identity.starts_with("xfs ")).then_some(false)
         }
@@ -209,13 +208,13 @@ pub fn on_other(was: &SourceMounts, now: &SourceMounts) -> bool {
     is_same_disk(was, now) == Some(false)
 }
 
-/// Where the file system in memory was mounted that a source lay on.
+/// The mount point of the in-memory file system that a source was on.
 pub fn memory_at(was: &SourceMounts) -> Option<&Path> {
     let (kind, at) = was.identity()?.split_once(AT)?;
     IN_MEMORY.contains(&kind).then_some(Path::new(at))
 }
 
-/// How two grounds differ: before, and now.
+/// How two mounts differ: before, and now.
 pub fn in_words(was: &SourceMounts, now: &SourceMounts) -> (Text, Text) {
     if was.is_mount_point() != now.is_mount_point() {
         let root = |mounts: &SourceMounts| Text::of(mounts.root.clone().unwrap_or_default());
@@ -232,12 +231,12 @@ pub fn in_words(was: &SourceMounts, now: &SourceMounts) -> (Text, Text) {
 /// Finds a file system that changed: its path, and descriptions of before and now. One without an identity counts as
 /// unchanged.
 pub fn moved(path: &Path, was: &SourceMounts, now: &SourceMounts) -> Option<(PathBuf, Text, Text)> {
-    // The same disk may be mounted whole or in parts: a service sees it otherwise than a person does.
+    // The same disk may be mounted whole or in parts: a service sees it differently than a user does.
     if !is_same_disk(was, now).unwrap_or_else(|| !has_other_edge(was, now)) {
         let (was, now) = in_words(was, now);
         return Some((path.to_owned(), was, now));
     }
-    // A person who confirms the change gives up all of them, so all are named.
+    // A user who confirms the change abandons all of them, so all are named.
     let places = emptied(path, was, now).map(|below| path.join(&below.path).into_os_string());
     let place = places.reduce(|mut all, next| {
         all.extend([", ".as_ref(), next.as_os_str()]);
@@ -247,7 +246,7 @@ pub fn moved(path: &Path, was: &SourceMounts, now: &SourceMounts) -> Option<(Pat
     Some((place, t!("a mounted file system"), t!("an empty directory")))
 }
 
-/// Like [`moved`], for a place that will be written to or was not compared. Also detects an unmounted part of the disk,
+/// Like [`moved`], for a path that will be written to or was not compared. Also detects an unmounted part of the disk,
 /// such as a btrfs subvolume. `files` describes the source's last backup.
 pub fn away(path: &Path, was: &SourceMounts, now: &SourceMounts, files: u64) -> Option<(PathBuf, Text, Text)> {
     moved(path, was, now).or_else(|| {
@@ -257,7 +256,7 @@ pub fn away(path: &Path, was: &SourceMounts, now: &SourceMounts, files: u64) -> 
     })
 }
 
-/// Whether at least so many files are at a path. What cannot be looked at counts as if they did.
+/// Whether at least this many files are at a path. If it cannot be read, they count as present.
 pub(crate) fn holds(path: &Path, files: u64) -> bool {
     let silent = Arc::new(silent_in(path));
     let unasked = silent.clone();
@@ -285,22 +284,22 @@ pub(crate) fn holds(path: &Path, files: u64) -> bool {
     left == 0
 }
 
-/// Places in a source where something was mounted, and where an empty folder is left.
+/// Former mount points in a source, where an empty folder is left.
 pub(crate) fn emptied<'a>(
     path: &'a Path,
     was: &'a SourceMounts,
     now: &'a SourceMounts,
 ) -> impl Iterator<Item = &'a InnerMount> {
-    // A mount point that has gone too was made for the mount alone, as for a stick that is pulled out.
+    // A mount point that is gone too was created for the mount alone, as for an unplugged USB drive.
     let empty = |p: &Path| std::fs::read_dir(p).is_ok_and(|mut d| d.next().is_none());
     was.below.difference(&now.below).filter(move |mount| empty(&path.join(&mount.path)))
 }
 
-/// Whether the same disk shows itself in another way: as services see it and after a rollback of btrfs, but also where
-/// a part of it that was mounted there is not.
+/// Whether the same disk appears differently: as services see it and after a btrfs rollback, but also if a part of it
+/// is no longer mounted there.
 pub(crate) fn shows_otherwise(was: &SourceMounts, now: &SourceMounts) -> bool {
     let identities = (was.identity(), now.identity());
-    // An identity has two forms, which cannot be compared to the end.
+    // An identity has two forms, which cannot be compared fully.
     let other = matches!(identities, (Some(a), Some(b)) if a != b && a.len() == b.len());
     has_other_edge(was, now) || other
 }

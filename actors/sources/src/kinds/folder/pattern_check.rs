@@ -9,15 +9,15 @@ use zoneward_sectors::scan::walk::{SkipReason, Walk, WalkItem, WalkOptions};
 use zoneward_sectors::tree::entry::EntryKind;
 use zoneward_zone::mounts::probe::silent_in;
 
-/// Names that are looked at. Of a larger source `backup -n` tells.
+/// The most names that are checked. For a larger source, use `backup -n`.
 const LOOKED_MAX: usize = 200_000;
 
 fn rule(pattern: &str) -> Option<Excludes> {
     Excludes::new(&[pattern.to_owned()], false).ok()
 }
 
-/// Those patterns that fit nothing in the source that has this path and is at `live`. Where not all of it was looked
-/// at, only those that can fit nothing there.
+/// The patterns that match nothing in the source that has this path and is at `live`. After a partial scan, only those
+/// that cannot match there.
 pub fn unfit(top: &[u8], live: &Path, patterns: &[String], threads: usize, stop: &AtomicBool) -> Vec<String> {
     let mut left: Vec<(&String, Excludes)> = patterns.iter().filter_map(|p| Some((p, rule(p)?))).collect();
     if left.is_empty() {
@@ -60,7 +60,7 @@ pub fn unfit(top: &[u8], live: &Path, patterns: &[String], threads: usize, stop:
     left.into_iter().filter(|(p, _)| whole || leads_past(p, top)).map(|(p, _)| p.clone()).collect()
 }
 
-/// Whether a pattern that begins at the root of the file system leads to nothing in a source of this path.
+/// Whether a pattern that begins at the root of the file system can match nothing in a source of this path.
 pub fn leads_past(pattern: &str, top: &[u8]) -> bool {
     let Some(body) = pattern.strip_prefix('/') else { return false };
     let mut names = top.split(|b| *b == b'/').filter(|name| !name.is_empty());
@@ -74,7 +74,7 @@ pub fn leads_past(pattern: &str, top: &[u8]) -> bool {
             return true;
         }
     }
-    // It ends at the source, which is never left out, or above it.
+    // It ends at the source, which is never excluded, or above it.
     true
 }
 

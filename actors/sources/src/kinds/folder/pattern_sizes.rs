@@ -1,4 +1,4 @@
-//! Measures how much each pattern of a source excludes, so that a person can try patterns out.
+//! Measures how much each pattern of a source excludes, so that the user can try patterns out.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
@@ -21,12 +21,12 @@ struct Pattern {
     sum: LeftOut,
 }
 
-/// Weighs what a scan leaves out.
+/// Measures what a scan excludes.
 pub(super) struct ExcludeMeter {
     patterns: Vec<Pattern>,
     root: PathBuf,
     top: Vec<u8>,
-    /// Where file systems are mounted that may never answer: what is left out there is not asked.
+    /// Mount points of file systems that may hang: excluded paths there are not accessed.
     silent: HashSet<Vec<u8>>,
 }
 
@@ -46,7 +46,7 @@ impl ExcludeMeter {
         Self { patterns, root: root.to_owned(), top: top.to_vec(), silent: silent_in(root) }
     }
 
-    /// Something was left out, with all that is in it.
+    /// Records an excluded path, with all that is in it.
     pub fn put(&mut self, path: &[u8]) {
         let place = self.root.join(OsStr::from_bytes(path));
         // An entry that is gone or may hang has no size. Patterns for folders count as matching it.

@@ -1,8 +1,7 @@
-//! Any device can add a folder to the zone as a source of this one. That must not be enough to read this device's
-//! files.
+//! Any node can add a folder to the zone as a source of this one. That must not be enough to read this node's files.
 //!
 //! So the folder, with links followed, must be in a path that is allowed here. The one exception is a network share on
-//! which another device has the same source. A refusal must reveal nothing about the path, not even whether it exists.
+//! which another node has the same source. A refusal must reveal nothing about the path, not even whether it exists.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,7 +17,7 @@ use crate::kinds::folder::mounts::{is_on_share, share_of};
 use crate::link::follow;
 use crate::{ReadingDevice, live_path, source_path};
 
-/// Whether a place is an allowed path, or leads into one. A link that was allowed itself may lead anywhere.
+/// Whether a path is an allowed one, or leads into one. A link that was allowed itself may lead anywhere.
 pub fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
     if allowed.contains(place) {
         return true;
@@ -27,7 +26,7 @@ pub fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
     if allowed.iter().any(|path| live.path.starts_with(path)) {
         return true;
     }
-    // An allowed path may have links too. They are followed last, because that asks the file system.
+    // An allowed path may have links too. They are followed last, because that needs file system access.
     for path in allowed {
         if let Ok(led) = follow(path)
             && live.path.starts_with(&led.path)
@@ -38,7 +37,7 @@ pub fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
     false
 }
 
-/// Whether a place is on a network share on which another device has this source too.
+/// Whether a path is on a network share on which another node has this source too.
 fn is_common(me: NodeId, source: &Source, place: &Path) -> bool {
     let others: Vec<&SourceMounts> =
         source.grounds.iter().filter(|(node, _)| **node != me).map(|(_, ground)| ground).collect();
@@ -53,7 +52,7 @@ fn share_at(place: &Path) -> Option<RootMount> {
     share_of(&follow(place).ok()?.path)
 }
 
-/// Records in a new source for other devices the network share on which this one finds it.
+/// Records in a new source for other nodes the network share on which this one finds it.
 pub fn note_share(state: &State, me: NodeId, source: &mut Source) {
     let is_for_others = source.nodes != [me];
     let is_new = !state.sources.contains_key(&source.id);
@@ -88,7 +87,7 @@ pub(super) fn require(here: ReadingDevice<'_>, source: &Source) -> Result<(), Zo
         if !is_common(me, source, &place) {
             return Err(ZoneError::PathNotAllowed { path: source_path(source), device: state.label(me) });
         }
-        // The path stays allowed when the other device leaves the zone.
+        // The path stays allowed when the other node leaves the zone.
         dropped("allow a source on a common share", consent.allow(&place));
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! A disk that is not mounted leaves an empty or outdated folder, and a backup would record its files as deleted.
 //!
 //! So a folder's file systems and its number of files are compared with those of its last backup. A folder that is
-//! empty, is on another disk, or is wholly excluded now is refused. A person then decides whether its files are gone.
+//! empty, is on another disk, or is wholly excluded now is refused. The user then decides whether its files are gone.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -46,11 +46,10 @@ pub fn require_present(zone: &Zone, source: &Source, live: &Path) -> Result<(), 
     last.refuse_suspicious(live, &now, &DiffCounts { files, ..DiffCounts::default() })
 }
 
-/// A source as it was at its last backup.
 #[derive(Debug)]
 struct LastBackup {
     path: PathBuf,
-    /// The disk that it lay on, if this node read it.
+    /// The disk that it was on, if this node read it.
     ground: Option<SourceMounts>,
     /// Files and entries that it held.
     files: u64,

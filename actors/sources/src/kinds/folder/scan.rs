@@ -43,7 +43,6 @@ pub(crate) fn with_findings(
     (Box::new(changes), found)
 }
 
-/// The scan of a source against its base.
 pub type FolderScan<W = WatchedWalk> = Differ<W, BaseEntries>;
 pub type BaseEntries = Box<dyn Iterator<Item = Result<Entry, CatalogError>> + Send>;
 
@@ -79,7 +78,7 @@ pub(super) fn survey(
     stop: &Arc<AtomicBool>,
 ) -> Result<(Survey, Option<Vec<u8>>), ZoneError> {
     let mut ground = mounts_of_path(if rules.is_import { root } else { live }, rules.one_file_system())?;
-    // A lost mount stays listed until a person confirms that it is gone for good.
+    // A lost mount stays listed until the user confirms that it is permanently gone.
     ground.below.extend(rules.lost().iter().filter_map(|l| l.mount.clone()));
     let ground = ground.limited();
     let begin = |entries| {
@@ -90,7 +89,7 @@ pub(super) fn survey(
     Ok((Survey { live: live.to_owned(), ground, left_out: rules.weights(), ..survey }, server))
 }
 
-/// Like [`survey`], for any scan. The result says nothing of where the source lies.
+/// Like [`survey`], for any scan. The result says nothing of the source's location.
 pub(crate) fn survey_by<W: Iterator<Item = WalkItem>>(
     begin: impl FnOnce(BaseEntries) -> Result<FolderScan<W>, ZoneError>,
     base: MergedEntries,
@@ -108,7 +107,7 @@ pub(crate) fn survey_by<W: Iterator<Item = WalkItem>>(
         };
         base.map(until_stopped).inspect(move |entry| {
             for sector in entry.iter().flat_map(|e| e.extents.sectors()) {
-                // Neighbours lie together.
+                // Neighbours are stored together.
                 if last.replace(sector) != Some(sector) {
                     relies_on.lock().insert(sector);
                 }

@@ -62,7 +62,6 @@ pub struct FolderTree {
 }
 
 impl FolderTree {
-    /// Prepares the source that is at `live`.
     pub(crate) fn open(pass: Pass<'_>, source: &Source, live: PathBuf) -> Result<Self, ZoneError> {
         let zone = pass.zone;
         let left_out = left_out(source)?;
@@ -99,7 +98,7 @@ impl FolderTree {
         Ok(Self { home, live, prepared, rules, has_before, has_database_source, databases: None })
     }
 
-    /// An import's folder. It stands still like a snapshot, and is stored under the source's name.
+    /// An import's folder. It is static like a snapshot, and is stored under the source's name.
     pub(crate) fn of_old_backup(pass: Pass<'_>, source: &Source, folder: PathBuf) -> Result<Self, ZoneError> {
         Ok(Self {
             home: pass.zone.home.dir().to_owned(),
@@ -122,7 +121,7 @@ impl FolderTree {
         self.prepared.root == self.live
     }
 
-    /// Whether the last version of some place stays, whatever is there now.
+    /// Whether the last version of some path is kept, whatever is there now.
     pub(super) fn keeps_lost(&self) -> bool {
         !self.rules.lost().is_empty()
     }
@@ -188,7 +187,7 @@ impl SourceShape for FolderTree {
             layer,
             prefix: names::inside(&source.path),
             root,
-            // A dfs name has other folders above it on each device.
+            // A dfs name has other folders above it on each node.
             above: if source.name().has_scheme() { Vec::new() } else { ancestors::read(&source_path(source)) },
             accounts: SystemAccounts::to_keep(),
             clones: self.prepared.clones,

@@ -18,13 +18,13 @@ use crate::link::{as_led, follow_on};
 use crate::lookup::place_of;
 use crate::{files_of, source_path};
 
-/// How a person says that all is right with this source, and with no other.
+/// How the user confirms that this source, and no other, is fine.
 fn say_so(zone: &Zone, source: &Source) -> Text {
     let name = typed(&String::from_utf8_lossy(&zone.state().full_name(source)));
     t!("its last version is kept. If it was removed permanently, run: zoneward backup {name} --allow-empty")
 }
 
-/// Such a place.
+/// A path whose state is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostPlace {
     /// Inside the source.
@@ -34,7 +34,7 @@ pub struct LostPlace {
     pub mount: Option<InnerMount>,
 }
 
-/// The places in a source that is at `live`.
+/// The lost paths in a source that is at `live`.
 pub fn lost_in(
     zone: &Zone,
     source: &Source,
@@ -48,8 +48,8 @@ pub fn lost_in(
     Ok(all)
 }
 
-/// Where something was mounted that held files, and is not. A disk that leaves an empty folder is the refusal's to
-/// tell; a folder that has gone too was made for the mount alone.
+/// Former mount points that held files. A disk that leaves an empty folder is reported by the refusal; a folder that is
+/// gone too was created for the mount alone.
 fn mounts_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Result<Vec<LostPlace>, ZoneError> {
     let known = as_led(zone.state(), zone.node(), source);
     let Some(was) = known.grounds.get(&zone.node()).filter(|was| !was.below.is_empty()) else { return Ok(Vec::new()) };
@@ -99,7 +99,7 @@ pub(super) fn stored_in(zone: &Zone, source: &Source, mut folders: BTreeSet<Stri
     stored
 }
 
-/// Other sources of this device that are in it, held files, and would be refused now.
+/// Other sources of this node that are in it, held files, and would be refused now.
 fn sources_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilter) -> Vec<LostPlace> {
     let state = zone.state();
     let me = zone.node();
@@ -123,7 +123,7 @@ fn sources_in(zone: &Zone, source: &Source, live: &Path, left_out: &ExcludeFilte
     others.filter_map(lost).collect()
 }
 
-/// Whether a source held files, and has none now or is on something else.
+/// Whether a source held files, and has none now or is on another file system.
 fn is_odd(zone: &Zone, source: &Source, place: &Path) -> bool {
     let state = zone.state();
     let me = zone.node();

@@ -29,9 +29,9 @@ use self::outline::Outlines;
 use self::round::WatchLedger;
 use crate::survey::Survey;
 
-/// A scheduled source with fewer entries is scanned in a moment, so it is not watched.
+/// A scheduled source with fewer entries is scanned quickly, so it is not watched.
 const LARGE: u64 = 50_000;
-/// Events gather for so long before they are read. The kernel joins equal ones meanwhile.
+/// Events accumulate for this long before they are read. The kernel merges equal ones meanwhile.
 const GATHER: Duration = Duration::from_millis(20);
 /// A watch that has ended gives its inotify instance back within this time.
 const POLL: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
@@ -68,7 +68,7 @@ fn scheduled_ms(state: &State, source: &Source) -> Option<u64> {
     begun.max()
 }
 
-/// Lets a checkpoint that this device is about to open rely on events.
+/// Lets a checkpoint that this node is about to open rely on events.
 pub fn expect_compaction(node: NodeId, sources: &[SourceId], checkpoint: CheckpointId) {
     for watch in sources.iter().filter_map(|source| FolderWatch::held(node, *source)) {
         *watch.fold.lock() = Some(checkpoint);
@@ -86,10 +86,10 @@ pub(crate) enum EventReader {
 pub(crate) struct FolderWatch {
     source: SourceId,
     ear: Mutex<EventListener>,
-    /// Apart from `ear`, which is held while folders are listed.
+    /// Separate from `ear`, which is held while folders are listed.
     blind: Mutex<Option<Text>>,
     pub outlines: Outlines,
-    /// `None` unless the last backup on this device came to its end.
+    /// `None` unless the last backup on this node finished.
     ledger: Mutex<Option<WatchLedger>>,
     fold: Mutex<Option<CheckpointId>>,
 }
@@ -106,7 +106,6 @@ struct EventListener {
 }
 
 impl EventListener {
-    /// Hands the queued events to the readers.
     fn drain(&mut self, stop: &AtomicBool) {
         let Some(heard) = self.events.as_mut().and_then(|events| events.read(stop)) else { return self.events = None };
         for all in &mut self.heard {
@@ -131,7 +130,7 @@ impl FolderWatch {
         WATCHES.lock().get(&(node, source))?.upgrade()
     }
 
-    /// Says where the source lies and what it leaves out. The source must be admitted.
+    /// Sets the source's location and exclusions. The source must be admitted.
     pub fn aim(&self, zone: &Zone, source: &Source) -> Result<(), ZoneError> {
         let aim = Some(WatchScope::of(zone, source)?);
         let mut ear = self.ear.lock();
@@ -202,7 +201,7 @@ impl FolderWatch {
                 ear.events = Some(events);
                 None
             }
-            // The scan says what is wrong.
+            // The scan reports the problem.
             Err(NoEventsReason::Lost) => None,
             Err(why) => Some(why),
         };

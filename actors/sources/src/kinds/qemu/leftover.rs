@@ -49,22 +49,22 @@ fn thaw(domain: &LibvirtDomain, timeouts: &WaitLimits) -> Result<()> {
     thawed.map_err(|e| WorkloadError::Failed(t!("the guest {} may still be frozen: {e}", domain.name)))
 }
 
-/// The beginning of each name that a source makes in QEMU.
+/// The prefix of each name that a source creates in QEMU.
 pub(crate) fn prefix(source: SourceId) -> String {
     format!("zw{:.10}-", source.to_string())
 }
 
-/// The question for one kind of thing in QEMU, the key of its name, and the command that removes one.
+/// The query for one kind of object in QEMU, the key of its name, and the command that removes one.
 type Removal = (&'static str, &'static str, fn(&str) -> (&'static str, Value));
 
-/// The export goes first, so that nobody reads on after the moment has ended.
+/// The export goes first, so that nobody keeps reading after the snapshot has ended.
 pub(crate) const REMOVALS: [Removal; 3] = [
     ("query-block-exports", "id", |id| ("block-export-del", json!({"id": id, "mode": "hard"}))),
     ("query-jobs", "id", |id| ("job-cancel", json!({"id": id}))),
     ("query-named-block-nodes", "node-name", |id| ("blockdev-del", json!({"node-name": id}))),
 ];
 
-/// Removes the exports, jobs and nodes whose names begin so. Returns whether there were any.
+/// Removes the exports, jobs and nodes with this name prefix. Returns whether there were any.
 pub(crate) fn remove(monitor: &mut Monitor, prefix: &str) -> Result<bool> {
     let since = Instant::now();
     let mut had_any = false;
@@ -86,7 +86,7 @@ pub(crate) fn remove(monitor: &mut Monitor, prefix: &str) -> Result<bool> {
 pub(crate) fn tidy(monitor: &mut Monitor, source: SourceId) -> Result<()> {
     let had_any = remove(monitor, &prefix(source))?;
     if monitor.list("query-block-exports")?.is_empty() {
-        // QEMU has no question for whether this server runs.
+        // QEMU has no query for whether this server runs.
         let _ = monitor.call("nbd-server-stop", json!({}));
     }
     // A full scratch file has paused the guest. If its own disk is the cause, it pauses again.

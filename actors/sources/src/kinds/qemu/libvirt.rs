@@ -1,4 +1,4 @@
-//! A machine of this device's libvirt, through `virsh`.
+//! A machine of this node's libvirt, through `virsh`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::kinds::shared::image::about_machine::{
 };
 use crate::kinds::shared::tool::{Tool, WaitLimits, program};
 
-/// The daemons of this device. Other URIs lead to other hosts, or name a command.
+/// The daemons of this node. Other URIs lead to other hosts, or name a command.
 pub const URIS: [&str; 2] = ["qemu:///system", "qemu:///session"];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,6 @@ impl LibvirtDomain {
         Ok(virsh)
     }
 
-    /// Runs a command that is about the host.
     pub fn ask_host(&self, args: &[&str], timeouts: &WaitLimits) -> Result<String> {
         Ok(Tool::run(&mut self.command(args)?, timeouts)?.text()?.trim().to_owned())
     }
@@ -46,7 +45,7 @@ impl LibvirtDomain {
         self.ask_host(&[&[verb, "--domain", &self.word(timeouts)?], args].concat(), timeouts)
     }
 
-    /// The machine as `virsh` is told. That takes a number for the id of whichever machine has it at the moment.
+    /// The machine as an argument of `virsh`, which takes a number for the id of whichever machine currently has it.
     pub(crate) fn word(&self, timeouts: &WaitLimits) -> Result<String> {
         if self.name.parse::<i32>().is_err() {
             return Ok(self.name.clone());

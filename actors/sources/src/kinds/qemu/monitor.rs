@@ -24,10 +24,10 @@ use crate::kinds::shared::tool::{ANSWER_LEN_MAX, WaitLimits, unexpected};
 const SOCKET_WATCHDOG: &str = r#"trap '' HUP INT TERM; read _; for c; do printf '%s\n' "$c"; sleep 0.3; done"#;
 const LIBVIRT_WATCHDOG: &str = r#"trap '' HUP INT TERM; read _; uri=$1; name=$2; shift 2
 for c; do timeout -s KILL 60 virsh -c "$uri" qemu-monitor-command --domain "$name" "$c"; sleep 0.3; done"#;
-/// The time in which a free socket greets.
+/// The timeout for a free socket's greeting.
 const GREETING: Duration = Duration::from_secs(60);
 
-/// The way to a machine.
+/// How a machine is reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum MachineAccess {

@@ -16,7 +16,8 @@ use crate::kinds::shared::image::Result;
 use crate::kinds::shared::tool::{ANSWER_LEN_MAX, Tool, WaitLimits, cause, unexpected};
 
 const VERB: &str = "qemu-monitor-command";
-/// Bytes of a line for the shell. A `virsh` without readline cuts longer ones, and a write of this size never blocks.
+/// Bytes of a line for the shell. A `virsh` without readline truncates longer ones, and a write of this size never
+/// blocks.
 const LINE_LEN_MAX: usize = 1000;
 /// The shell reports this as an error after libvirt has restarted, and then runs the command.
 const RECONNECTED: &str = r"Reconnected to the hypervisor";
@@ -42,7 +43,7 @@ impl QmpPassthrough {
         let request = printable(request);
         let marker = SourceId::random().to_string();
         let uuid = &self.domain.name;
-        // The quotes tell the echo of a typed marker from the printed one.
+        // The quotes distinguish the echo of a typed marker from the printed one.
         let line = format!(r"echo {marker} '<'; {VERB} --domain {uuid} '{request}'; echo {marker} '>'") + "\n";
         // A user's own libvirt has its files in the folder of the history, so that folder cannot be taken away.
         if self.domain.is_session || line.len() > LINE_LEN_MAX {

@@ -31,13 +31,13 @@ pub struct Report {
     pub opened: u64,
     /// Entries that the usual patterns exclude, junctions, and locked files that a backup does not miss.
     pub left_out: u64,
-    /// The number of entries for each reason for which one cannot be had.
+    /// The number of unreadable entries for each reason.
     pub failures: BTreeMap<Text, u64>,
     /// About the server as a whole.
     pub warnings: Vec<Text>,
 }
 
-/// The reason for a silence may hold the computer's address.
+/// The reason for a missing response may hold the computer's address.
 fn nameless(fault: &RemoteFault) -> Text {
     if matches!(fault, RemoteFault::Silent(_)) { t!("the computer stopped responding") } else { Text::of(fault) }
 }

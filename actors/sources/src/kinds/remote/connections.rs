@@ -1,4 +1,4 @@
-//! The threads that ask one server side by side, and what they have seen of it.
+//! The threads that query one server in parallel, and what they have seen of it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,21 +19,21 @@ use crate::kinds::shared::tool::LOOK;
 /// Requests in flight. A drive counts them, and throttles.
 const THREADS: usize = 32;
 const THREADS_FOR_A_DRIVE: usize = 8;
-/// So many long files fill the line. They have their own threads, because the allocator keeps what each thread has
-/// freed.
+/// This many large files saturate the connection. They have their own threads, because the allocator keeps what each
+/// thread has freed.
 const LONG_THREADS: usize = 2;
 /// Requests that wait for a thread.
 const QUEUE_MAX: usize = 1024;
 /// The bytes that are fetched ahead of the packer.
 pub(super) const AHEAD_LEN: u64 = 32 << 20;
-/// So many keep the line to a computer busy. More would only be lost when it falls asleep.
+/// This many keep the connection to a computer busy. More would only be lost when it falls asleep.
 const BUSY_LEN: u64 = 6 << 20;
 
 type Job = Box<dyn FnOnce(&Remote) + Send>;
 pub(super) type RemoteAnswer<T> = Receiver<Result<T, RemoteFault>>;
 
 pub(super) enum RemotePiece {
-    /// With the version of the file, if reading can go on in it after a cut.
+    /// With the version of the file, if reading can resume after an interruption.
     Bytes(Vec<u8>, Option<RemoteVersion>),
     End {
         is_steady: bool,
@@ -62,7 +62,7 @@ pub(super) struct RemoteConnections {
     pub is_drive: bool,
     stop: Arc<AtomicBool>,
     pub observed: Arc<Mutex<Observed>>,
-    /// Space for pieces. The allocator would keep what is freed for each thread by itself.
+    /// Buffers for pieces. The allocator would keep freed memory for each thread separately.
     spare: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
@@ -113,7 +113,7 @@ impl RemoteConnections {
     ) -> RemoteAnswer<T> {
         let (tell, answer) = bounded(2 + (2 * size.min(self.busy_len)).min(AHEAD_LEN) as usize / PIECE_LEN);
         let jobs = if size < self.busy_len / LONG_THREADS as u64 { &self.jobs } else { &self.long_jobs };
-        // Nobody may be waiting any more. And without threads, the answer's end tells that.
+        // Nobody may be waiting any more. And without threads, the closed channel reports that.
         let _ = jobs.send(Box::new(move |remote| _ = tell.send(work(remote, &tell))));
         answer
     }
@@ -146,7 +146,7 @@ impl RemoteConnections {
         })
     }
 
-    /// Reads the first bytes of a listed file, which show its form. Fails if the file has changed since the listing.
+    /// Reads the first bytes of a listed file, which show its format. Fails if the file has changed since the listing.
     pub fn read_head(&self, path: Vec<u8>, listed: Meta) -> RemoteAnswer<Vec<u8>> {
         self.begin(0, move |remote, _| {
             let head = remote.read_head(&path, listed.size, HEAD_LEN as u32)?;
@@ -157,7 +157,6 @@ impl RemoteConnections {
         })
     }
 
-    /// Takes back a piece that was read.
     pub fn give_back(&self, piece: Vec<u8>) {
         let mut spare = self.spare.lock();
         if spare.len() < AHEAD_LEN as usize / PIECE_LEN {

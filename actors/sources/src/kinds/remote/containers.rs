@@ -28,14 +28,14 @@ pub(super) fn is_named_container(path: &[u8]) -> bool {
     ENDINGS.iter().any(|ending| path.ends_with(ending))
 }
 
-/// People hide a container under any name. It has no signature, and looks like noise from its first byte.
+/// People hide a container under any name. It has no signature, and looks random from its first byte.
 fn may_be_container(entry: &Entry) -> bool {
     if entry.meta.kind != EntryKind::File {
         return false;
     }
     let is_noise = match entry.form.kind {
         ContentKind::Garbled => true,
-        // Below feature level 5, the catalog does not tell.
+        // Below feature level 5, the catalog lacks this.
         ContentKind::Unknown => !split(&entry.path).1.contains(&b'.'),
         _ => false,
     };

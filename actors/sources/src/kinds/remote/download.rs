@@ -1,6 +1,6 @@
-//! Reads one file for the packer. A long one is also written to the spool, so that a later backup can go on with it.
+//! Reads one file for the packer. A large one is also written to the spool, so that a later backup can resume it.
 //!
-//! That backup first fetches the rest into the spool, and only then gives the packer anything. So no waking is spent on
+//! That backup first fetches the rest into the spool, and only then gives the packer anything. So no uptime is spent on
 //! packing the same beginning again.
 
 use std::io::{self, Cursor, Read};
@@ -18,10 +18,9 @@ use super::containers::{file_id, has_container_size, is_named_container};
 use super::ledger::RemoteLedger;
 use super::spool::{BLOCK_LEN, RemoteSpool, SpooledFile};
 
-/// A shorter file is begun anew after a cut. Bytes.
+/// A shorter file is restarted after an interruption. Bytes.
 pub(super) const SPOOLED_LEN_MIN: u64 = 2 << 20;
 
-/// The shared state of one backup's downloads.
 pub(super) struct RemoteDownloads {
     pub line: RemoteConnections,
     pub spool: Arc<RemoteSpool>,
@@ -35,11 +34,11 @@ pub(super) struct DownloadTally {
     /// The spool files that were packed to their end.
     pub packed: Vec<Digest>,
     pub passed: SkippedSessionFiles,
-    /// The paths of resumed files that may be containers, so that a use between two wakings would not have shown.
+    /// The paths of resumed files that may be containers, so that a use between two backups would not have shown.
     pub maybe_mixed: Vec<Vec<u8>>,
 }
 
-/// Session files that were locked. They count as left out.
+/// Session files that were locked. They count as skipped.
 #[derive(Default)]
 pub(super) struct SkippedSessionFiles {
     pub first: Option<Vec<u8>>,
@@ -60,20 +59,19 @@ pub(super) struct RemoteDownload {
     answer: RemoteAnswer<RemotePiece>,
     /// `None` for a short file.
     partial: Option<SpooledFile>,
-    /// It goes on from an earlier backup.
+    /// It resumes from an earlier backup.
     is_resumed: bool,
     has_bytes: bool,
     /// The server gives a time of change that no program can set back.
     has_change_time: bool,
     /// The next block that the packer gets from the spool.
     replay: Option<u64>,
-    /// Set after the last byte: whether the file was steady.
+    /// Set after the last byte: whether the file was unchanged.
     end: Option<bool>,
     piece: Cursor<Vec<u8>>,
 }
 
 impl RemoteDownload {
-    /// Sends the request.
     pub fn begin(all: &Arc<RemoteDownloads>, seen: &ScannedEntry, remote_path: &[u8], kind: ItemKind) -> Self {
         let size = seen.meta.size;
         let mut partial = None;
@@ -100,7 +98,7 @@ impl RemoteDownload {
         }
     }
 
-    /// Asks again, from behind so many blocks of the spool. Returns the offset of that.
+    /// Requests the rest after this many blocks of the spool. Returns the offset of that.
     fn rewind(&mut self, blocks: u64) -> u64 {
         let bookmark = self.partial.as_mut().map(|partial| partial.rewind(blocks)).unwrap_or_default();
         let offset = bookmark.offset;
@@ -131,7 +129,7 @@ impl RemoteDownload {
         Ok(())
     }
 
-    /// A container keeps its size and its time. Only a time of change of its own would tell another version.
+    /// A container keeps its size and its time. Only a separate change time would reveal another version.
     fn is_trusted(&self, version: &RemoteVersion) -> bool {
         version.changed != version.modified || !is_named_container(&self.path)
     }
@@ -146,7 +144,7 @@ impl RemoteDownload {
         ContentProfile::of_beginning(&self.path, &head, self.size).kind == ContentKind::Garbled
     }
 
-    /// The next bytes from the line. `None` at the end.
+    /// The next bytes from the connection. `None` at the end.
     fn receive(&mut self) -> Result<Option<Vec<u8>>, RemoteFault> {
         match self.all.line.wait(&self.answer) {
             Ok(RemotePiece::Bytes(bytes, version)) => {
@@ -186,7 +184,7 @@ impl RemoteDownload {
         }
     }
 
-    /// The next bytes from the spool. `None` if the line has the next ones.
+    /// The next bytes from the spool. `None` if they must come from the connection.
     fn replayed(&mut self) -> Result<Option<Vec<u8>>, RemoteFault> {
         let Some(block) = self.replay else { return Ok(None) };
         let Some(partial) = &self.partial else { return Ok(None) };
@@ -204,7 +202,6 @@ impl RemoteDownload {
         Err(RemoteFault::Other(t!("the part already downloaded was corrupted on the disk of the state directory")))
     }
 
-    /// The next piece of the file.
     pub fn next_piece(&mut self) -> Result<RemotePiece, RemoteFault> {
         if let Some(bytes) = self.replayed()? {
             return Ok(RemotePiece::Bytes(bytes, None));
@@ -221,7 +218,7 @@ impl RemoteDownload {
                 if self.may_be_mixed(&partial) {
                     self.all.tally.lock().maybe_mixed.push(self.path.clone());
                 }
-                // The work of several wakings stays until the backup has stored it.
+                // The work of several attempts stays until the backup has stored it.
                 self.all.tally.lock().packed.push(file_id(&self.path));
             } else {
                 partial.discard();

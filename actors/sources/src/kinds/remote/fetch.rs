@@ -27,7 +27,6 @@ pub(super) struct RemoteFetcher {
     weight: u64,
 }
 
-/// What was requested for a change.
 enum Request {
     Content(Box<RemoteDownload>),
     /// The first bytes of an unchanged file that lacks its form.
@@ -94,7 +93,7 @@ impl RemoteFetcher {
         seen.line.map(|line| EntryChange::Keep(Arc::unwrap_or_clone(line)))
     }
 
-    /// Counts a file as left out. It keeps its last version, which a whole catalog must repeat.
+    /// Counts a file as skipped. It keeps its last version, which a full catalog must repeat.
     fn pass_over(&self, seen: ScannedEntry) -> Option<EntryChange> {
         let passed = &mut self.downloads.tally.lock().passed;
         if seen.had_base {
@@ -115,7 +114,7 @@ impl RemoteFetcher {
             Entry { path, meta: seen.meta, xattrs, link, extents, unsteady: false, form: Default::default() };
         let body = match download.map_or(Ok(FetchedBody::Short(Vec::new())), |download| body(&mut entry, download)) {
             Ok(body) => body,
-            // The listing has told all of an empty file, such as a browser's lock.
+            // The listing fully describes an empty file, such as a browser's lock.
             Err(RemoteFault::Locked) if seen.meta.size == 0 => FetchedBody::Short(Vec::new()),
             Err(RemoteFault::Locked) if is_session_file(&seen.path) => return self.pass_over(seen),
             Err(fault) => FetchedBody::Failed(io_error(fault)),

@@ -71,7 +71,6 @@ pub(super) struct RemoteFiles {
     unlisted: Vec<UnlistedPath>,
 }
 
-/// The entries of the last backup.
 trait Stored: Iterator<Item = Result<Entry, CatalogError>> {}
 
 impl<T: Iterator<Item = Result<Entry, CatalogError>>> Stored for T {}
@@ -152,7 +151,7 @@ impl RemoteFiles {
             return;
         }
         if self.downloads.line.seen().top.is_some() {
-            // The computer is away, so the earlier one stays.
+            // The computer is offline, so the earlier one stays.
             self.downloads.ledger.lock().listing = earlier;
             return;
         }
@@ -214,7 +213,7 @@ impl RemoteFiles {
                     base.compare,
                     base.completes_forms,
                 );
-                // Only the first round tells what is gone.
+                // Only the first round reports what is gone.
                 if round == 0 {
                     differ = self.minding_hidden(differ);
                 }

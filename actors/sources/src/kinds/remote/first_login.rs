@@ -1,7 +1,7 @@
-//! The first login at another computer, while a person waits.
+//! The first login at another computer, while the user waits.
 //!
-//! A backup takes every silence for sleep, since a sleeping laptop does not even answer to its name. But a person who
-//! adds a computer has it switched on, and must learn what else is in the way.
+//! A backup treats any lack of response as sleep, since even the name of a sleeping laptop does not resolve. But a user
+//! who adds a computer has it switched on, and must learn what else is wrong.
 
 use zoneward_base::message::Text;
 use zoneward_model::sources::workloads::Protocol;

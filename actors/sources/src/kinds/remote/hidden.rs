@@ -1,8 +1,9 @@
-//! A share with access-based enumeration does not list what the account may not read. A folder that becomes closed then
-//! looks deleted, and would leave the backups without a word (decision 0454).
+//! A share with access-based enumeration does not list what the account may not read. A folder that becomes
+//! inaccessible then looks deleted, and would silently leave the backups (decision 0454).
 //!
 //! So on such a share, a stored path that the listing lacks is opened by its name. If that is denied, it keeps its last
-//! version. A path that has never been readable cannot be found at all, so each backup says that the share hides.
+//! version. A path that has never been readable cannot be found at all, so each backup warns that the share hides
+//! files.
 
 use std::io;
 use std::sync::Arc;
@@ -18,11 +19,10 @@ use zoneward_targets::remote::RemoteFault;
 use super::connections::RemoteConnections;
 use super::walk::RemoteWalk;
 
-/// The warning for such a share.
 pub const HIDES: &str = "its share hides files that this account cannot read, so files may be missing from the \
      backup without being reported. Disable access-based enumeration on that computer (docs/other-computers.md)";
 
-/// Whether the server hides. A login that fails is for the walk to report.
+/// Whether the server hides files. A failed login is for the walk to report.
 pub(super) fn hides(line: &RemoteConnections) -> bool {
     line.wait(&line.begin(0, |remote, _| remote.caveats())).is_ok_and(|caveats| caveats.hides_closed)
 }
@@ -34,7 +34,7 @@ pub(super) fn why_unlisted(line: &RemoteConnections, excludes: &ExcludeFilter) -
     }
     let line = line.clone();
     let excludes = excludes.clone();
-    // One question does for a deleted folder and all below it.
+    // One request suffices for a deleted folder and all below it.
     let mut last_gone: Option<Vec<u8>> = None;
     Some(Box::new(move |stored: &Entry| {
         if last_gone.as_ref().is_some_and(|top| is_at_or_below(&stored.path, top)) {
@@ -73,7 +73,7 @@ pub(super) fn unlisted_of(
     });
     let walk = RemoteWalk::new(line.clone(), excludes.clone(), Arc::default());
     for change in Differ::new(walk, newest, false, false).with_why_unlisted(Some(ask_and_note)) {
-        // The survey tells of a silence. A damaged catalog must not stop the backup that replaces it.
+        // The survey reports an unresponsive computer. A damaged catalog must not stop the backup that replaces it.
         if change.is_err() || line.seen().silence.is_some() {
             break;
         }

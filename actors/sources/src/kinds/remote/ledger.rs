@@ -1,4 +1,4 @@
-//! A source that needs many backups to get whole must remember how far it has come.
+//! A source that needs many backups to become complete must remember its progress.
 //!
 //! Each source has a folder for that in the state directory, with this ledger, a listing and a spool. Losing it only
 //! costs traffic.
@@ -21,12 +21,12 @@ const UNFINISHED_MAX: usize = 256;
 /// A file that was begun so often is a problem.
 const STUCK_TRIES: u32 = 3;
 
-/// A file that was interrupted, and has not come whole since.
+/// A file that was interrupted, and has not been completed since.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Unfinished {
     pub path: Vec<u8>,
     pub size: u64,
-    /// The backups that began it anew, or could not keep what had come.
+    /// The backups that restarted it, or could not keep what had arrived.
     pub tries: u32,
 }
 
@@ -72,12 +72,11 @@ impl RemoteLedger {
     }
 }
 
-/// The sources that have a folder in this state directory.
 fn sources(home: &Path) -> io::Result<Vec<SourceId>> {
     Ok(fsx::list(&files::FETCHING.path(home))?.iter().filter_map(|name| name.to_str()?.parse().ok()).collect())
 }
 
-/// The files that never finish, of all sources that this device fetches.
+/// The files that never finish, of all sources that this node fetches.
 pub fn stuck_files(home: &Path) -> Vec<(SourceId, Unfinished)> {
     let mut all = Vec::new();
     for source in sources(home).unwrap_or_default() {
@@ -87,7 +86,7 @@ pub fn stuck_files(home: &Path) -> Vec<(SourceId, Unfinished)> {
     all
 }
 
-/// Deletes the folders of sources that were removed, or moved to another device.
+/// Deletes the folders of sources that were removed, or moved to another node.
 pub(super) fn remove_unused(here: ReadingDevice<'_>) -> Result<(), HomeError> {
     for id in sources(here.home).map_err(io_at("list", &files::FETCHING.path(here.home)))? {
         if !here.state.sources.get(&id).is_some_and(|source| source.is_on(here.node)) {

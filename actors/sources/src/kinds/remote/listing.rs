@@ -1,9 +1,9 @@
-//! A profile has tens of thousands of folders, and listing them can take much of a short waking.
+//! A profile has tens of thousands of folders, and listing them can take much of a short uptime.
 //!
 //! So a survey writes its listings to a file in the state directory, a line for each folder, in the order of the walk.
-//! Each round of the backup replays them. After a cut, the next survey takes the programs' folders from there, and
-//! lists only the personal ones. A backup never counts as whole by an earlier listing: it lists all again before it
-//! ends.
+//! Each round of the backup replays them. After an interruption, the next survey takes the programs' folders from
+//! there, and lists only the personal ones. A backup never counts as complete by an earlier listing: it lists all again
+//! before it ends.
 
 use std::borrow::Cow;
 use std::fs::File;
@@ -20,7 +20,7 @@ use zoneward_targets::remote::{RemoteFault, RemoteItem};
 
 const NAME: &str = "listing";
 const NEW_NAME: &str = "listing.new";
-/// An entry costs about 200 bytes on the line. Once 50 times as much was fetched, a new listing hardly counts.
+/// An entry costs about 200 bytes of traffic. Once 50 times as much was fetched, a new listing hardly counts.
 const FETCHED_LEN_FOR_AN_ENTRY: u64 = 50 * 200;
 
 const PROGRAM_FOLDERS: [&[u8]; 7] =
@@ -149,7 +149,7 @@ impl Listings {
         let Some((folder, file)) = self.copy.take() else { return Ok(()) };
         let new = folder.join(NEW_NAME);
         let done = file.and_then(|mut file| file.flush()).and_then(|()| fsx::rename(&new, &folder.join(NAME)));
-        // A full disk needs the space back. The first failure tells more.
+        // A full disk needs the space back. The first error is more informative.
         done.inspect_err(|_| _ = fsx::remove_file(&new))
     }
 }

@@ -28,7 +28,7 @@ enum Rank {
     OfProgram,
     LargePersonal,
     LargeOfProgram,
-    /// Late files take turns: those with the fewest tries go ahead of the others.
+    /// Late files rotate: those with the fewest tries go first.
     Late,
     Last,
 }
@@ -53,7 +53,7 @@ impl FetchOrder {
         order
     }
 
-    /// `None` for a change that asks the computer nothing.
+    /// `None` for a change that needs no request.
     fn rank(&self, change: &EntryChange) -> Option<(Rank, u64)> {
         let EntryChange::Put(seen) = change else { return None };
         if !matches!(seen.meta.kind, EntryKind::File | EntryKind::Symlink) {

@@ -38,7 +38,7 @@ pub const WINDOWS_CACHES: [&str; 11] = [
 /// Reading iCloud's and other drives' folders would download them.
 const MAC: [&str; 4] = ["**/Library/Mobile Documents", "**/Library/CloudStorage", "**/Library/Caches", ".Trash"];
 
-/// Release 0.4.0 gave these to each new share. They also leave out notes, mail and saved games.
+/// Release 0.4.0 gave these to each new share. They also exclude notes, mail and saved games.
 const TOO_WIDE: [&str; 3] =
     ["**/AppData/Local/Packages", "**/AppData/Local/Microsoft/Windows*", "**/AppData/**/*Cache*"];
 
@@ -53,7 +53,6 @@ const SESSION_FILES: [&str; 7] = [
     "Outlook/*.[no]st",
 ];
 
-/// The patterns of a new source.
 pub fn usual_excludes(protocol: Protocol) -> Vec<&'static str> {
     match protocol {
         Protocol::Smb => [&WINDOWS[..], &WINDOWS_CACHES[..]].concat(),
@@ -62,13 +61,13 @@ pub fn usual_excludes(protocol: Protocol) -> Vec<&'static str> {
     }
 }
 
-/// The patterns that a share still has from release 0.4.0, and that leave out more than caches.
+/// The patterns that a share still has from release 0.4.0, and that exclude more than caches.
 pub fn too_wide_excludes(source: &Source) -> Vec<String> {
     let mut found = Vec::<String>::new();
     if source.workload() == Some(Workload::Remote(Protocol::Smb)) {
         found.extend(source.excludes.iter().filter(|pattern| TOO_WIDE.contains(&pattern.as_str())).cloned());
     }
-    // A person may have chosen this one.
+    // The user may have chosen this one.
     if found == [TOO_WIDE[0]] { Vec::new() } else { found }
 }
 

@@ -1,8 +1,8 @@
-//! A large file may need more time than its computer is awake. So what has come of it is kept in the state directory,
-//! for the next backup.
+//! A large file may need more time than its computer is awake. So the received part is kept in the state directory, for
+//! the next backup.
 //!
 //! A spool file has a header with the file's version, and then blocks. Each is encrypted, and bound to that header and
-//! its place. Nothing is synced: a block that a crash has damaged does not open, and is fetched again.
+//! its position. Nothing is synced: a block that a crash has damaged does not open, and is fetched again.
 
 use std::fs::File;
 use std::io;
@@ -27,7 +27,7 @@ const HEADER_LEN: usize = 256;
 const HELD_LEN: usize = 8 << 20;
 /// So many damaged blocks at the end are passed over. With more, the file is abandoned.
 const DAMAGED_MAX: usize = 64;
-/// Beyond this, writing for files that were never cut takes at most a quarter of a backup's time.
+/// Beyond this, writing for files that were never interrupted takes at most a quarter of a backup's time.
 const WRITING_FREE: Duration = Duration::from_secs(10);
 
 /// All spools together take at most half of the space that would be free without them, and leave the state directory's
@@ -36,12 +36,10 @@ fn has_space(used_len: u64, disk: DiskSpace) -> bool {
     disk.free >= used_len.max(disk.reserve()).saturating_add(2 * RECORD_LEN as u64)
 }
 
-/// The spool files in a source's folder.
 fn ids_in(folder: &Path) -> Vec<Digest> {
     fsx::list(folder).unwrap_or_default().iter().filter_map(|name| name.to_str()?.parse().ok()).collect()
 }
 
-/// The spool files of one source, during one backup.
 pub(super) struct RemoteSpool {
     folder: PathBuf,
     secret: Secret32,
@@ -78,7 +76,7 @@ impl RemoteSpool {
         len
     }
 
-    /// A memory card is slower than the line.
+    /// A memory card is slower than the connection.
     fn is_slow(&self) -> bool {
         *self.writing.lock() > WRITING_FREE.max(self.begun.elapsed() / 4)
     }
@@ -162,12 +160,12 @@ impl SpooledFile {
         self.key.open(*nonce, &self.bound_to(block), sealed).ok()
     }
 
-    /// The bytes behind the last block.
+    /// The bytes after the last block.
     pub fn rest(&self) -> &[u8] {
         &self.rest
     }
 
-    /// Keeps at most so many blocks, and tells where the reading goes on.
+    /// Keeps at most this many blocks, and returns where reading resumes.
     pub fn rewind(&mut self, blocks: u64) -> ReadBookmark {
         self.rest.clear();
         self.is_closed = false;
@@ -184,7 +182,6 @@ impl SpooledFile {
         ReadBookmark::default()
     }
 
-    /// Makes it empty.
     pub fn discard(&mut self) {
         if self.file.take().is_some() {
             self.spool.remove(self.id);
@@ -194,7 +191,7 @@ impl SpooledFile {
         self.rest.clear();
     }
 
-    /// Adds the next bytes. Without a version, nothing could tell later that they still count.
+    /// Adds the next bytes. Without a version, nothing could prove later that they are still valid.
     pub fn push(&mut self, bytes: &[u8], version: Option<RemoteVersion>) {
         self.is_closed |= version.is_none() || (!self.was_cut && self.spool.is_slow());
         if self.is_closed {

@@ -1,4 +1,4 @@
-//! Goes through the folders of a server in the order of a catalog, and lists the next ones ahead.
+//! Walks the folders of a server in catalog order, and lists the next ones ahead.
 
 use std::collections::VecDeque;
 use std::io;
@@ -39,7 +39,6 @@ struct Row {
     is_twin: bool,
 }
 
-/// A folder that is being gone through.
 #[derive(Default)]
 struct WalkLevel {
     /// The rows that were not looked at yet.
@@ -163,7 +162,7 @@ impl RemoteWalk {
         (self.line.wait(&answer), true)
     }
 
-    /// Goes into the folder that was handed out last, or tells why not. It keeps its last version then.
+    /// Enters the folder that was returned last, or reports why not. It keeps its last version then.
     fn enter(&mut self) -> Option<WalkItem> {
         let (path, remote_path, listing) = self.entered.take()?;
         let (mut listed, was_asked) = self.items(&path, &remote_path, listing);

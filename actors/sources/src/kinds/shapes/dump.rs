@@ -26,7 +26,6 @@ type Open = Box<dyn FnOnce() -> Result<ContentStream, WorkloadError> + Send>;
 /// The facts of a dump. Some are known only once it is read.
 pub(crate) type DumpFacts = Arc<OnceLock<SourceFacts>>;
 
-/// A file or folder of a dump.
 pub(crate) struct DumpMember {
     pub path: String,
     open: Option<Open>,
@@ -85,7 +84,6 @@ impl DumpMember {
     }
 }
 
-/// The result of reading so far.
 #[derive(Default)]
 pub(crate) struct DumpTally {
     pub bytes: u64,
@@ -186,7 +184,7 @@ impl Read for Counted {
     }
 }
 
-/// Judges whether a stream is whole.
+/// Checks whether a stream is complete.
 pub(crate) trait EndCheck: Send {
     /// Takes all bytes but the last [`TAIL_LEN`].
     fn pass(&mut self, _: &[u8]) {}
@@ -202,7 +200,7 @@ impl<F: FnMut(&[u8]) -> Result<(), WorkloadError> + Send> EndCheck for F {
 
 const TAIL_LEN: usize = 256;
 
-/// A stream that fails at its end unless that is judged to be right.
+/// A stream that fails at its end unless the end check passes.
 pub(crate) struct CheckedStream<R, E> {
     content: R,
     ending: E,

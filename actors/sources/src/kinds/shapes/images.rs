@@ -1,4 +1,4 @@
-//! The shape of disks and machines: images of one moment, and a few small files. If one fails, none counts.
+//! The shape of disks and machines: images of one point in time, and a few small files. If one fails, none counts.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};
@@ -47,7 +47,6 @@ impl Image {
     }
 }
 
-/// The members of one backup.
 #[derive(Default)]
 pub struct OpenedImages {
     pub images: Vec<Image>,
@@ -59,9 +58,9 @@ pub struct OpenedImages {
     pub hold: Option<Box<dyn ImageHold>>,
 }
 
-/// Keeps images still while they are read. Dropping it cleans up.
+/// Keeps images consistent while they are read. Dropping it cleans up.
 pub trait ImageHold: Send {
-    /// Fails unless the images have shown one moment all the time.
+    /// Fails unless the images have shown one point in time throughout.
     fn check(&mut self) -> Result<()>;
 
     /// Names what the images lack, once they are read.
@@ -238,7 +237,6 @@ impl SourceShape for Images {
     }
 }
 
-/// Estimates the bytes that the packer will read.
 fn to_read(image: &mut Image) -> io::Result<u64> {
     let Some(blocks) = &mut image.blocks else { return Ok(image.len) };
     let mut at = 0;

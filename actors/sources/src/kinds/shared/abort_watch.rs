@@ -1,4 +1,4 @@
-//! Ends work early when a danger comes up that the work itself cannot see.
+//! Aborts work when a danger arises that the work itself cannot see.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use zoneward_zone::errors::WorkloadError;
 
-/// The pause between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Runs work, and sets its stop flag at the first danger. Returns that too: a failure may be only its consequence.

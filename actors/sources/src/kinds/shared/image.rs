@@ -1,4 +1,4 @@
-//! Images of disks, which `disk://` and `vm://` share: their way into a backup, and the ways to use a stored one.
+//! Images of disks, which `disk://` and `vm://` share: how they are backed up, and how a stored one is used.
 
 pub(crate) mod about_disk;
 pub(crate) mod about_machine;
@@ -20,5 +20,5 @@ use zoneward_zone::errors::WorkloadError;
 
 pub(crate) type Result<T, E = WorkloadError> = std::result::Result<T, E>;
 
-/// The end of each image's name.
+/// The suffix of each image's name.
 pub(crate) const RAW: &str = ".raw";

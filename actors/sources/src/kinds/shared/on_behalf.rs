@@ -37,7 +37,6 @@ pub(super) fn open(path: &Path, flags: OFlags) -> io::Result<File> {
     Ok(file.into())
 }
 
-/// The content of a small file that is opened by [`open`].
 pub(crate) fn read(path: &Path, len_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     match open(path, OFlags::RDONLY)?.take(len_max + 1).read_to_end(&mut bytes)? as u64 > len_max {
@@ -46,7 +45,7 @@ pub(crate) fn read(path: &Path, len_max: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Whether a file of this owner holds the word of somebody with fewer rights than ours.
+/// Whether a file of this owner is controlled by somebody with fewer rights than ours.
 pub(super) fn is_of_user(owner: u32) -> bool {
     owner != 0 && rustix::process::geteuid().is_root()
 }

@@ -1,5 +1,5 @@
-//! Runs the programs that parse a guest's disk. The guest chooses each byte, so root runs them as a user that nobody
-//! else is, in namespaces without a network (decision 0194).
+//! Runs the programs that parse a guest's disk. The guest controls every byte, so root runs them as an unused user, in
+//! namespaces without a network (decision 0194).
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Permissions};
@@ -60,7 +60,7 @@ pub(crate) fn apart(steps: &str, file: &Path, id: u32) -> Result<Command> {
     Ok(call)
 }
 
-/// A disk or a part of one, as its parsers get it.
+/// A disk or a range of one, as exposed to its parsers.
 pub struct Sandbox {
     file: PathBuf,
     /// `None` if we are not root, and so cannot be another user.
@@ -69,7 +69,7 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// For a file of ours whose folder keeps all others out.
+    /// For a file of ours whose folder is closed to other users.
     pub fn of_window(file: &Path) -> Result<Self> {
         let user = unused_id();
         if user.is_some() {
@@ -78,7 +78,7 @@ impl Sandbox {
         Ok(Self { file: file.to_owned(), user, _slice: None })
     }
 
-    /// For reading a device or a file, whose rights stay as they are. `folder` is private.
+    /// For reading a device or a file without changing its permissions. `folder` is private.
     pub fn of_disk(disk: &Path, len: u64, folder: &Path) -> Result<Self> {
         match unused_id() {
             None => Ok(Self { file: disk.to_owned(), user: None, _slice: None }),
@@ -102,7 +102,7 @@ impl Sandbox {
         Ok(Tool::start(name, self.call(name, "")?.args(options).arg(self.disk()), timeouts)?.close_input())
     }
 
-    /// A call of a program. `harmless` are the exit codes that count as success too, as in `2|8`.
+    /// Builds a command. `harmless` are the exit codes that also count as success, as in `2|8`.
     pub fn call(&self, name: &str, harmless: &str) -> Result<Command> {
         let script = match harmless {
             "" => r#"exec "$0" "$@""#.to_owned(),
@@ -126,14 +126,14 @@ impl Sandbox {
             r#"{SHOW_DISK} && umask 22 && echo {account} >/dev/shm/passwd && "$1" -n --bind /dev/shm/passwd /etc/passwd"#
         );
         let mut call = apart(&steps, &self.file, id)?;
-        // Some systems ask for this capability before they give a user namespace. It does not outlast that step.
+        // Some systems require this capability to create a user namespace. It is dropped after that step.
         bare(&mut call).args(["--inh-caps=+sys_admin", "--ambient-caps=+sys_admin"]).arg(path_of("unshare")?);
         call.args(["--map-current-user", "--keep-caps", "--mount", "--pid", "--kill-child", "/bin/sh"]);
         Ok(call)
     }
 }
 
-/// Keeps our variables from a program.
+/// Hides our environment from a program.
 fn bare(call: &mut Command) -> &mut Command {
     inherit_only(OF_DISK_PARSERS, call);
     call.env("LC_ALL", "C.UTF-8")

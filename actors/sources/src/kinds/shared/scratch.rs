@@ -1,4 +1,4 @@
-//! The folders of private copies: a new one that a person names, or a temporary one.
+//! The folders of test instances: a new one that the user names, or a temporary one.
 
 use std::fs::{self, File, Permissions};
 use std::io::ErrorKind;
@@ -23,7 +23,7 @@ type Result<T> = std::result::Result<T, WorkloadError>;
 /// Bytes of the folder's path, so that the path of a socket in it has at most 107.
 const PATH_LEN_MAX: usize = 80;
 const FOLDER: &str = "copy";
-/// Bytes of a disk that a drill leaves free, because a live server may write there too: a twentieth, within these.
+/// Bytes of a disk that a drill leaves free, because a live server may write there too: 5%, within these bounds.
 const RESERVE_LEN_MIN: u64 = 128 << 20;
 const RESERVE_LEN_MAX: u64 = 2 << 30;
 
@@ -64,7 +64,7 @@ fn put_back(dir: &Path, before: Option<fs::Metadata>) -> std::io::Result<()> {
     fs::set_permissions(dir, before.permissions())
 }
 
-/// A temporary place for a private copy. Its lock tells it from that of a killed run.
+/// A temporary folder for a test instance. Its lock distinguishes it from that of a killed run.
 pub struct Scratch {
     path: PathBuf,
     _lock: File,
@@ -78,7 +78,7 @@ impl Scratch {
             fs::DirBuilder::new().mode(0o700).create(&path)?;
             let lock = File::open(&path)?;
             lock.lock()?;
-            // The server's user must pass through.
+            // The server's user must be able to traverse it.
             lock.set_permissions(Permissions::from_mode(0o711)).map(|()| lock)
         };
         let lock = make().map_err(|e| WorkloadError::Unfit(Text::of(WorkloadError::at(&path)(e))))?;
@@ -89,11 +89,11 @@ impl Scratch {
         self.path.join(FOLDER)
     }
 
-    /// Fails unless so many more bytes fit, and leave the disk its reserve.
+    /// Fails unless this many more bytes fit without using the disk's reserve.
     pub(crate) fn check_space(&self, len: u64) -> Result<()> {
         let disk = statvfs(&self.path).map_err(|e| WorkloadError::at(&self.path)(e.into()))?;
         let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 20).clamp(RESERVE_LEN_MIN, RESERVE_LEN_MAX);
-        // Some file systems tell no size.
+        // Some file systems report no size.
         if disk.f_blocks == 0 || disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve.saturating_add(len) {
             return Ok(());
         }
@@ -105,7 +105,7 @@ impl Scratch {
         )))
     }
 
-    /// Runs work with a flag that ends it at `stop`, or when the disk fills. Nothing says before how large a copy gets.
+    /// Runs work with a flag that cancels it on `stop`, or when the disk fills. A copy's size is not known in advance.
     pub fn watched<T>(
         &self,
         stop: &AtomicBool,
@@ -116,7 +116,6 @@ impl Scratch {
         with_lookout(danger, work)
     }
 
-    /// Makes the folder, for this user alone.
     pub(crate) fn private_folder(&self) -> Result<PathBuf> {
         let folder = std::path::absolute(self.folder())?;
         fs::DirBuilder::new().mode(0o700).create(&folder).map_err(WorkloadError::at(&folder))?;
@@ -153,7 +152,7 @@ impl Drop for Scratch {
     }
 }
 
-/// Removes a temporary place, with the mounts that killed programs have left in its folder.
+/// Removes a temporary folder, with the mounts that killed programs have left in it.
 fn remove(place: &Path) -> Result<()> {
     let all = fs::read_dir(place.join(FOLDER)).into_iter().flatten().flatten().map(|entry| entry.path());
     all.filter(|path| matches!(statvfs(path), Err(Errno::NOTCONN))).try_for_each(|dead| unmount(&dead))?;

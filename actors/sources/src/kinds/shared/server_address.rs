@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-/// The place of a database server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerAddress {
     Socket(String),

@@ -1,10 +1,10 @@
 //! Consistent copies of SQLite databases that are in use during a backup.
 //!
-//! SQLite's backup call reads a database as of one moment. The database and the index of its log (`-shm`) are opened
-//! read-only, and never if opening would create files beside them. The copy is an unnamed file in the state directory,
-//! so it disappears however the process ends.
+//! SQLite's backup API reads a point-in-time snapshot. The database and its WAL index (`-shm`) are opened read-only,
+//! and never if opening would create files beside them. The copy is an unnamed file in the state directory, so it
+//! disappears however the process ends.
 //!
-//! That call locks a database without a log against its writers. So such a one is copied in a pause, if there is one.
+//! That API blocks the writers of a database without a WAL. So such a database is copied between writes, if possible.
 //!
 //! A crashed program leaves a database that needs its log, and some programs keep theirs locked while they run. In
 //! these cases both files are copied while they do not change, and SQLite recovers the copy.
@@ -36,21 +36,20 @@ use zoneward_zone::util::path_warnings::told;
 
 /// How long a program may keep a database locked.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two tries to get at a locked database.
+/// The retry delay for a locked database.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Bytes copied between two looks at whether to go on.
+/// Bytes copied between two cancellation checks.
 const STEP: u64 = 8 << 20;
-/// After so long without a change, the next one shows in the times of any file system.
+/// After this long without a change, the next one shows in the timestamps of any file system.
 const REST: Duration = Duration::from_secs(3);
 /// Bytes that stay free in the state directory: the zone's state is there too.
 const SPARE: u64 = 32 << 20;
 
-/// The warning for a database that was locked.
 const LOCKED: &str = "this database was locked during the copy, because its application was writing continuously. \
      Writes that do not wait for a lock may have failed. To avoid this, use a snapshot, or journal_mode=wal in the \
      application";
 
-/// Why there is no whole copy.
+/// Why there is no complete copy.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 enum SqliteCopyError {
@@ -72,26 +71,24 @@ fn io_at(what: &'static str) -> impl FnOnce(io::Error) -> SqliteCopyError {
     move |source| SqliteCopyError::Io { what, source }
 }
 
-/// Copies databases into a state directory.
 #[derive(Debug)]
 pub struct SqliteCopier {
     dir: PathBuf,
     spare: u64,
-    /// By path in its source: of which there is no copy, and why.
+    /// The databases that could not be copied, and why, by path in the source.
     failed: Mutex<BTreeMap<Vec<u8>, Text>>,
-    /// The databases whose writers were kept away.
+    /// The databases whose writers were blocked.
     locked: Mutex<BTreeSet<Vec<u8>>>,
 }
 
-/// Failures kept for the report.
 const FAILED_MAX: usize = 1000;
 
-/// Where copies lie that need a name.
+/// The folder for copies that need a name.
 fn folder(home: &Path) -> PathBuf {
     files::DATABASES.path(home)
 }
 
-/// Removes the copies that a killed run left. Only the one who may write to the state directory's state makes any.
+/// Removes the copies that a killed run left. Only the process that may write the local state creates any.
 pub fn sweep(home: &Path) {
     let dir = folder(home);
     // A leftover only takes space, and the next run tries again.
@@ -106,12 +103,12 @@ impl SqliteCopier {
         Self { dir: folder(home), spare: SPARE, failed: Mutex::default(), locked: Mutex::default() }
     }
 
-    /// Why there is no whole copy of a database, by its path in the source.
+    /// Why there is no complete copy of a database, by its path in the source.
     pub fn take_failed(&self) -> BTreeMap<Vec<u8>, Text> {
         std::mem::take(&mut self.failed.lock())
     }
 
-    /// The warnings for databases whose writers were kept away.
+    /// The warnings for databases whose writers were blocked.
     pub fn lock_notes(&self) -> Vec<Text> {
         let all = self.locked.lock();
         all.iter().map(|path| told(path, LOCKED)).collect()
@@ -128,7 +125,7 @@ impl SqliteCopier {
         let _claim = claim(seen.file_key(), stop)?;
         let _copying = self.hold_folder().map_err(io_at("create a folder for its copy"))?;
         self.refuse_if_full(seen, file)?;
-        // No index: its program died, or keeps the database for itself. SQLite would need to make one.
+        // No index: its program died, or uses the database exclusively. SQLite would need to create one.
         if has(seen, WAL)? && !has(seen, SHARED)? {
             match self.put_in_order(seen, file, stop) {
                 // Or the program was just opening or closing it.
@@ -138,7 +135,7 @@ impl SqliteCopier {
         }
         match self.live(seen, file, stop) {
             Err(SqliteCopyError::Locked) => self.put_in_order(seen, file, stop),
-            // A change was interrupted, and nobody is there to undo it.
+            // A transaction was interrupted, and no program is there to roll it back.
             Err(SqliteCopyError::Sqlite(e)) if code(&e) == ffi::SQLITE_READONLY_ROLLBACK => {
                 self.put_in_order(seen, file, stop)
             }
@@ -169,7 +166,7 @@ impl SqliteCopier {
             self.locked.lock().insert(seen.path.clone());
             return Ok(copy);
         }
-        // This lock holds up no program that keeps a log. One that ends meanwhile leaves its log where it is.
+        // This lock blocks no program that uses a WAL. One that exits meanwhile leaves its WAL in place.
         let _held = Held::take(file, stop)?;
         if !has(seen, WAL)? {
             // SQLite would make a log. As long as there is none, no program has written.
@@ -217,7 +214,7 @@ impl SqliteCopier {
         Ok(file)
     }
 
-    /// An empty database, and the file that it is in, which has no name any more.
+    /// An empty database, and its unlinked file.
     fn nameless(&self) -> Result<(File, Connection), SqliteCopyError> {
         let path = self.dir.join(SourceId::random().to_string());
         let file = fsx::create_new(&path, 0o600).map_err(io_at("create a file for its copy"))?;
@@ -251,7 +248,7 @@ impl DatabaseCopier for SqliteCopier {
     }
 }
 
-/// Whether all of a database is in its own file, and any change from now on would show in its times.
+/// Whether a database is entirely in its main file, and any further change would show in its timestamps.
 fn rests(seen: &ScannedEntry, file: &File) -> bool {
     let age = || file.metadata().ok()?.modified().ok()?.elapsed().ok();
     !unlocked::is_written(file) && seen.log_written().is_none() && age().is_some_and(|age| age > REST)
@@ -297,14 +294,14 @@ fn has(seen: &ScannedEntry, end: &[u8]) -> Result<bool, SqliteCopyError> {
     seen.beside(end).map(|m| m.is_some()).map_err(io_at("inspect the files next to it"))
 }
 
-/// Whether a database says that its changes go to a log first. Opened where there is none, SQLite makes one.
+/// Whether a database is in WAL mode. If it is opened without a WAL file, SQLite creates one.
 fn keeps_log(file: &File) -> io::Result<bool> {
     let mut versions = [0; 2];
     fsx::read_exact_at(file, &mut versions, 18)?;
     Ok(versions.contains(&2))
 }
 
-/// A lock of those who read, on all of a database.
+/// A shared lock on the entire database.
 struct Held<'a>(&'a File);
 
 impl<'a> Held<'a> {
@@ -312,7 +309,7 @@ impl<'a> Held<'a> {
         patiently(stop, || match fcntl_lock(file, FlockOperation::NonBlockingLockShared) {
             Ok(()) => Ok(()),
             Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => Err(busy()),
-            // A file system without locks: SQLite says the same, and knows better words for it.
+            // A file system without locks: SQLite fails too, with a better message.
             Err(_) => Ok(()),
         })?;
         Ok(Self(file))
@@ -342,7 +339,7 @@ fn code(e: &rusqlite::Error) -> i32 {
     }
 }
 
-/// Tries until no program is in the way, for a bounded time.
+/// Retries while another program blocks the step, for a bounded time.
 fn patiently<T>(stop: &AtomicBool, mut step: impl FnMut() -> rusqlite::Result<T>) -> Result<T, SqliteCopyError> {
     let begun = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! Runs a program whose output or input is a stream. Its silence is limited, not its length, and it never outlives this
+//! Runs a program whose output or input is a stream. It has an idle timeout but no total one, and never outlives this
 //! process.
 
 use std::fs::File;
@@ -30,7 +30,6 @@ const PIPE_LEN: usize = 1 << 20;
 /// down.
 const GATHER: Duration = Duration::from_micros(500);
 
-/// The limits of a wait.
 #[derive(Clone, Debug)]
 pub struct WaitLimits {
     pub silence: Duration,
@@ -42,7 +41,7 @@ impl WaitLimits {
         Self { silence: Duration::from_secs(source.reading.limit_s.into()), stop: stop.clone() }
     }
 
-    /// For loading. A server may build an index for hours without a word.
+    /// For loading. A server may build an index for hours without output.
     pub fn long(stop: &Arc<AtomicBool>) -> Self {
         Self { silence: Duration::from_secs(7 * 24 * 3600), stop: stop.clone() }
     }
@@ -74,7 +73,6 @@ pub(crate) fn is_program(path: &Path) -> bool {
     path.is_file() && access(path, Access::EXEC_OK).is_ok()
 }
 
-/// The path of an installed program.
 pub fn which(name: &str) -> Option<PathBuf> {
     program_folders().into_iter().map(|dir| dir.join(name)).find(|path| is_program(path))
 }
@@ -83,7 +81,7 @@ pub(crate) fn not_installed(name: &str) -> WorkloadError {
     WorkloadError::Missing(t!("the program {name} is not installed on this node"))
 }
 
-/// A call of an installed program that answers in English.
+/// A command for an installed program, with messages in English.
 pub(crate) fn program(name: &str) -> Result<Command, WorkloadError> {
     let mut command = Command::new(which(name).ok_or_else(|| not_installed(name))?);
     command.env("LC_ALL", "C.UTF-8").env_remove("LANGUAGE");
@@ -107,12 +105,11 @@ pub struct Tool {
 }
 
 impl Tool {
-    /// Starts a program that errors call `name`. Its standard input stays open until [`Self::close_input`].
+    /// Starts a program, called `name` in errors. Its standard input stays open until [`Self::close_input`].
     pub fn start(name: &str, command: &mut Command, timeouts: &WaitLimits) -> Result<Self, WorkloadError> {
         Self::start_on(name, command, Stdio::piped(), timeouts)
     }
 
-    /// Starts a program with this standard input.
     pub fn start_on(
         name: &str,
         command: &mut Command,
@@ -122,7 +119,7 @@ impl Tool {
         Self::start_as(ChildRole::Tool, name, command.stdin(input), timeouts)
     }
 
-    /// Starts a person's own command, without input. It inherits their variables, but ends like any tool.
+    /// Starts a user-defined command, without input. It inherits the environment, but ends like any tool.
     pub fn start_personal(name: &str, command: &mut Command, timeouts: &WaitLimits) -> Result<Self, WorkloadError> {
         Ok(Self::start_as(ChildRole::Personal, name, command.stdin(Stdio::piped()), timeouts)?.close_input())
     }
@@ -156,7 +153,7 @@ impl Tool {
         })
     }
 
-    /// Starts a program without input. Errors call it by its file's name.
+    /// Starts a program without input. Errors use its file name.
     pub fn run(command: &mut Command, timeouts: &WaitLimits) -> Result<Self, WorkloadError> {
         let name = Path::new(command.get_program()).file_name().unwrap_or_default().to_string_lossy().into_owned();
         Ok(Self::start(&name, command, timeouts)?.close_input())
@@ -197,13 +194,13 @@ impl Tool {
         Ok(String::from_utf8_lossy(&std::mem::take(&mut self.said)).into_owned())
     }
 
-    /// Keeps a text out of the program's error.
+    /// Redacts a text from the program's error.
     pub fn hiding(mut self, secret: Option<Zeroizing<String>>) -> Self {
         self.secret = secret;
         self
     }
 
-    /// Tells a program that its launcher cannot start from one that has failed.
+    /// Distinguishes a failure to launch the program from a failure of the program.
     pub fn launched(mut self, is_launched: bool) -> Self {
         self.is_launched = is_launched;
         self
@@ -218,7 +215,6 @@ impl Tool {
         self.group.has_ended()
     }
 
-    /// The whole output.
     pub fn bytes(mut self) -> Result<Vec<u8>, WorkloadError> {
         let mut all = Vec::new();
         if (&mut self).take(ANSWER_LEN_MAX).read_to_end(&mut all)? as u64 == ANSWER_LEN_MAX {
@@ -236,7 +232,7 @@ impl Tool {
         Ok(String::from_utf8_lossy(&self.filter(input)?).into_owned())
     }
 
-    /// Like [`Self::feed`], for an output that is no text.
+    /// Like [`Self::feed`], for binary output.
     pub fn filter(mut self, input: impl Read + Send) -> Result<Vec<u8>, WorkloadError> {
         let pipe = self.group.program.stdin.take();
         std::thread::scope(|scope| {
@@ -248,7 +244,7 @@ impl Tool {
         })
     }
 
-    /// Waits for either output, and takes in what standard error has. Returns which of the two were ready.
+    /// Waits for either output, and collects standard error. Returns which of the two were ready.
     fn hear(&mut self, most: Duration) -> io::Result<[bool; 2]> {
         let pipes = [&self.output, &self.errors];
         let mut asked: Vec<_> = pipes.into_iter().flatten().map(|pipe| PollFd::new(pipe, PollFlags::IN)).collect();
@@ -317,9 +313,9 @@ impl Drop for Tool {
     }
 }
 
-/// Copies until either side ends. A program that stops reading says why itself.
+/// Copies until either side ends. A program that stops reading reports why itself.
 fn pour(mut input: impl Read, mut pipe: ChildStdin) -> io::Result<()> {
-    // A system that refuses has only more switches between the two processes.
+    // If the system refuses, the only cost is more context switches.
     let _ = rustix::pipe::fcntl_setpipe_size(&pipe, PIPE_LEN);
     let mut buf = vec![0; 64 << 10];
     loop {

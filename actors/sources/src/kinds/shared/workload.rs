@@ -1,4 +1,4 @@
-//! The parts of a backup that all workloads share: the entries that are on no disk, and the shell for their commands.
+//! The parts of a backup that all workloads share: the synthetic entries, and the shell for their commands.
 
 use std::io::Read;
 use std::process::Command;
@@ -14,7 +14,7 @@ use zoneward_zone::util::clock::now_ms;
 use super::tool::which;
 use crate::source_path;
 
-/// The files that say what a backup holds, and how to bring it back without Zoneward.
+/// The files that say what a backup holds, and how to restore it without Zoneward.
 pub(crate) const ABOUT: &str = "about.json";
 pub(crate) const GUIDE: &str = "RESTORE.txt";
 
@@ -54,9 +54,8 @@ pub fn task(source: &Source, layer: LayerId, estimate: u64) -> PackTask {
     }
 }
 
-/// Indented JSON, for a person to read.
 pub(crate) fn json(value: &impl serde::Serialize) -> String {
-    // Our records have only text as keys, so they always fit into JSON.
+    // Our records have only string keys, so serialization cannot fail.
     serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
 }
 

@@ -27,7 +27,7 @@ fn folder_of(home: &Path, source: SourceId) -> PathBuf {
     files::INPUTS.path(home).join(source.to_string())
 }
 
-/// A socket's path has at most 107 bytes. By way of the opened folder it is short.
+/// A socket's path has at most 107 bytes. Going through the open folder keeps it short.
 fn socket_in(folder: &File) -> PathBuf {
     format!("/proc/self/fd/{}/{SOCKET}", folder.as_raw_fd()).into()
 }
@@ -69,7 +69,7 @@ impl Drop for InputOffer {
 
 fn serve(listener: UnixListener, mut input: impl Read, stop: &AtomicBool) -> io::Result<()> {
     let (mut packer, _) = listener.accept()?;
-    // A packer that tries again must not take the rest for the whole.
+    // A packer that retries must not mistake the rest for the complete input.
     drop(listener);
     let mut block = vec![0; 4 + BLOCK_LEN];
     loop {
@@ -96,7 +96,7 @@ pub(super) fn take(home: &Path, source: SourceId, timeouts: WaitLimits) -> Resul
     Ok(Blocks { line: InputSocket { socket, timeouts }, left: Some(0) })
 }
 
-/// The socket, which never ends without an error.
+/// The socket. EOF on it is always an error.
 struct InputSocket {
     socket: UnixStream,
     timeouts: WaitLimits,

@@ -18,7 +18,7 @@ use crate::kinds::shared::image::window::qcow2;
 use crate::kinds::shared::sandbox::unused_id;
 use crate::kinds::shared::tool::{ANSWER_LEN_MAX, Tool, WaitLimits, program};
 
-/// The usual places of UEFI's code, by the length of the variables that it goes with.
+/// The usual paths of UEFI's code, by the length of the matching variables.
 const UEFI: [(u64, &str); 4] = [
     (540_672, "/usr/share/OVMF/OVMF_CODE_4M.fd"),
     (131_072, "/usr/share/OVMF/OVMF_CODE.fd"),
@@ -67,7 +67,7 @@ fn run(copy: &mut StartedImages, machine: &Machine, reboot: Reboot, timeouts: &W
     (copy.screen, copy.console) = (Some(copy.folder.join("vnc.sock")), Some(copy.folder.join("console.log")));
     copy.socket = copy.folder.join("qmp.sock");
     let access = MachineAccess::Socket(copy.socket.clone());
-    // The guest waits, so that a failure up to here is this device's, and not the backup's.
+    // The guest is paused, so that a failure up to here is this node's, and not the backup's.
     let started =
         Tool::run(qemu.arg("-S"), timeouts)?.until(|| matches!(Monitor::open(&access, timeouts), Ok(Some(_))));
     let qemu = started.map_err(|e| if let WorkloadError::Failed(why) = e { WorkloadError::Missing(why) } else { e })?;
@@ -77,8 +77,8 @@ fn run(copy: &mut StartedImages, machine: &Machine, reboot: Reboot, timeouts: &W
     Ok([qemu].into_iter().chain(tpm).collect())
 }
 
-/// Root's QEMU opens its files, and then becomes a user that nobody else is. It needs the calls that change users for
-/// that.
+/// Root's QEMU opens its files, and then switches to an unused user. For that it needs the system calls that change
+/// users.
 fn confine(qemu: &mut Command, timeouts: &WaitLimits) -> Result<()> {
     let Some(id) = unused_id() else {
         qemu.args(["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny"]);
@@ -177,8 +177,8 @@ fn add_tpm(qemu: &mut Command, copy: &StartedImages, board: &str, timeouts: &Wai
     Tool::run(&mut swtpm, timeouts)?.until(|| socket.exists())
 }
 
-/// Fails until an operating system runs: it asks for a login on the serial line, or writes more than a boot loader
-/// does.
+/// Fails until an operating system runs: it prompts for a login on the serial console, or writes more than a boot
+/// loader does.
 pub(crate) fn check_booted(copy: &StartedImages, timeouts: &WaitLimits) -> Result<()> {
     const WRITTEN_MIN: u64 = 256 << 10;
     let console =

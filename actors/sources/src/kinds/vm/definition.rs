@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use crate::kinds::qemu::xml::Element;
 use crate::kinds::shared::image::about_machine::{FIRMWARE, Machine};
 
-/// The stored name of the definition.
 pub const FILE: &str = "domain.xml";
 
 /// The settings and devices that reach nothing on the host. A copy must not share the rest with its original.
 const SETTINGS: &str = r"name title description metadata memory currentMemory maxMemory vcpu iothreads os features cpu clock
     on_poweroff on_reboot on_crash pm devices";
 const DEVICES: &str = r"controller input video sound memballoon watchdog panic hub iommu";
-/// The types of serial lines and channels that do the same.
+/// The types of serial ports and channels that do the same.
 const LINES: [&str; 4] = ["pty", "spicevmc", "qemu-vdagent", "null"];
 
 fn is_among(names: &str, name: &str) -> bool {
@@ -34,14 +33,14 @@ pub fn plain(machine: &Machine) -> Element {
     ])
 }
 
-/// A screen that only libvirt's own clients reach.
+/// A display that only libvirt's own clients can reach.
 fn screen(kind: &str) -> Element {
     Element::new("graphics", &[("type", kind)]).with([Element::new("listen", &[("type", "socket")])])
 }
 
-/// Takes out the machine's identity, and all that it used of its host. Returns the names of the parts that are gone.
+/// Removes the machine's identity, and all host resources that it used. Returns the names of the removed parts.
 pub fn detach(domain: &mut Element, machine: &Machine) -> Vec<String> {
-    // libvirt makes these anew.
+    // libvirt regenerates these.
     domain.remove(&["uuid", "genid", "seclabel", "resource"]);
     let mut gone: Vec<Element> = domain.children.extract_if(.., |e| !is_among(SETTINGS, &e.name)).collect();
     domain.child("os").remove(&["smbios"]);
@@ -152,7 +151,7 @@ pub fn set_firmware(domain: &mut Element, unit: usize, file: &Path, is_qcow2: bo
     os.children.push(element.with_text(&file.to_string_lossy()));
 }
 
-/// Has the guest pause when a disk cannot be read, so that it sees no error while the backup is away.
+/// Pauses the guest when a disk cannot be read, so that it sees no error while the backup is unavailable.
 pub fn pause_on_errors(domain: &mut Element) {
     for disk in domain.child("devices").children.iter_mut().filter(|e| e.name == "disk" && e.is("@device", "disk")) {
         for key in ["error_policy", "rerror_policy"] {

@@ -1,7 +1,7 @@
-//! Freezes a guest's file systems for an instant, through its agent.
+//! Briefly freezes a guest's file systems through its agent.
 //!
-//! A shell of its own freezes and thaws, so the guest also goes on if this process is killed or hangs. If the shell
-//! dies too, a record in the state directory tells the next run.
+//! A separate shell freezes and thaws, so the guest resumes even if this process is killed or hangs. If the shell dies
+//! too, the next run finds a record in the state directory.
 
 use std::io::Read;
 use std::path::Path;

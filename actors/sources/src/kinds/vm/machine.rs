@@ -70,7 +70,7 @@ pub(super) fn behind(monitor: &mut Monitor) -> Result<Machine> {
     Ok(machine)
 }
 
-/// The path of a file that QEMU names. QEMU may have left the folder from which a relative name counts.
+/// The path of a file that QEMU names. QEMU may have left the folder that the name is relative to.
 fn opened_as(process: Option<&Path>, name: &str) -> Option<PathBuf> {
     if name.starts_with('/') {
         return Some(PathBuf::from(name)).filter(|path| path.exists());

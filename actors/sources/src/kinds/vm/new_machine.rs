@@ -1,8 +1,8 @@
-//! Makes a new machine of libvirt from a stored one. Copying its disks first could take hours, so the guest runs on
+//! Creates a new libvirt machine from a stored one. Copying its disks first could take hours, so the guest runs on
 //! overlays at once, while QEMU fills them from the backup.
 //!
-//! No machine or file that exists is replaced. From its start on, the guest holds data that no backup has. So a failure
-//! after that removes nothing: the guest pauses, and the same command goes on.
+//! No existing machine or file is replaced. Once started, the guest holds data that no backup has. So a later failure
+//! removes nothing: the guest pauses, and the same command resumes.
 
 use std::fs::File;
 use std::io::Cursor;
@@ -29,9 +29,9 @@ use crate::kinds::shared::image::overlay::{GUEST_WAIT, ImageOverlay};
 use crate::kinds::shared::image::stored::StoredImages;
 use crate::kinds::shared::tool::{Tool, WaitLimits, unexpected};
 
-/// The pause between two looks at the filling.
+/// The poll interval while disks are filled.
 const LOOK: Duration = Duration::from_millis(500);
-/// Tries for one disk. A guest that is switched off and on ends one.
+/// Attempts per disk. Power-cycling the guest ends one.
 const TRIES: usize = 3;
 
 /// A machine whose disks still read from the backup.
@@ -47,7 +47,7 @@ pub struct RestoredMachine {
 }
 
 impl RestoredMachine {
-    /// Defines and starts the machine `name`, or takes up one whose filling from this backup was interrupted.
+    /// Defines and starts the machine `name`, or resumes one whose filling from this backup was interrupted.
     pub(crate) fn start(
         (stored, machine): (StoredImages, Machine),
         source: &Source,
@@ -103,7 +103,7 @@ impl RestoredMachine {
         Ok(overlay)
     }
 
-    /// Goes on with a machine that exists, if its disks are overlays that still need this backup. Fails for any other.
+    /// Resumes an existing machine, if its disks are overlays that still need this backup. Fails for any other.
     fn take_up(&mut self, machine: &Machine) -> Result<()> {
         let known = self.domain.machine(&self.timeouts)?;
         let exists = WorkloadError::Exists(format!("vm://{}", self.domain.name));
@@ -118,7 +118,7 @@ impl RestoredMachine {
         if self.overlays.is_empty() { Err(exists) } else { Ok(()) }
     }
 
-    /// The folder of a disk's former file if this device has it, or else that of the default pool.
+    /// The folder of a disk's former file if this node has it, or else that of the default pool.
     fn folder(&self, former: Option<&Path>) -> Result<PathBuf> {
         let pool = || {
             Element::parse(&self.domain.ask_host(&["pool-dumpxml", "default"], &self.timeouts).ok()?)
@@ -278,7 +278,7 @@ impl RestoredMachine {
         self.flush(path)
     }
 
-    /// QEMU lets go of the backup while the file's tables are still in its memory.
+    /// QEMU releases the backup while the file's tables are still in its memory.
     fn flush(&self, path: &str) -> Result<()> {
         let access = MachineAccess::Libvirt(self.domain.clone());
         // A QEMU that has ended holds no tables.

@@ -1,6 +1,6 @@
-//! Makes a new machine of a stored one, and starts or drills a private copy.
+//! Creates a new machine from a stored one, and starts or drills a test instance.
 //!
-//! A restore never replaces a machine, so `--overwrite` is refused here. A private copy writes only to its own folder.
+//! A restore never replaces a machine, so `--overwrite` is refused here. A test instance writes only to its own folder.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,6 @@ use crate::kinds::shared::image::stored::StoredImages;
 use crate::kinds::shared::scratch::Scratch;
 use crate::restore_request::{DrillRequest, LoadRequest, NO_IMAGE, WorkloadRestore, WorkloadRestoreError, split};
 
-/// The pause between two tests of a guest that boots.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Runs a whole machine. All writes stay in the folder `dir`.
@@ -34,7 +33,7 @@ pub(crate) fn drill(drill: &DrillRequest<'_>) -> Result<usize, ZoneError> {
     boot_and_test(drill, stored).map_err(|e| e.of(&drill.source.path))
 }
 
-/// Defines the machine that `load` names. `describe` tells what it is made of.
+/// Defines the machine that `load` names. `describe` supplies its description.
 pub(crate) fn new_machine(
     workload_restore: &WorkloadRestore<'_>,
     load: &LoadRequest<'_>,
@@ -52,7 +51,7 @@ pub(crate) fn new_machine(
     Ok(revived.map_err(|e| e.of(&source.path))?)
 }
 
-/// Nothing says when a guest has booted, so the test is repeated until the source's time limit.
+/// Nothing signals that a guest has booted, so the test is repeated until the source's time limit.
 fn boot_and_test(drill: &DrillRequest<'_>, stored: StoredImages) -> Result<usize, WorkloadError> {
     let timeouts = &drill.timeouts;
     let scratch = Scratch::new(drill.zone.node())?;

@@ -1,8 +1,8 @@
-//! Holds all disks of a running machine at one moment, while the guest goes on writing.
+//! A point-in-time snapshot of all disks of a running machine, while the guest keeps writing.
 //!
 //! Before the guest overwrites a block, QEMU copies the block to a scratch file. That file, over the live disk, is the
-//! moment. The same transaction starts a bitmap of the later changes. Bitmaps live in QEMU's memory, so none outlasts a
-//! restart, and the name of each is stored with the extents that it belongs to.
+//! snapshot. The same transaction starts a bitmap of the later changes. Bitmaps live in QEMU's memory, so none survives
+//! a restart, and the name of each is stored with the extents that it belongs to.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -36,27 +36,26 @@ use crate::kinds::shared::scratch::Scratch;
 use crate::kinds::shared::tool::{LOOK, Tool, WaitLimits, program, unexpected};
 use crate::preparation::snapshot::{TakenSnapshot, record_machine};
 
-/// The attribute of a stored image with its bitmap's name, and the number of backups since all was read.
+/// The attribute of a stored image with its bitmap's name, and the number of backups since the last full read.
 const MARK: &[u8] = b"user.zoneward.bitmap";
-/// One of so many backups reads all, and so finds a bitmap that missed changes.
+/// Every Nth backup reads everything, to detect a bitmap that missed changes.
 const AUDIT_EVERY: u32 = 30;
 /// Bytes that one bit stands for.
 const GRANULARITY: u64 = 64 << 10;
-/// The name of the copy of a bitmap that ends at the moment. It goes with its scratch file.
+/// The name of the copy of a bitmap that ends at the snapshot. It is removed with its scratch file.
 const CHANGES: &str = "zoneward-changes";
 /// The backup ends when its scratch files leave less space than half of what was free, within these bounds. Bytes.
 const RESERVE_MIN: u64 = 64 << 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
-/// One disk's part in a backup.
 struct Part {
     image: String,
     len: u64,
-    /// The live node.
+    /// The live block node.
     node: String,
-    /// The name of its scratch node, job, export and new bitmap. QEMU takes 31 letters.
+    /// The name of its scratch node, job, export and new bitmap. QEMU allows 31 characters.
     id: String,
-    /// The bitmap of the last backup, and that backup's number of backups since all was read.
+    /// The bitmap of the last backup, and that backup's count of backups since a full read.
     former: Option<(String, u32)>,
     /// Its scratch file gets all of the disk, and it has no export and no bitmap.
     is_copied: bool,
@@ -93,7 +92,7 @@ fn parts(monitor: &mut Monitor, source: SourceId, machine: &Machine, before: &Pr
     Ok(all)
 }
 
-/// Fails if a running machine can have no backup. Returns warnings.
+/// Fails if a running machine cannot be backed up. Returns warnings.
 pub(super) fn probe(monitor: &mut Monitor, source: SourceId, machine: &Machine) -> Result<Vec<Text>> {
     libvirts_folder(monitor)?;
     let parts = parts(monitor, source, machine, &PreviousEntries::new())?;
@@ -173,9 +172,9 @@ pub(super) fn take(
 
 fn actions(parts: &[Part]) -> Vec<Value> {
     let action = |kind: &str, data: Value| json!({"type": kind, "data": data});
-    // The jobs come first: each holds its disk's writes back until the transaction ends.
+    // The jobs come first: each blocks its disk's writes until the transaction ends.
     let job = |Part { node, id, is_copied, .. }: &Part| {
-        // A copy that is done waits as `pending`. One that has failed goes.
+        // A finished copy waits as `pending`. A failed one is removed.
         let sync = if *is_copied { "full" } else { "none" };
         let data = json!({"job-id": id, "device": node, "target": id, "sync": sync, "auto-finalize": !is_copied});
         action("blockdev-backup", data)
@@ -198,14 +197,14 @@ fn actions(parts: &[Part]) -> Vec<Value> {
     all
 }
 
-/// Removes a source's bitmaps, but for those of the wanted ones that can be trusted. Returns the names of these.
+/// Removes a source's bitmaps, except the wanted ones that can be trusted. Returns the names of these.
 pub(super) fn keep_bitmaps(monitor: &mut Monitor, source: SourceId, wanted: &[(&str, &str)]) -> Result<Vec<String>> {
     let mut kept = Vec::new();
     for node in monitor.list("query-named-block-nodes")? {
         for bitmap in node["dirty-bitmaps"].as_array().into_iter().flatten() {
             let node = text(&node["node-name"]);
             let name = text(&bitmap["name"]);
-            // One that is in a file may have missed writes while QEMU was off.
+            // A persistent one may have missed writes while QEMU was off.
             let is_sound = bitmap["recording"] == true && bitmap["persistent"] == false;
             if !name.starts_with(&prefix(source)) || bitmap["busy"] == true {
                 continue;
@@ -247,7 +246,7 @@ struct MachineSnapshot {
 }
 
 fn room(folder: &File) -> u64 {
-    // Some file systems tell no size.
+    // Some file systems report no size.
     fstatvfs(folder)
         .ok()
         .filter(|disk| disk.f_blocks > 0)
@@ -310,7 +309,7 @@ impl MachineSnapshot {
         Ok(moment)
     }
 
-    /// Gives QEMU a scratch file. The file loses its name at once, so its space is free when QEMU closes it.
+    /// Gives QEMU a scratch file. The file is unlinked at once, so its space is freed when QEMU closes it.
     fn add_scratch(&self, part: &Part, timeouts: &WaitLimits) -> Result<File> {
         let path = self.folder.join(&part.id);
         let file =
@@ -360,7 +359,7 @@ impl MachineSnapshot {
         NbdClient::connect(&socket, "", None, &backup.timeouts)
     }
 
-    /// Ends the moment before the scratch files fill their disk. QEMU would fail the guest's writes then.
+    /// Ends the snapshot before the scratch files fill their disk. QEMU would then fail the guest's writes.
     fn watch_space(&mut self, source: SourceId) -> Result<()> {
         let folder = File::open(&self.folder)?;
         let monitor = self.monitor.clone();
@@ -379,7 +378,7 @@ impl MachineSnapshot {
         Ok(())
     }
 
-    /// Ends the watcher, and returns whether that had ended the moment.
+    /// Stops the watcher, and returns whether it had ended the snapshot.
     fn was_full(&mut self) -> bool {
         let Some((end, watcher)) = self.watcher.take() else { return false };
         drop(end);

@@ -1,5 +1,5 @@
-//! Disks with an I/O thread of their own. Before release 9, QEMU may abort when an NBD client of such a disk hangs up.
-//! So QEMU copies that disk into a scratch file instead, and we read the file.
+//! Disks with their own I/O thread. Before release 9, QEMU may abort when an NBD client of such a disk disconnects. So
+//! QEMU copies that disk into a scratch file instead, and we read the file.
 
 use serde_json::{Value, json};
 use zoneward_base::message::Text;

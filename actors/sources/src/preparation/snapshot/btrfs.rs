@@ -68,13 +68,13 @@ pub fn remove(path: &Path) -> Result<(), SnapshotError> {
         return Err(SnapshotError::Unfit(t!("{} is not a snapshot created by Zoneward", path.display())));
     }
     match std::fs::symlink_metadata(path) {
-        // It was written down and never made; or its file system is not mounted now: then it is found when it is.
+        // It was recorded but never created, or its file system is not mounted now, and it will be found later.
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => match path.parent().map(subvolume_is_there) {
             Some(true) => Ok(()),
             _ => Err(io_at("cannot inspect", path)(e)),
         },
         Err(e) => Err(io_at("cannot inspect", path)(e)),
-        // Only once it is gone for good its record may go.
+        // Its record may be removed only once the deletion is committed.
         Ok(_) => tool(&mut btrfs(&["subvolume", "delete", "--commit-after"], path)).map(|_| ()),
     }
 }

@@ -9,7 +9,7 @@ use zoneward_zone::mounts::{inside, mount_of, mounts};
 use super::{PlannedSnapshot, SnapshotError, SnapshotRecord, io_at, tool};
 
 const NAME: &str = "zoneward-";
-/// Space for what changes while the snapshot is there, where the volume is not a thin one.
+/// Space for changes while the snapshot exists, unless the volume is thin.
 const SPACE: &str = "15%ORIGIN";
 
 pub fn plan(path: &Path, name: &str, at: &Path) -> Result<PlannedSnapshot, SnapshotError> {
@@ -46,7 +46,7 @@ pub fn plan_volume(device: &Path, name: &str) -> Result<(String, Command), Snaps
     Ok((volume, create))
 }
 
-/// The snapshot cannot be written, and the file system was whole when it was made: its journal is left alone.
+/// The snapshot is read-only, and the file system was consistent when it was taken: its journal is left alone.
 fn options(fs_type: &str) -> &'static str {
     match fs_type {
         "xfs" => "ro,nouuid,norecovery",

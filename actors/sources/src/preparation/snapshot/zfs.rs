@@ -32,7 +32,7 @@ pub fn plan(path: &Path, name: &str) -> Result<PlannedSnapshot, SnapshotError> {
     Ok(PlannedSnapshot { made: SnapshotRecord::Zfs { snapshot }, read, make: vec![make] })
 }
 
-/// Where the kernel shows the top of the file system that holds a path, and the path below that.
+/// The mount point of the root of the file system that holds a path, and the path below it.
 fn top_of(all: &[Mount], path: &Path) -> Option<(PathBuf, PathBuf)> {
     let shown = mounts::mount_of(all, path)?;
     let top = std::iter::once(&shown).chain(all).find(|m| m.number == shown.number && m.root == Path::new("/"))?;
@@ -45,7 +45,7 @@ pub fn remove(snapshot: &str) -> Result<(), SnapshotError> {
     }
     let mut list = Command::new("zfs");
     list.args(["list", "-H", "-t", "snapshot", "-o", "name"]).arg(snapshot);
-    // It was written down and never made, or somebody else removed it.
+    // It was recorded but never created, or somebody else removed it.
     if let Err(SnapshotError::Tool { source, .. }) = tool(&mut list)
         && source.to_string().contains("does not exist")
     {

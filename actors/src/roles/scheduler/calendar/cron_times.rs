@@ -1,11 +1,10 @@
-//! The moments of a cron line, in a time zone that sets its clocks forward in spring and back in autumn.
+//! The times of a cron line, in a time zone with daylight saving time.
 //!
-//! A line that names hours has the same moments on every day, as cron(8) does it: an hour that the clock skips comes
-//! right after the gap, and one that it repeats counts the first time. A line with every hour goes by the time that
-//! really passes.
+//! A line that names hours has the same times on every day, as in cron(8): an hour that the clock skips comes right
+//! after the gap, and one that it repeats counts the first time. A line with every hour follows elapsed time.
 //!
-//! The crate that reads the lines knows neither rule. So it only ever sees days of 24 hours, in UTC, and this file says
-//! when those moments are.
+//! The crate that parses the lines knows neither rule. So it only ever sees days of 24 hours, in UTC, and this file
+//! maps those times to real ones.
 
 use cronexpr::{Crontab, FallbackTimezoneOption, MakeTimestamp, ParseOptions};
 use jiff::civil::DateTime;
@@ -16,13 +15,13 @@ use zoneward_base::message::Text;
 
 /// 1 January 2000, seconds since 1970.
 const YEAR_2000_S: i64 = 946_684_800;
-/// Moments of a line that may be in an hour that the clock repeats, and came already: each minute of a day, where a
-/// country moves to the other side of the date line.
+/// Times of a line that may be in an hour that the clock repeats, and have passed already: each minute of a day, where
+/// a country moves to the other side of the date line.
 const REPEATED_MAX: usize = 24 * 60 + 1;
-/// Changes of the clock between two moments: a 29 February of a certain weekday may be forty years away.
+/// Offset changes between two runs: a 29 February of a certain weekday may be forty years away.
 const CHANGES_MAX: usize = 400;
 
-/// The moments that a cron line names in its time zone.
+/// The times that a cron line names in its time zone.
 #[derive(Clone, Debug)]
 pub struct CronTimes {
     /// The line, as if its time zone were UTC.
@@ -32,7 +31,7 @@ pub struct CronTimes {
     hourly: bool,
 }
 
-/// Reads a line of five fields; without a time zone in that of the system. The error is for a person.
+/// Parses a line of five fields. The default time zone is the system's. The error is for the user.
 pub fn parse(cron: &str, time_zone: Option<&str>) -> Result<CronTimes, Text> {
     let fields: Vec<&str> = cron.split_whitespace().collect();
     let &[_, hours, _, _, _] = &fields[..] else {
@@ -52,7 +51,7 @@ pub fn parse(cron: &str, time_zone: Option<&str>) -> Result<CronTimes, Text> {
             .map_err(|_| t!("unknown time zone {name:?}: use a name such as Europe/Berlin"))?,
     };
     let moments = CronTimes { line, zone, hourly: matches!(hours, "*" | "*/1" | "0-23") };
-    // A line may be well formed and never come true. 2000 is followed by years of every kind.
+    // A line may be well formed and never match. 2000 is followed by years of every kind.
     let from = Timestamp::from_second(YEAR_2000_S).unwrap_or(Timestamp::UNIX_EPOCH);
     match moments.next_shown(from.to_zoned(TimeZone::UTC).datetime()) {
         Some(_) => Ok(moments),
@@ -61,7 +60,7 @@ pub fn parse(cron: &str, time_zone: Option<&str>) -> Result<CronTimes, Text> {
 }
 
 impl CronTimes {
-    /// The first moment after another one, ms since 1970.
+    /// The first scheduled time after a given time, ms since 1970.
     pub fn after(&self, ms: u64) -> Option<u64> {
         let at = Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?;
         let next = if self.hourly { self.passed(at) } else { self.shown(at) }?;
@@ -75,7 +74,7 @@ impl CronTimes {
         Some(Offset::UTC.to_datetime(next.timestamp()))
     }
 
-    /// The next moment by the wall clock. A time that the clock repeats counts once.
+    /// The next run by the wall clock. A time that the clock repeats counts once.
     fn shown(&self, at: Timestamp) -> Option<Timestamp> {
         let mut shown = self.zone.to_datetime(at);
         for _ in 0..REPEATED_MAX {
@@ -102,7 +101,7 @@ impl CronTimes {
         }
     }
 
-    /// The next moment by elapsed time. The zone's offset is followed from one change to the next.
+    /// The next run by elapsed time. The zone's offset is followed from one change to the next.
     fn passed(&self, at: Timestamp) -> Option<Timestamp> {
         let mut offset = self.zone.to_offset(at);
         let mut after = offset.to_datetime(at);
@@ -111,7 +110,7 @@ impl CronTimes {
             let next = offset.to_timestamp(self.next_shown(after)?).ok()?;
             let Some(change) = changes.next().filter(|c| c.timestamp() <= next) else { return Some(next) };
             offset = change.offset();
-            // The moment of the change itself may be one.
+            // The time of the change itself may match.
             after = offset.to_datetime(change.timestamp()).checked_sub(1.second()).ok()?;
         }
         None

@@ -23,7 +23,7 @@ use super::GarageError;
 type Result<T> = std::result::Result<T, GarageError>;
 
 const ANSWER: Duration = Duration::from_secs(20);
-/// A device that is off refuses no connection.
+/// A node that is off does not refuse connections.
 const CONNECT: Duration = Duration::from_secs(2);
 const ANSWER_LEN_MAX: usize = 64 << 20;
 const WHY_LEN_MAX: usize = 300;
@@ -157,7 +157,7 @@ impl GarageAdmin {
         self.call("GetClusterStatus", &[], None).map(|status: Status| status.nodes)
     }
 
-    /// A text that says whether all engines answer, enough of them, or too few. Only this call is cheap.
+    /// A text that says whether all engines respond, enough of them, or too few. Only this call is cheap.
     pub fn pulse(&self) -> Result<String> {
         let answer = async { self.client.get("http://garage/health").timeout(ANSWER).send().await?.text().await };
         self.runtime.block_on(answer).map_err(|e| GarageError::Silent { call: "Health", why: chain(&e) })
@@ -167,7 +167,7 @@ impl GarageAdmin {
         self.call("GetClusterHealth", &[], None)
     }
 
-    /// Whether that worked, [`Self::peers`] tells later.
+    /// [`Self::peers`] later shows whether that worked.
     pub fn connect(&self, peers: &[(Digest, SocketAddr)]) -> Result<()> {
         self.send("ConnectClusterNodes", &[], peers.iter().map(|(id, address)| format!("{id}@{address}")).collect())
     }
@@ -196,7 +196,7 @@ impl GarageAdmin {
         Ok(list(&history["versions"]).any(|version| version["status"] == "Draining"))
     }
 
-    /// An engine ends a drain only when it hears news of the layout, and the last one to sync may hear none.
+    /// An engine ends a drain only when it receives a layout update, and the last one to sync may receive none.
     pub fn nudge_drain(&self) -> Result<()> {
         let history: Value = self.call("GetClusterLayoutHistory", &[], None)?;
         let has_synced = |tracker: &Value| tracker["sync"] == history["currentVersion"];
@@ -317,7 +317,7 @@ impl GarageAdmin {
         self.send("DeleteBucket", &[("id", &id.to_string())], Value::Null)
     }
 
-    /// A closed bucket takes nothing that makes it larger.
+    /// A closed bucket accepts nothing that makes it larger.
     pub fn close_bucket(&self, id: Digest, is_closed: bool) -> Result<()> {
         let quotas = json!({"maxSize": is_closed.then_some(0), "maxObjects": null});
         self.send("UpdateBucket", &[("id", &id.to_string())], json!({"quotas": quotas}))

@@ -1,8 +1,8 @@
 //! Finds the blocks that an engine lacks: those that its records need, and that none of its disks has.
 //!
-//! Garage has no call for this. Its own repair writes two synced records for each block, and tells no result. So this
-//! file opens Garage's SQLite database read-only, and looks for each block's file. The only thing that it changes is to
-//! delete an empty block file, so that Garage fetches the block again.
+//! Garage has no call for this. Its own repair writes two synced records for each block, and reports no result. So this
+//! file opens Garage's SQLite database read-only, and looks for each block's file. Its only change is to delete an
+//! empty block file, so that Garage fetches the block again.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -71,7 +71,7 @@ impl GarageBlocks {
             let plain = disk.join(&name[..2]).join(&name[2..4]).join(&name);
             for file in [plain.with_extension("zst"), plain] {
                 match fsx::size(&file) {
-                    // Garage would take the empty file for the block, and never fetch it.
+                    // Garage would mistake the empty file for the block, and never fetch it.
                     Ok(Some(0)) => fsx::remove_file(&file).map_err(io_at(disk))?,
                     Ok(Some(_)) => return Ok(true),
                     Err(e) if e.kind() != io::ErrorKind::NotADirectory => return Err(io_at(disk)(e)),

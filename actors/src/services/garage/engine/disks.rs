@@ -2,7 +2,7 @@
 //! know.
 //!
 //! So a folder must be unused before it becomes a disk of the store, and then gets a marker file. An empty mount point
-//! has no marker, so the engine is not run on it while its disk is away.
+//! has no marker, so the engine is not run on it while its disk is unmounted.
 
 use std::path::Path;
 
@@ -14,13 +14,12 @@ pub use zoneward_zone::storage::store_mark::{is_there, mark_in};
 
 use super::{GarageError, io_at};
 
-/// With less free, a disk may have been too full for a block. Garage 2.2 keeps what it could write, and tells nobody.
+/// With less free, a disk may have been too full for a block. Garage 2.2 silently keeps what it could write.
 pub const NEARLY_FULL: u64 = 8 << 20;
 
-/// Whether a folder holds nothing but perhaps a mark. The engine deletes blocks that it does not know.
+/// Whether a folder holds nothing but perhaps a marker. The engine deletes blocks that it does not know.
 ///
-/// `was_disk`: a disk has gone from this place. The engine may have written blocks here in the moment before it was
-/// stopped.
+/// `was_disk`: a disk has gone from this path. The engine may have written blocks here just before it was stopped.
 pub fn is_unused(folder: &Path, was_disk: bool) -> Result<bool, GarageError> {
     let may_have_strays = was_disk && !folder.join(MARK).exists();
     let has_blocks = |name: &[u8]| name.len() == 2 && name.iter().all(u8::is_ascii_hexdigit);
@@ -46,7 +45,6 @@ pub fn prepare(folder: &Path, mark: Digest) -> Result<(), GarageError> {
     Ok(())
 }
 
-/// Free bytes of a folder's file system.
 pub fn free_bytes(folder: &Path) -> Option<u64> {
     rustix::fs::statvfs(folder).ok().map(|space| space.f_bavail.saturating_mul(space.f_frsize))
 }

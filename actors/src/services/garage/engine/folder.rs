@@ -34,7 +34,7 @@ const LAYOUT: &str = "cluster_layout";
 const KEPT_LAYOUT: &str = "cluster_layout.kept";
 /// Garage's note of which disk has which blocks. Without it, Garage looks on all.
 const DISK_NOTE: &str = "data_layout";
-/// No disk has been nearly full since all blocks were last read. Doubt deletes it, which needs no space.
+/// Marks that no disk was nearly full since the last full read. Deleted in doubt, which needs no space.
 const WHOLE_BLOCKS: &str = "blocks_are_whole";
 pub(crate) const ADMIN_SOCKET: &str = "admin.sock";
 pub(crate) const S3_SOCKET: &str = "s3.sock";
@@ -48,7 +48,7 @@ pub(crate) struct EngineSettings {
     /// Those that are leaving are only read.
     pub disks: Vec<StoreDisk>,
     pub listen: SocketAddr,
-    /// Lets the engines of the zone in.
+    /// Authenticates the engines of the zone.
     pub secret: Zeroizing<String>,
 }
 
@@ -65,7 +65,7 @@ pub fn clear(home: &Path) -> Result<(), GarageError> {
     std::fs::remove_dir_all(&folder.path).and_then(|()| fsx::sync_dir(home)).map_err(io_at(&folder.path))
 }
 
-/// Makes durable all that the engine has taken so far. Garage lets SQLite sync its log only now and then.
+/// Makes durable all that the engine has accepted so far. Garage lets SQLite sync its log only occasionally.
 pub(crate) fn sync_records(home: &Path) -> io::Result<()> {
     match fsx::open_read(&files::STORE.path(home).join(RECORDS_LOG)) {
         // SQLite deletes the log only after it has synced the database.
@@ -151,7 +151,7 @@ impl EngineFolder {
         EngineSettings { copies, disks, listen, secret }: &EngineSettings,
         token: &str,
     ) -> Zeroizing<String> {
-        // A string of JSON is one of TOML.
+        // A JSON string is a valid TOML string.
         let quoted = |text: &str| serde_json::Value::from(text).to_string().replace('\x7f', r"\u007f");
         let disk = |disk: &StoreDisk| {
             if disk.is_leaving {
@@ -212,7 +212,7 @@ impl EngineFolder {
         self.path.join(KEPT_LAYOUT).exists()
     }
 
-    /// For a stopped engine whose layout a power cut has torn. A new layout would look for blocks on the wrong devices.
+    /// For a stopped engine whose layout a power cut has torn. A new layout would look for blocks on the wrong nodes.
     pub fn put_layout_back(&self) -> Result<(), GarageError> {
         fsx::rename(&self.path.join(KEPT_LAYOUT), &self.path.join(LAYOUT)).map_err(io_at(&self.path))
     }

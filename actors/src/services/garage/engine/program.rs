@@ -13,14 +13,13 @@ const COMPARED: &str = "2.3";
 /// Seconds that the program may take to name its release.
 const ANSWER_S: u64 = 60;
 
-/// Why this device has no Garage that can be used.
+/// Why this node has no usable Garage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GarageUnavailable {
     /// The release that is installed, or `?` if it names none. `None` if there is no such program.
     pub found: Option<String>,
 }
 
-/// A Garage of a tested release.
 pub struct GarageProgram(PathBuf);
 
 impl GarageProgram {

@@ -23,7 +23,7 @@ const IDLE_PCR: &str = "16";
 /// The timeout of one call. A slow TPM may need minutes to derive an RSA key.
 const LIMIT: Duration = Duration::from_secs(300);
 /// For a user other than root, newer versions of `systemd-creds` have polkit ask for a password, unless they get this.
-/// Nobody could answer: the program is not in the terminal's foreground, so it would stand until its timeout.
+/// Nobody could answer: the program is not in the terminal's foreground, so it would hang until its timeout.
 const NO_PROMPT: &str = "--no-ask-password";
 
 /// False for root, who is never asked, and for older versions, which never ask and refuse [`NO_PROMPT`].

@@ -1,6 +1,6 @@
 //! Keeps a copy of the targets' key files that this state directory lacks.
 //!
-//! A device that goes on without the others may have missed a change of keys, and may be the last one that can pass the
+//! A node that continues without the others may have missed a change of keys, and may be the last one that can pass the
 //! newer file on to a new target. The copies do not replace the state directory's own file, because only that has the
 //! passphrase's seal.
 
@@ -23,7 +23,7 @@ fn file(home: &StateDir) -> HomeFile<Vec<String>> {
     HomeFile::of(&TARGET_KEYS, home.dir())
 }
 
-/// The remembered files. Most homes have none. One damaged file makes all of them an error.
+/// The remembered files. Most state directories have none. One damaged file makes all of them an error.
 pub(super) fn remembered(home: &StateDir) -> Result<Vec<Vec<u8>>, HomeError> {
     let is_whole = |text: &String| OwnerKeyFile::from_bytes(text.as_bytes()).is_ok();
     match file(home).load().map(Option::unwrap_or_default) {

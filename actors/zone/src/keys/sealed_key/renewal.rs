@@ -1,7 +1,7 @@
-//! Updates the key file on targets that were away while the owner changed the keys.
+//! Updates the key file on targets that were unreachable while the owner changed the keys.
 //!
 //! New sectors are sealed for the new key, which the old file lacks. So such a target gets the new file before its next
-//! head. A device that knows that its own file is outdated writes no head there.
+//! head. A node that knows that its own file is outdated writes no head there.
 
 use zoneward_model::records::{self, State};
 use zoneward_sectors::ids::TargetId;

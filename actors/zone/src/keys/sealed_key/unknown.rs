@@ -1,6 +1,6 @@
-//! Tells a key file that may be newer than this device knows from one that is damaged, forged or old.
+//! Distinguishes a key file that may be newer than this node knows from one that is damaged, forged or old.
 //!
-//! Only the 24 words prove a key file, and a device does not have them. So a file that could be the owner's is kept.
+//! Only the 24 words verify a key file, and a node does not have them. So a file that could be the owner's is kept.
 
 use serde_json::Value;
 use zoneward_sectors::crypto::sha256;
@@ -31,7 +31,6 @@ pub fn retire(home: &StateDir, files: &[Vec<u8>]) -> Result<(), HomeError> {
     super::remembered::forget(home)
 }
 
-/// The secret that has changed between two key files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ChangedSecret {
     Words,

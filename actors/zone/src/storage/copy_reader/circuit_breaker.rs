@@ -1,9 +1,9 @@
-//! A circuit breaker for targets that do not answer.
+//! A circuit breaker for unresponsive targets.
 //!
 //! Each request to such a target costs a timeout, and a restore makes many thousands. So after one slow failure, or
-//! many quick ones in a row, the target counts as silent: it is asked last, and for a while not at all. "Not found" is
-//! an answer and no failure. A disk may fail at one block and read all others, so such errors count only in large
-//! numbers.
+//! many quick ones in a row, the target counts as unresponsive: it is tried last, and for a while not at all. "Not
+//! found" is a response and no failure. A disk may fail at one block and read all others, so such errors count only in
+//! large numbers.
 
 use std::io;
 use std::ops::Range;
@@ -19,14 +19,14 @@ use zoneward_targets::TargetError;
 
 use super::{chain, says_archived};
 
-/// A request that takes this long to fail marks its target as silent.
+/// A request that takes this long to fail trips the breaker.
 const SILENCE: Duration = Duration::from_secs(1);
-/// Failures in a row that count as silence, however fast they came.
+/// Consecutive failures that trip the breaker, however fast they came.
 const FAILURES_MAX: u32 = 64;
-/// A silent target is left alone for as long as the failed request took, and at least this long.
+/// An unresponsive target is skipped for as long as the failed request took, and at least this long.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Whether a request goes to a silent target.
+/// Whether to try an unresponsive target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AskPolicy {
     /// For checks and audits, which want to know whether the target answers.
@@ -37,10 +37,9 @@ pub(super) enum AskPolicy {
     AfterPause,
 }
 
-/// Tracks one target's failures to answer.
 #[derive(Debug, Default)]
 pub(super) struct CircuitBreaker {
-    /// Failures without an answer between them.
+    /// Consecutive failures without a response.
     failures: AtomicU32,
     is_silent: AtomicBool,
     pause: Mutex<Pause>,
@@ -57,12 +56,12 @@ impl CircuitBreaker {
         self.pause.lock()
     }
 
-    /// Whether the target was marked as silent, and has not answered since.
+    /// Whether the breaker has tripped, with no response from the target since.
     pub fn is_silent(&self) -> bool {
         self.is_silent.load(Ordering::Relaxed)
     }
 
-    /// Asks the target, unless it is to be left alone.
+    /// Sends the request, unless the target is skipped.
     pub fn ask<T>(&self, policy: AskPolicy, question: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         if policy == AskPolicy::Always {
             return question();

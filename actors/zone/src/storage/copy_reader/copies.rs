@@ -4,7 +4,7 @@
 //! reader that meets a damaged segment gets it from another copy, then continues with its own. A copy may even lack its
 //! header or trailer: the zone's state has their content.
 //!
-//! Checks and audits must see the faults of one copy. They get no fallback, and ask a silent target too.
+//! Checks and audits must see the faults of one copy. They get no fallback, and try unresponsive targets too.
 
 use std::collections::HashMap;
 use std::io;
@@ -34,7 +34,7 @@ use crate::storage::distance::TargetDistance;
 
 /// The limit on messages about failed copies.
 const REPORTED_MAX: usize = 100;
-/// How long a fallback copy that could not be opened is left alone.
+/// The retry delay for a fallback copy that could not be opened.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// The facts about one copy, from the zone's state.
@@ -51,7 +51,7 @@ pub(super) struct KnownCopy {
     /// Base64 of its header.
     header: Box<str>,
     stored_len: u64,
-    /// Each request to its target has a price.
+    /// Each request to its target is billed.
     in_bucket: bool,
 }
 
@@ -77,7 +77,6 @@ impl KnownCopy {
     }
 }
 
-/// The failures of a copy.
 struct CopyFailures {
     /// The message of the last failure.
     why: Text,
@@ -148,7 +147,7 @@ fn announce_opening(input: &dyn SectorIn, copy: &KnownCopy, trailer: &Trailer, w
     input.announce(&mut header.into_iter().chain(seek_table).chain(leaves).chain(end), SEGMENTS_AHEAD)
 }
 
-/// Whether a failure shows that a copy's stored bytes are wrong or cut short. A missing file does not.
+/// Whether a failure shows that a copy's stored bytes are wrong or truncated. A missing file does not.
 fn shows_wrong_bytes(failure: &SectorReadError) -> bool {
     match failure {
         SectorReadError::Io(e) => e.kind() == io::ErrorKind::UnexpectedEof,
@@ -172,7 +171,6 @@ impl SectorCopies {
         }
     }
 
-    /// The copies of a sector that the state knows.
     pub fn of(&self, sector: SectorId) -> Vec<KnownCopy> {
         let Some(sector) = self.state.sectors.get(&sector) else { return Vec::new() };
         let known = |copy: &BackupCopy| KnownCopy {
@@ -205,7 +203,7 @@ impl SectorCopies {
         known.ok_or(SectorReadError::Other("the zone has no record of this copy"))
     }
 
-    /// Copies of a sector that may be read: the nearest first, those on silent targets last.
+    /// Readable copies of a sector: the nearest first, those on unresponsive targets last.
     fn in_order(&self, sector: SectorId) -> Vec<KnownCopy> {
         let mut all = self.of(sector);
         all.retain(|copy| !matches!(copy.state, CopyState::Open | CopyState::Abandoned));
@@ -217,7 +215,7 @@ impl SectorCopies {
     fn distance(&self, copy: &KnownCopy) -> TargetDistance {
         match self.targets.get(&copy.target) {
             Some(target) => TargetDistance::to(&**target, &self.state, self.context.node),
-            // The state directory may have staged the copy of another device's disk.
+            // The state directory may have staged the copy of another node's disk.
             None if self.state.targets.get(&copy.target).is_some_and(|t| t.is_disk()) => TargetDistance::OwnDisk,
             None => TargetDistance::Server,
         }
@@ -292,7 +290,7 @@ impl SectorCopies {
         }
         let input = self.input(copy, policy)?;
         let trailer = copy.expected.sector.and_then(|sector| self.trailer(sector));
-        // Checks and audits read the stored header. A reader of content saves that request where it has a price.
+        // Checks and audits read the stored header. A reader of content saves that request where it is billed.
         let skips_stored_header = copy.in_bucket && policy != AskPolicy::Always;
         let minted = if skips_stored_header { copy.minted_header() } else { None };
         let _ahead = match &trailer {
@@ -319,7 +317,7 @@ impl SectorCopies {
         Ok(SectorRecords::new(input, &header, &dek, layout))
     }
 
-    /// The cached records of a fallback copy. `None` while the copy is left alone after a failure.
+    /// The cached records of a fallback copy. `None` during the retry delay after a failure.
     fn spare(&self, copy: &KnownCopy) -> Option<Result<Arc<SectorRecords>, SectorReadError>> {
         match self.spare.lock().get(&copy.id) {
             Some(Spare::Open(records)) => return Some(Ok(records.clone())),
@@ -454,7 +452,7 @@ impl OtherCopies for Others {
             self.copies.note(own, &failed);
         }
         for copy in &all {
-            // The reader's own copy gets another try only if its target is silent: then it may not have been asked.
+            // The reader's own copy is retried only if its target is unresponsive: then it may have been skipped.
             let has_just_failed = copy.id == self.own && !self.copies.is_silent(copy);
             if has_just_failed {
                 continue;

@@ -1,7 +1,7 @@
 //! The copies that a reader found damaged, missing or archived.
 //!
 //! A reader cannot change the state, and one failed read proves little. So it only notes the copy here.
-//! `actors/backup/src/health/suspects.rs` reads it again, and tells the zone.
+//! `actors/backup/src/health/suspects.rs` rereads it, and reports to the zone.
 
 use std::collections::BTreeMap;
 

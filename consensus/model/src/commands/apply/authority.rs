@@ -21,7 +21,7 @@ macro_rules! table {
             match command { $($(Command::$command { .. })|* => Who::$row,)* }
         }
 
-        /// The commands of each row, who may say them, and how that is proven.
+        /// The commands of each row, who may send them, and how that is proven.
         #[cfg(any(test, feature = "sim"))]
         pub const TABLE: &[(&[&str], &str, &str)] = &[$((&[$(stringify!($command)),*], $who, $proof)),*];
     };

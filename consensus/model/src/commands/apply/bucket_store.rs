@@ -1,8 +1,8 @@
-//! The zone's own store keeps S3 buckets on the disks of its devices ([`crate::records::bucket_store`]). This module
+//! The zone's own store keeps S3 buckets on the disks of its nodes ([`crate::records::bucket_store`]). This module
 //! changes its disks and buckets.
 //!
 //! Each change is made on a clone of the store's record, which replaces the old one only if all checks pass. A disk
-//! leaves in two steps: it is marked as leaving, and released once the other copies were found whole. Every change
+//! leaves in two steps: it is marked as leaving, and released once the other copies were found intact. Every change
 //! begins a new turn. A release counts only in the turn that was checked, so it never rests on a stale result.
 
 use zoneward_base::ids::NodeId;
@@ -102,7 +102,7 @@ pub fn change(change: &mut StateChange<'_>, request: &bucket_store::StoreChange)
     Ok(())
 }
 
-/// Returns the engine of a device for a change, and invalidates the engine's last round of checks.
+/// Returns a node's engine for a change, and invalidates the engine's last round of checks.
 fn touch(store: &mut BucketStore, node: NodeId) -> Result<&mut StoreEngine, Refusal> {
     let engine = store.engines.get_mut(&node).ok_or(Refusal::Unknown("the disk"))?;
     engine.due = store.turn;
@@ -177,7 +177,7 @@ pub fn refuse_bucket(change: &StateChange<'_>, name: &str) -> ApplyResult {
     Ok(())
 }
 
-/// Removes the engine of a device that has left the zone. Its copies are gone with it.
+/// Removes the engine of a node that has left the zone. Its copies are gone with it.
 pub fn forget_node(change: &mut StateChange<'_>, gone: NodeId) {
     if let Some(store) = &mut change.state.policy.store
         && store.engines.contains_key(&gone)

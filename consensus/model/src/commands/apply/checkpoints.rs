@@ -75,7 +75,6 @@ fn obstacle<'a>(state: &'a State, kind: CheckpointKind, tasks: &[Task]) -> Optio
     state.in_maintenance().next().map(|(node, _)| CheckpointObstacle::Maintenance(node))
 }
 
-/// Begins a checkpoint with these tasks.
 pub(super) fn begin(
     change: &mut StateChange<'_>,
     id: CheckpointId,
@@ -119,7 +118,7 @@ pub(super) fn begin(
     Ok(())
 }
 
-/// Gives up all sectors of a checkpoint that are not sealed.
+/// Abandons a checkpoint's unsealed sectors.
 fn give_up_open(change: &mut StateChange<'_>, id: CheckpointId) {
     let of_checkpoint = change.state.sectors.unsettled().filter(|sector| sector.checkpoint == id);
     let open: Vec<SectorId> = of_checkpoint.filter(|sector| !sector.is_sealed()).map(|sector| sector.id).collect();
@@ -169,7 +168,7 @@ fn remove_layers(change: &mut StateChange<'_>, id: CheckpointId, is_meant: impl 
     removed
 }
 
-/// Gives up a running checkpoint, with its layers and all of its sectors that no other checkpoint builds on.
+/// Abandons a running checkpoint, with its layers and all of its sectors that no other checkpoint builds on.
 pub fn abandon(change: &mut StateChange<'_>, id: CheckpointId) -> ApplyResult {
     let checkpoint = change.state.checkpoints.get_mut(&id).ok_or(Refusal::Unknown("the checkpoint"))?;
     if checkpoint.state != CheckpointState::Running {
@@ -257,7 +256,7 @@ pub fn finish_task(change: &mut StateChange<'_>, command: &Command) -> ApplyResu
     let task = checkpoint.tasks.iter_mut().find(|task| task.source == *source).ok_or(Refusal::Unknown("the task"))?;
     change.rows.insert(StateRow::Checkpoint(*id));
     let is_synthetic = checkpoint.rewrite.is_some();
-    // A moment that was taken from a journal is a reading, and has its own time.
+    // A recovery point taken from a journal is a reading, and has its own time.
     let is_moment = is_synthetic && task.base.as_ref().is_some_and(|base| base.id == *id);
     if is_synthetic && !is_moment {
         // No source was read, so its figures stay as they were.
@@ -366,7 +365,7 @@ pub fn pass_task(change: &mut StateChange<'_>, id: CheckpointId, refused: &Refus
     Ok(())
 }
 
-/// Gives up one source of a checkpoint. The source keeps its content of the checkpoint before.
+/// Skips one source of a checkpoint. The source keeps its content from the previous one.
 pub fn refuse_task(change: &mut StateChange<'_>, id: CheckpointId, refused: &RefusedSource) -> ApplyResult {
     check_refusal(change, id, refused)?;
     let mut before = if change.state.is_parallel() { None } else { carried(change.state, refused.source) };

@@ -1,8 +1,8 @@
-//! A node may fall silent in the middle of its work, and wake up after another one has taken over.
+//! A node may stop responding in the middle of its work, and resume after another has taken over.
 //!
 //! So work is claimed under a lease, whose epoch is the number of the log entry that granted it. The epoch is a fencing
 //! token: a report counts only while its sender holds that lease. If two nodes do the same work by mistake, only one
-//! result counts. Ending a lease gives up its unsealed sectors and empty layers, and keeps all that is sealed.
+//! result counts. Ending a lease abandons its unsealed sectors and empty layers, and keeps all that is sealed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +64,7 @@ fn may_claim(change: &StateChange<'_>, incarnation: u64) -> ApplyResult {
     Ok(())
 }
 
-/// Gives sectors that were left open to the next lease. Only a planted mistake does this.
+/// Gives sectors that were left open to the next lease. Only an injected fault does this.
 fn hand_on(change: &mut StateChange<'_>, epoch: u64) {
     let left: BTreeSet<_> =
         change.state.sectors.values().filter(|s| !s.is_sealed() && s.lease.is_none()).map(|s| s.id).collect();
@@ -125,8 +125,8 @@ pub fn end(change: &mut StateChange<'_>, epoch: u64) -> ApplyResult {
     Ok(())
 }
 
-/// Ends leases and gives up the unsealed sectors that were begun under them. A further copy stays as it is: its bytes
-/// are always the same, so the next holder continues it.
+/// Ends leases and abandons the unsealed sectors begun under them. An additional copy stays as it is: its bytes are
+/// always the same, so the next holder continues it.
 pub(super) fn end_all(change: &mut StateChange<'_>, is_meant: impl Fn(&Lease) -> bool) {
     let ended: Vec<Lease> = change.state.leases.values().filter(|lease| is_meant(lease)).cloned().collect();
     for lease in ended {

@@ -1,6 +1,6 @@
-//! Devices join, break, and leave. This module keeps their records, and the invites by which they join.
+//! Nodes join, fail, and leave. This module keeps their records, and the invites by which they join.
 //!
-//! A node that is broken, wiped or removed must hold up nobody: its leases end, and the zone stops counting on its
+//! A node that is broken, wiped or removed must not block others: its leases end, and the zone stops counting on its
 //! staged bytes and on the targets that it could reach. A removed node still knows the zone's secret, unless it was a
 //! witness, so the secret is marked for replacement. The last node cannot be removed, and a wipe needs another working
 //! member.
@@ -108,7 +108,7 @@ pub fn set(change: &mut StateChange<'_>, id: NodeId, name: Option<&str>, standin
     Ok(())
 }
 
-/// Takes back a wipe of the sender that only a member asked for. Runs when the owner signs on the sender.
+/// Cancels a wipe of the sender that only a member asked for. Runs when the owner signs on the sender.
 pub fn spare_sender(change: &mut StateChange<'_>) {
     if change.state.awaits_signature(change.node)
         && let Some(node) = change.state.nodes.get_mut(&change.node)
@@ -151,7 +151,6 @@ fn may_wipe(standing: MemberState, holds_work: bool) -> ApplyResult {
     }
 }
 
-/// The sender reports that it deleted its data.
 pub fn wiped(change: &mut StateChange<'_>) -> ApplyResult {
     let id = change.node;
     match change.state.nodes.get_mut(&id) {

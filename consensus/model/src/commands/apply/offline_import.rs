@@ -1,9 +1,9 @@
-//! A device that cannot reach its zone backs up outside the log ([`crate::planning::offline_backup`]). This module adds
+//! A node that cannot reach its zone backs up outside the log ([`crate::planning::offline_backup`]). This module adds
 //! such a backup to the state afterwards.
 //!
-//! The backup arrives in parcels: its sectors first, and the checkpoint with the last one. Until then the sectors are
-//! marked as awaited, so garbage collection spares them. Two nodes may send the same parcel, and the second must do no
-//! harm. The adopted checkpoint gets the next number, but the zone may have read one of its sources later. Then a
+//! The backup arrives in batches: its sectors first, and the checkpoint with the last one. Until then the sectors are
+//! marked as awaited, so garbage collection spares them. Two nodes may send the same batch, and the second must do no
+//! harm. The imported checkpoint gets the next number, but the zone may have read one of its sources later. Then a
 //! synthetic checkpoint follows, so that the newest checkpoint still has the newest reading of each source.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +88,7 @@ fn check(state: &State, parcel: &OfflineImportBatch) -> ApplyResult {
         return Err(Refusal::State("the copy"));
     }
     let longest_list = parcel.sectors.len().max(parcel.leftovers.len()).max(parcel.found.len());
-    // An adoption may store two checkpoints.
+    // An import may store two checkpoints.
     if longest_list > ADOPT_MAX || state.next_seq.checked_add(2).is_none() {
         return Err(Refusal::Range("the size of an offline backup import"));
     }
@@ -175,7 +175,7 @@ fn put_sectors(change: &mut StateChange<'_>, parcel: &OfflineImportBatch) {
     }
 }
 
-/// The record of an adopted copy. The zone has not checked its file yet.
+/// The record of an imported copy. The zone has not checked its file yet.
 fn unaudited(copy: &Copy, now_ms: u64) -> Copy {
     Copy {
         opened_ms: copy.opened_ms.min(now_ms),
@@ -248,7 +248,7 @@ fn put_former(change: &mut StateChange<'_>, source: &Source) {
     change.rows.insert(StateRow::Former(source.id));
 }
 
-/// Stores a synthetic checkpoint after the adopted one, with the newest reading of each source.
+/// Stores a synthetic checkpoint after the imported one, with each source's newest reading.
 fn repeat_newer_readings(change: &mut StateChange<'_>, id: CheckpointId, adopted: Checkpoint, newer_readings: &[Task]) {
     let mut tasks = Vec::new();
     for task in &adopted.tasks {
@@ -271,7 +271,7 @@ fn repeat_newer_readings(change: &mut StateChange<'_>, id: CheckpointId, adopted
     store(change, checkpoint);
 }
 
-/// Ends the wait for the sectors that an adopted backup needs, and notes the earlier backups that they belong to.
+/// Ends the wait for the sectors that an imported backup needs, and notes the earlier backups they belong to.
 fn settle_sectors(state: &mut State, adopted: CheckpointId, needed: &BTreeSet<SectorId>) {
     let Some(zone) = &mut state.zone else { return };
     let brought = zone.awaited.intersection(needed).filter_map(|id| state.sectors.get(id));
@@ -280,7 +280,7 @@ fn settle_sectors(state: &mut State, adopted: CheckpointId, needed: &BTreeSet<Se
     zone.awaited.retain(|id| !needed.contains(id));
 }
 
-/// Makes a running checkpoint read a source again, if its own reading may be older than the adopted one.
+/// Makes a running checkpoint reread a source, if its own reading may be older than the imported one.
 fn read_again(change: &mut StateChange<'_>, adopted: &Task) {
     let Some(id) = change.state.reading(adopted.source).map(|running| running.id) else { return };
     let work = Work::Pack { checkpoint: id, source: adopted.source };

@@ -24,7 +24,7 @@ pub(crate) fn switch_on(change: &mut StateChange<'_>) {
     zone.separate = true;
     zone.parallel = true;
     change.rows.insert(StateRow::Zone);
-    // An open checkpoint must not keep the old content of other devices from being freed.
+    // An open checkpoint must not keep the old content of other nodes from being freed.
     let is_running_backup = |checkpoint: &Checkpoint| checkpoint.is_running() && checkpoint.rewrite.is_none();
     for checkpoint in change.state.checkpoints.select_mut(is_running_backup) {
         checkpoint.tasks.retain(|task| task.state != TaskState::Carried);
@@ -32,7 +32,7 @@ pub(crate) fn switch_on(change: &mut StateChange<'_>) {
     }
 }
 
-/// Runs when these sources are begun. A running checkpoint that put them off may end up with the higher number, and
+/// Runs when these sources are begun. A running checkpoint that deferred them may end up with the higher number, and
 /// would then ask for them again.
 pub fn no_longer_deferred(change: &mut StateChange<'_>, sources: &[SourceId]) {
     let puts_off = |checkpoint: &Checkpoint| {

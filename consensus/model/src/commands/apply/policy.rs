@@ -1,7 +1,6 @@
-//! The settings for when and how the zone works by itself: schedules, conditions, limits, audits, dfs names, and
-//! maintenance.
+//! The settings for the zone's automatic work: schedules, conditions, limits, audits, dfs names, and maintenance.
 //!
-//! Most handlers only validate a value and store it. Two do more. A schedule begins each moment of its calendar at most
+//! Most handlers only validate a value and store it. Two do more. A schedule begins each of its occurrences at most
 //! once, even if two leaders propose it. A node enters maintenance only while no checkpoint runs that concerns it.
 
 use zoneward_base::ids::{NodeId, SourceId};
@@ -41,8 +40,8 @@ pub fn put_schedule(change: &mut StateChange<'_>, name: &str, schedule: &Schedul
     if old.is_none() && schedules.len() >= SCHEDULES_MAX {
         return Err(Refusal::Range("the number of schedules"));
     }
-    // A change of settings keeps the moment that was begun last. Moments that were due under the old settings are not
-    // caught up on.
+    // A change of settings keeps the last occurrence begun. Those that were due under the old settings are not caught
+    // up on.
     let record = Schedule { since_ms: change.now, begun_ms: old.map_or(0, |s| s.begun_ms), ..schedule.clone() };
     schedules.insert(name.to_owned(), record);
     change.rows.insert(StateRow::Policy);
@@ -193,8 +192,8 @@ pub fn forget_node(change: &mut StateChange<'_>, node: NodeId) {
     }
 }
 
-/// Begins the checkpoint that a schedule asks for at one moment of its calendar. If two leaders propose the same
-/// moment, one of them is refused.
+/// Begins the checkpoint for one occurrence of a schedule. If two leaders propose the same occurrence, one of them is
+/// refused.
 pub fn run(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     let Command::RunSchedule { name, after_ms, due_ms, checkpoint, sources } = command else {
         return Err(Refusal::Unknown("the command"));

@@ -136,12 +136,11 @@ pub(super) fn place_free(
     Ok(())
 }
 
-/// True if the state has this sector, and it is sealed.
 pub(super) fn is_sealed(state: &State, sector: SectorId) -> bool {
     state.sectors.get(&sector).is_some_and(RawSector::is_sealed)
 }
 
-/// True if a copy in this state takes up its target's place.
+/// True if a copy in this state occupies its target.
 fn holds_space(state: CopyState) -> bool {
     matches!(state, CopyState::Open | CopyState::Stored)
 }
@@ -213,7 +212,7 @@ pub fn seal(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     Ok(())
 }
 
-/// Checks that the parts continue their layers without a gap, lie in this sector, and belong to its checkpoint.
+/// Checks that the parts continue their layers without a gap, are in this sector, and belong to its checkpoint.
 fn parts_fit(
     change: &StateChange<'_>,
     sector: &RawSector,
@@ -268,7 +267,7 @@ pub fn store_copy(
     Ok(())
 }
 
-/// The copies of a sector that are not given up yet. Each may have left a file on its target.
+/// The copies of a sector that are not abandoned yet. Each may have left a file on its target.
 pub(super) fn copies_in_use(state: &State, sector: SectorId) -> Vec<CopyId> {
     state.copies.of(sector).filter(|copy| copy.state != CopyState::Abandoned).map(|copy| copy.id).collect()
 }
@@ -298,7 +297,7 @@ pub fn abandon(change: &mut StateChange<'_>, sector: SectorId) -> ApplyResult {
     Ok(())
 }
 
-/// Gives up an open copy. For a copy that is abandoned already, it reports that the file is deleted.
+/// Abandons an open copy. For a copy that is abandoned already, it reports that the file is deleted.
 pub fn abandon_copy(change: &mut StateChange<'_>, copy: CopyId) -> ApplyResult {
     let lease = change.state.copies.get(&copy).ok_or(Refusal::Unknown("the copy"))?.lease;
     if lease.is_some() {
@@ -366,7 +365,7 @@ pub fn mark(change: &mut StateChange<'_>, copy: CopyId, state: CopyState) -> App
     if record.is_open() || !allowed {
         return Err(Refusal::State("the copy"));
     }
-    // It was lost or damaged when the zone forgot its key. No audit could judge it, and no copy be relayed from it.
+    // It was lost or damaged when the zone deleted its key. No audit could verify it, and no copy be relayed from it.
     if state == CopyState::Stored && record.is_unverifiable() {
         return Err(Refusal::State("the copy"));
     }

@@ -18,7 +18,6 @@ use crate::limits::{COPIES_MAX, NODES_MAX};
 use crate::records::Source;
 use crate::sources::consistency::{ReadFault, ReadOptions};
 
-/// Adds a source, or changes its settings.
 pub fn put(change: &mut StateChange<'_>, source: &Source) -> ApplyResult {
     check(change, source)?;
     let record = new_record(change.state.sources.get(&source.id), source, change.now);

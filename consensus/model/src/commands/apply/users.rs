@@ -89,7 +89,6 @@ fn check_rights(change: &StateChange<'_>, user: &User, source: &Source) -> Apply
     }
 }
 
-/// Checks whether a source may be changed at all.
 pub fn check_unlocked(change: &StateChange<'_>, source: SourceId) -> ApplyResult {
     match change.state.user_of(source) {
         Some(user) if user.locked => Err(Refusal::State("the source's user, who is locked,")),

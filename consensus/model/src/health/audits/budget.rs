@@ -166,7 +166,7 @@ impl<'a> AuditBudget<'a> {
         let mut queue = self.copies.to_vec();
         queue.retain(|c| self.is_past(c.read_or_written_ms(), period.ms, now_ms));
         queue.sort_by_key(|c| (c.read_or_written_ms(), c.id));
-        // A later reading would take the bookmark away from the place that failed.
+        // A later reading would move the bookmark off the position that failed.
         let has_failed_midway =
             |copy: &&Copy| copy.silent.is_some() && self.target.audit_ledger.left_at(copy).is_some();
         if let Some(at) = queue.iter().position(has_failed_midway) {
@@ -198,11 +198,11 @@ impl<'a> AuditBudget<'a> {
         let from = begun.unwrap_or(0);
         let piece = |segments: u64| AuditDepth::Full { from, to: from.saturating_add(segments) };
         if begun.is_some() && copy.silent.is_some() {
-            // Only the place that failed can clear the copy.
+            // Only rereading the failed part can clear the copy.
             return Some(piece(1));
         }
         let cost = reading_cost(copy, from);
-        // A node may be able to judge a copy without a key only as a whole.
+        // A node may be able to verify a copy without a key only as a whole.
         if copy.is_keyless() {
             let large = self.copies.iter().filter(|c| c.stored_len > SAMPLE_LEN);
             let saving_since_ms = large.filter_map(|c| c.read_ms).fold(copy.stored_ms, u64::max);
@@ -250,14 +250,14 @@ impl<'a> AuditBudget<'a> {
         due
     }
 
-    /// True if a copy was abandoned for its silence, and the target has shown no other since.
+    /// True if a copy was abandoned as unresponsive, and the target has served no other since.
     fn has_lost_by_silence(&self) -> bool {
         let proved_ms = self.copies.iter().map(|c| c.proved_ms()).max().unwrap_or(0);
         let lost = self.state.copies.unsettled().filter(|c| c.target == self.target.id && c.state == CopyState::Lost);
         lost.filter_map(|c| c.silent).any(|silent| silent.last_ms > proved_ms)
     }
 
-    /// Turns the wanted periods into those that the budget pays for.
+    /// Stretches the configured periods to fit the budget.
     pub fn slow_down(&self, pace: &mut AuditPace, now_ms: u64) {
         let audits = &self.state.policy.audits;
         let spent = self.target.audit_ledger.spent(MONTH_DAYS, now_ms);

@@ -35,7 +35,7 @@ impl SpentBudget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditBookmark {
     pub copy: CopyId,
-    /// The first segment that was not yet found right.
+    /// The first segment not yet verified.
     pub segment: u64,
     /// The copy's [`Copy::read_or_written_ms`]. When that changes, the bookmark is invalid.
     pub after_ms: u64,

@@ -1,5 +1,5 @@
-//! Reading from a target in the house is free, but each audit spins up a disk. Audits that are spread over the week
-//! would never let it sleep.
+//! Reading from an on-site target is free, but each audit spins up a disk. Audits that are spread over the week would
+//! never let it sleep.
 //!
 //! So all copies are audited in one round when the first of them is due. A backup within half a day of that time begins
 //! the round, because the disk is spinning then. No record says that a round is under way: the copy that began it is

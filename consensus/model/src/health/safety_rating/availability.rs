@@ -1,9 +1,9 @@
-//! Data may be safe and yet out of reach: the zone has no quorum, no node takes work, or a needed target does not
-//! answer.
+//! Data may be safe and yet unreachable: the zone has no quorum, no node takes work, or a needed target does not
+//! respond.
 //!
 //! Availability says whether the zone can decide, make backups and restore them now, and whether it would continue if a
-//! node failed. Nodes, targets, sources and stored content are checked in turn, and the worst finding gives the level.
-//! Silence is measured by the asking node's own clock.
+//! node failed. Nodes, targets, sources and stored content are checked in turn, and the worst finding gives the rating.
+//! Timeouts are measured by the asking node's own clock.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ pub fn level<'a>(state: &'a State, seen: &'a Observations, content: &'a ZoneCont
     worst(found, RatingCause::AllWorks)
 }
 
-/// Nodes that are heard and not marked as broken. Without a daemon, only this node.
+/// Nodes that respond and are not marked as broken. Without a daemon, only this node.
 fn alive(state: &State, seen: &Observations, now_ms: u64) -> BTreeSet<NodeId> {
     let heard = seen.cluster.as_ref().into_iter().flat_map(|c| &c.heard_ms);
     let fresh = heard.filter(|(_, at)| now_ms.saturating_sub(**at) < SILENT_MS).map(|(n, _)| *n);
@@ -54,7 +54,7 @@ struct Now<'a> {
 struct Votes {
     voters: usize,
     heard: usize,
-    /// Voters that are silent or broken.
+    /// Voters that are offline or broken.
     down: Vec<NodeId>,
 }
 
@@ -142,7 +142,7 @@ impl Now<'_> {
         let mut openers = BTreeSet::new();
         for target in self.state.usable_targets().filter(|target| self.answers(target.id)) {
             if target.reached_by.is_disjoint(&self.alive) {
-                // The node that opens it has not said so yet.
+                // The node that opens it has not reported that yet.
                 return None;
             }
             openers.extend(target.reached_by.intersection(&self.alive).copied());
@@ -190,7 +190,7 @@ impl Now<'_> {
             found.push(RatingFinding { number: 5, cause: RatingCause::AllPaused { target: first.name.clone() } });
         }
         let none_answers = !self.state.usable_targets().any(|target| self.answers(target.id));
-        // Only the first target that is not paused carries the level. The others are information.
+        // Only the first target that is not paused sets the rating. The others are information.
         let mut number = if none_answers { 5 } else { 1 };
         for target in self.state.targets.values().filter(|target| !self.answers(target.id)) {
             if !none_answers && self.is_excused(target.id) {
@@ -283,7 +283,7 @@ impl Now<'_> {
         if is_swapped_out && backups.newest_of(is_on_answering_target, |_| true).is_some() {
             return None;
         }
-        // A sector that no target holds is the worse trouble: then no target would help.
+        // A sector that no target holds is the worse problem: then no target would help.
         let has_lost_sector = out_of_reach.iter().any(|sector| self.content.targets_of(*sector).next().is_none());
         let helpful = if has_lost_sector { None } else { self.content.targets_of(first).next() };
         Some(RatingCause::Unreadable {

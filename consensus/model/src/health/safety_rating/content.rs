@@ -1,5 +1,5 @@
-//! The levels ask again and again which backup of a source survives if only some targets are left. This module maps
-//! each backup to its sectors, and those to targets. It is lazy, because the newest backup mostly gives the answer.
+//! The ratings ask repeatedly which backup of a source survives if only some targets are left. This module maps each
+//! backup to its sectors, and those to targets. It is lazy, because the newest backup mostly gives the answer.
 //!
 //! Each layer of a catalog lists the sectors of its own parts, and other sectors that hold content of its entries.
 //! Layers of an old release list only the former. For these, all sectors of the source must count as needed.
@@ -20,7 +20,6 @@ pub struct SourceVersion<'a> {
     pub seq: u64,
     pub as_of_ms: u64,
     pub is_part: bool,
-    /// The layers of this version's catalog.
     layers: &'a [LayerId],
 }
 
@@ -145,7 +144,6 @@ impl<'a> ZoneContent<'a> {
         self.held.get(&source).unwrap_or(&self.nothing)
     }
 
-    /// The targets that hold a copy of a sector.
     pub fn targets_of(&self, sector: SectorId) -> impl Iterator<Item = TargetId> {
         let copies = self.state.copies.of(sector).filter(|c| c.is_stored());
         self.state.targets.keys().copied().filter(move |target| copies.clone().any(|c| c.target == *target))

@@ -2,7 +2,7 @@
 //! two things share a disk, a device or a site, so each node inspects its own mounts, disks and routes.
 //!
 //! This module merges these [`LocationFindings`] of all nodes into a [`KnownLocation`] for each target and source. It
-//! is pessimistic: a target is elsewhere only if that is known, and if nodes disagree, the nearest place counts.
+//! is pessimistic: a target is off-site only if that is known, and if nodes disagree, the nearest location counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,7 +73,7 @@ impl LocationFindings {
 /// The findings of each node that has reported any.
 pub type AllFindings = BTreeMap<NodeId, LocationFindings>;
 
-/// The place of a target or a source, by the findings of all nodes.
+/// The location of a target or source, by the findings of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownLocation {
     pub distance: PlaceDistance,
@@ -83,13 +83,12 @@ pub struct KnownLocation {
     disks: BTreeSet<String>,
     /// It may be on any disk of its device.
     any_disk: bool,
-    /// A person said that it fails alone. Only a disk that is known to be shared overrules that.
+    /// The user declared that it fails independently. Only a disk known to be shared overrules that.
     declared: bool,
 }
 
 impl KnownLocation {
-    /// The place of a target. Its failure domain decides whether it is on the site, unless it is on the disk of a
-    /// source.
+    /// A target's location. Its failure domain decides whether it is on the site, unless it is on the disk of a source.
     pub fn of_target(state: &State, all: &AllFindings, target: &TargetRecord) -> Self {
         let found = Self::found(state, all, target);
         match target.domain.as_deref() {
@@ -102,7 +101,7 @@ impl KnownLocation {
         }
     }
 
-    /// The place of a target without regard to its failure domain.
+    /// A target's location, ignoring its failure domain.
     pub fn found(state: &State, all: &AllFindings, target: &TargetRecord) -> Self {
         let spots: Vec<_> = all.iter().filter_map(|(n, f)| Some((*n, f.of_target(target)?))).collect();
         let host = host_of(&target.url);
@@ -135,7 +134,7 @@ impl KnownLocation {
         all.values().flat_map(|f| f.sources.values()).any(|s| !s.remembered && !s.disks.is_disjoint(&self.disks))
     }
 
-    /// The place of a source's own files.
+    /// Where a source's own files are.
     pub(super) fn of_source(state: &State, all: &AllFindings, source: &Source) -> Self {
         let readers = all.iter().filter(|(node, _)| state.can_read(**node, source));
         let spots: Vec<_> = readers.filter_map(|(node, found)| Some((*node, found.sources.get(&source.id)?))).collect();
@@ -159,7 +158,6 @@ impl KnownLocation {
         place
     }
 
-    /// The place of a node's device.
     pub(super) fn of_node(all: &AllFindings, node: NodeId) -> Self {
         let mut place = Self { nodes: [node].into(), ..Self::default() };
         place.add_nodes(all);

@@ -1,8 +1,8 @@
 //! Settings such as "two copies" do not say whether data would survive: both may be on one disk, out of date, or
 //! damaged.
 //!
-//! So reliability is found by simulation. For each source, the loss of a disk, a device and a house is tried on the
-//! stored copies, to see which backup could still be restored. The worst result gives the level. Losing up to a day of
+//! So reliability is found by simulation. For each source, the loss of a disk, a device and a site is tried on the
+//! stored copies, to see which backup could still be restored. The worst result gives the rating. Losing up to a day of
 //! changes counts as no loss. `docs/dev/levels.md` has all rules.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use super::{
 use crate::limits::COPIES_MAX;
 use crate::records::{MemberState, Node, RefusedSource, Source, State, TargetRecord, TaskState};
 
-/// Computes the level of these sources. `now_ms` must not be before the zone's own time.
+/// Rates these sources. `now_ms` must not be before the zone's own time.
 pub fn level<'a>(
     state: &'a State,
     seen: &'a Observations,
@@ -49,7 +49,7 @@ pub fn level<'a>(
     if !sources.is_empty() && sources.iter().all(|source| world.is_all_lost(source)) {
         found.push(RatingFinding { number: 7, cause: RatingCause::AllLost });
     }
-    // The kit has a reminder of its own, so it is a finding only where it lowers the level.
+    // The kit has its own reminder, so it is a finding only where it lowers the rating.
     if let Some(kit) = world.of_kit()
         && found.iter().all(|other| other.number < kit.number)
     {
@@ -100,7 +100,7 @@ struct World<'a> {
 
 impl<'a> World<'a> {
     fn of(state: &'a State, seen: &'a Observations, content: &'a ZoneContent<'a>, now_ms: u64) -> Self {
-        // While nothing answers, the fault may be this device's.
+        // While nothing responds, the fault may be this node's.
         let one_answers = seen.targets.values().any(|a| *a == TargetAnswer::Yes);
         let is_uncounted = |t: &&TargetRecord| match seen.targets.get(&t.id) {
             Some(TargetAnswer::Yes) => false,
@@ -118,12 +118,12 @@ impl<'a> World<'a> {
         Self { state, seen, content, now_ms, uncounted, places, domains }
     }
 
-    /// The targets whose place satisfies `fits`.
+    /// Targets whose location satisfies `fits`.
     fn targets(&self, fits: impl Fn(&KnownLocation) -> bool) -> BTreeSet<TargetId> {
         self.places.iter().filter(|(_, p)| fits(p)).map(|(t, _)| *t).collect()
     }
 
-    /// The targets that may burn with a house.
+    /// The targets that may be lost with a site.
     fn targets_in(&self, house: Site<'a>) -> BTreeSet<TargetId> {
         let all = self.state.targets.values().zip(self.places.values());
         all.filter(|(t, place)| sites::of_target(self.state, &self.seen.places, t, place).contains(&house))
@@ -193,7 +193,7 @@ impl<'a> World<'a> {
         Some(RatingFinding { number: if has_other_device { 2 } else { 3 }, cause })
     }
 
-    /// After a disaster, one target must open with what is on paper. Its system data has the logins of the others.
+    /// After a disaster, one target must open with the printed kit. Its system data has the credentials of the others.
     fn unprinted(&self, house: Site<'a>) -> Option<RatingCause> {
         let elsewhere = &self.targets(|_| true) - &(&self.targets_in(house) | &self.uncounted);
         let useful = elsewhere.iter().filter(|t| self.content.told_by(|other| other == **t) > 0);
@@ -240,7 +240,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Findings of the last backup: paths that it could not read, and sources that it left out.
+    /// Findings of the last backup: paths that it could not read, and sources that it skipped.
     fn of_last_backup(&self, source: &Source) -> Vec<RatingFinding> {
         let mut found = Vec::new();
         if let Some(task) = self.state.newest_task(source.id)
@@ -366,7 +366,7 @@ impl<'a> World<'a> {
             return Some(RatingFinding { number, cause: self.why_own(source, backups, cost) });
         }
         if is_newest_damaged() {
-            // The last whole version is less than a day old, but no later backup will repair this by itself.
+            // The last intact version is less than a day old, but no later backup will repair this by itself.
             return Some(RatingFinding {
                 number: 3,
                 cause: RatingCause::StoredInPart { source: about(self.state, source) },
@@ -389,7 +389,7 @@ impl<'a> World<'a> {
         None
     }
 
-    /// Tries a fire in each house that could affect a source. It also takes the zone's state.
+    /// Tries the loss of each site that could affect a source. It also takes the zone's state.
     fn of_houses(&self, source: &Source, backups: &SourceBackups, original: Original) -> Option<RatingCause> {
         let houses = match original {
             Original::There => sites::of_source(self.state, &self.seen.places, source),
@@ -506,8 +506,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// Whether a target that does not answer may have been lost: in the fire before a recovery, with its device, or long
-/// ago.
+/// Whether an unreachable target may have been lost: in the disaster before a recovery, with its node, or long ago.
 fn is_missing(state: &State, seen: &Observations, target: &TargetRecord, now_ms: u64) -> bool {
     let stored = state.copies.values().filter(|copy| copy.target == target.id && copy.is_stored());
     // Under a small budget, a month may pass with listings only.
@@ -525,7 +524,7 @@ fn is_missing(state: &State, seen: &Observations, target: &TargetRecord, now_ms:
     now_ms.saturating_sub(last_seen_ms) > MISSING_MS && !state.is_excused(target, now_ms)
 }
 
-/// The level that the loss of one disk causes, if it costs too much.
+/// The rating that the loss of one disk causes, if it costs too much.
 fn of_disk(cost: Cost, source: &Source) -> Option<u8> {
     match cost {
         Cost::Little => None,

@@ -1,5 +1,5 @@
-//! A zone may span several houses, and a fire takes all that is in one of them. This module says which houses a source
-//! or a target is in. In doubt it counts as being in each possible house, so that no level is too good.
+//! A zone may span several sites, and a fire destroys all that is at one of them. This module says which sites a source
+//! or a target is at. In doubt it counts as being at each possible site, so that no rating is too good.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,15 @@ use super::places::{AllFindings, KnownLocation, PlaceDistance};
 use crate::planning::failure_domains::is_site_domain;
 use crate::records::{Source, State, TargetRecord};
 
-/// The domain of some devices; `None` is the zone's site.
+/// The domain of some nodes; `None` is the main site.
 pub(super) type Site<'a> = Option<&'a str>;
 
-/// The site, and each house that has a device.
+/// The main site, and each site with a node.
 pub(super) fn all(state: &State) -> BTreeSet<Site<'_>> {
     state.nodes.values().map(|n| n.domain.as_deref()).chain([None]).collect()
 }
 
-/// The houses of some nodes; all houses if there is no such node.
+/// The sites of some nodes; all sites if there is no such node.
 fn of_nodes<'a>(state: &'a State, nodes: &BTreeSet<NodeId>) -> BTreeSet<Site<'a>> {
     let found: BTreeSet<_> = nodes.iter().filter_map(|id| state.nodes.get(id)).map(|n| n.domain.as_deref()).collect();
     if found.is_empty() { all(state) } else { found }

@@ -1,5 +1,5 @@
-//! Answers "what if these devices and targets were lost?" for `status --without`. It applies the loss to a clone of the
-//! state and of the observations, and computes the levels of that clone.
+//! Answers "what if these nodes and targets were lost?" for `status --without`. It applies the loss to a clone of the
+//! state and of the observations, and computes the ratings of that clone.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ pub struct AssumedLoss {
     pub targets: BTreeSet<TargetId>,
 }
 
-/// Also returns all that is lost: a device takes the targets on its disks with it.
+/// Also returns all that is lost: a node takes the targets on its disks with it.
 pub fn levels_without(
     state: &State,
     seen: &Observations,

@@ -1,8 +1,8 @@
 //! A raft snapshot replaces a node's state without the commands that led to it. So a stolen leader could use one to
-//! take away backups that only the owner may take (`docs/dev/state.md`).
+//! delete backups that only the owner may delete (`docs/dev/state.md`).
 //!
 //! The node therefore compares the snapshot with its own state. It refuses only a state that no valid commands can have
-//! led to. If it cannot tell, it accepts: a node that was away for long must be able to catch up.
+//! led to. If it cannot tell, it accepts: a node that was offline for long must be able to catch up.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ pub fn keeps_history(known: &State, new: &State, credit_max_ms: Option<u64>) -> 
         0 => None,
         1 => Some(proven_last_word(old, zone)?.act()),
         _ => {
-            // The owner gave orders that this node cannot know.
+            // The owner approved acts unknown to this node.
             proven_last_word(old, zone)?;
             return Ok(());
         }
@@ -66,15 +66,15 @@ fn proven_last_word<'a>(old: &ZoneRecord, zone: &'a ZoneRecord) -> Result<&'a Us
     if is_proven || planted(Bug::LastWordUnchecked) { Ok(word) } else { Err(Forgery::Word) }
 }
 
-/// The way from the known state to the new one.
+/// The step from the known state to the new one.
 struct Transition<'a> {
     known: &'a State,
     new: &'a State,
-    /// The owner's order in between.
+    /// The owner's act in between.
     act: Option<OwnerAction<'a>>,
     /// The shortest grace period in between.
     grace_ms: u64,
-    /// The new state's trusted time, as far as it is believed.
+    /// The new state's trusted time, as far as it is accepted.
     credit_ms: u64,
 }
 
@@ -152,7 +152,7 @@ impl Transition<'_> {
         self.new.checkpoints.values().any(is_new_rewrite) || !self.dropped().is_empty()
     }
 
-    /// Each known checkpoint stays whole until its grace period can be over.
+    /// Each known checkpoint stays intact until its grace period can be over.
     fn check_checkpoints(&self) -> Result<(), Forgery> {
         let dropped: BTreeSet<&CheckpointId> = self.dropped().iter().collect();
         let is_rewritten = self.is_rewritten();
@@ -214,7 +214,7 @@ impl Transition<'_> {
         if newly_marked.is_empty() || !is_recent || matches!(self.act, Some(OwnerAction::Forget { .. })) {
             return Ok(());
         }
-        // These pins held all the time, whichever marks were taken back meanwhile.
+        // These pins held all the time, whichever marks were removed meanwhile.
         let mut loosest = self.known.clone();
         loosest.checkpoints.retain(|id, _| self.new.checkpoints.contains_key(id));
         for checkpoint in loosest.checkpoints.select_mut(|c| c.forgotten.is_some()) {

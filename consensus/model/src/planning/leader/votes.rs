@@ -16,18 +16,17 @@ use crate::planted::{Bug, planted};
 use crate::records::heads::{is_majority, speakers};
 use crate::records::{MemberState, State};
 
-/// Habits move votes only up to this number of handovers. The rest is for nodes that people add and remove.
+/// Uptime moves votes only up to this number of handovers. The rest is for nodes that people add and remove.
 const HANDOVERS_FOR_UPTIME_CLASSES: usize = HANDOVERS_MAX * 3 / 4;
 
-/// The nodes' habits, as the leader knows them.
 #[derive(Clone, Debug, Default)]
 pub struct UptimeClasses {
-    /// The last report of each node that has reported. `None`: its release knows no habits.
+    /// The last report of each node that has reported. `None`: its release has no uptime classes.
     pub said: BTreeMap<NodeId, Option<UptimeClass>>,
     pub day: Duration,
 }
 
-/// A step that brings the votes to devices that stay on.
+/// A step that moves the votes to nodes that stay on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VoteMove {
     /// Replaces the voters in one change. The leader is among both.
@@ -73,7 +72,7 @@ impl Voting<'_> {
         self.state.nodes.get(&id).is_some_and(|n| n.standing == standing)
     }
 
-    /// A node that is away cannot report that it sleeps, so a long silence counts as that.
+    /// An offline node cannot report that it sleeps, so a long silence counts as that.
     fn habit(&self, id: NodeId) -> Option<UptimeClass> {
         let UptimeClasses { said, day } = &self.facts.uptime_classes;
         let said = said.get(&id).copied().flatten();
@@ -99,7 +98,7 @@ impl Voting<'_> {
         self.nodes().filter(|id| self.votes(*id) || self.facts.is_ready(self.state, *id))
     }
 
-    /// True if a working device stays on and another node may not.
+    /// True if a working node stays on and another node may not.
     fn goes_by_uptime_classes(&self) -> bool {
         let said = &self.facts.uptime_classes.said;
         // A leader of the first release would give all votes back.
@@ -154,7 +153,7 @@ impl Voting<'_> {
         if self.votes(successor) && from.len() <= 3 {
             return Some(VoteMove::Lead(successor));
         }
-        // Followers give no vote while they hear a leader. Among three, the heir needs only the leader's.
+        // Followers give no vote while they reach a leader. Among three, the successor needs only the leader's.
         let others = from.iter().copied().filter(|id| *id != successor && *id != self.facts.me);
         let third = others.max_by_key(|id| (self.habit(*id) == Some(UptimeClass::Sleeps), answering.contains(id)));
         Some(VoteMove::Votes { to: [self.facts.me, successor].into_iter().chain(third).collect(), from })

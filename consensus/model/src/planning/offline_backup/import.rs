@@ -1,8 +1,8 @@
 //! An offline backup, or one of another history, is on the targets but is not in the zone's log. This module checks the
-//! record of such a backup, and turns it into the commands that adopt it.
+//! record of such a backup, and turns it into the commands that import it.
 //!
-//! A device's record counts only for the sources that it reads alone. A command has a limited size, so the sectors are
-//! sent in parcels, and the checkpoint comes with the last one. A backup that the zone has adopted and then forgotten
+//! A node's record counts only for the sources that it reads alone. A command has a limited size, so the sectors are
+//! sent in batches, and the checkpoint comes with the last one. A backup that the zone has imported and then forgotten
 //! must not come back.
 
 use std::collections::BTreeSet;
@@ -17,12 +17,11 @@ use crate::limits::ADOPT_MAX;
 use crate::planted::{Bug, planted};
 use crate::records::{Checkpoint, Copy, CopyState, Layer, RawSector, Source, State, Task};
 
-/// One piece of an adoption. Only the last piece has the backup.
+/// One batch of an import. Only the last batch has the backup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OfflineImportBatch {
     pub sectors: Vec<RawSector>,
-    /// The copies of these sectors.
     pub copies: Vec<Copy>,
     pub backup: Option<ImportedBackup>,
     /// Files that nothing needs once a head includes the backup.
@@ -45,7 +44,6 @@ pub struct ImportedBackup {
     pub repeat: CheckpointId,
 }
 
-/// Why a record is not adopted.
 #[messages]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportRefusal {
@@ -58,7 +56,7 @@ pub enum ImportRefusal {
 }
 
 /// Checks a record that the node `sealer` sealed, and returns the part that counts. That lacks the sources which the
-/// node does not read alone: one that has moved to another device must not take the backups of the others with it.
+/// node does not read alone: one that has moved to another node must not take the backups of the others with it.
 pub fn admit(zone: &State, sealer: NodeId, record: &State) -> Result<State, ImportRefusal> {
     let zone_id = |state: &State| state.zone.as_ref().map(|zone| zone.id);
     let departure = record.departure().ok_or(ImportRefusal::Form)?;
@@ -86,8 +84,8 @@ pub fn admit(zone: &State, sealer: NodeId, record: &State) -> Result<State, Impo
     Ok(super::record(record, &own))
 }
 
-/// The commands that adopt the checkpoint of a [`super::record`], and then have `leftovers` deleted. The record's
-/// copies must be marked as lost where their targets lack them. A backup that the zone has, or has had, is left out.
+/// The commands that import the checkpoint of a [`super::record`], and then have `leftovers` deleted. The record's
+/// copies must be marked as lost where their targets lack them. A backup that the zone has, or has had, is skipped.
 pub fn commands(zone: &State, record: &State, leftovers: &[Copy], repeat: CheckpointId) -> Vec<Command> {
     let mut parcels = Vec::new();
     for checkpoint in record.checkpoints.values() {
@@ -120,7 +118,7 @@ pub fn commands(zone: &State, record: &State, leftovers: &[Copy], repeat: Checkp
 
 /// The sectors of a record that the zone lacks, with their copies.
 fn sector_parcels(zone: &State, record: &State, checkpoint: CheckpointId) -> Vec<OfflineImportBatch> {
-    // The zone gives up its own unfinished checkpoint of this id, so that one's records are sent too.
+    // The zone abandons its own unfinished checkpoint of this id, so that one's records are sent too.
     let is_new = |sector: &&RawSector| match zone.sectors.get(&sector.id) {
         Some(known) => !known.is_sealed() || known.checkpoint == checkpoint,
         None => true,
@@ -163,7 +161,7 @@ fn ordered(record: &State, checkpoint: &Checkpoint) -> Checkpoint {
     checkpoint
 }
 
-/// True if the zone should adopt a backup: it does not have it, has not forgotten it, and its targets have data of it.
+/// True if the zone should import a backup: it does not have it, has not forgotten it, and its targets have data of it.
 fn is_lacking(zone: &State, record: &State, checkpoint: &Checkpoint) -> bool {
     if checkpoint.tasks.is_empty() || zone.checkpoints.get(&checkpoint.id).is_some_and(Checkpoint::is_complete) {
         return false;
@@ -195,13 +193,14 @@ fn adds_something(zone: &State, record: &State, checkpoint: &Checkpoint) -> bool
     checkpoint.tasks.iter().all(is_newest_reading)
 }
 
-/// True if the zone has had this backup before. Its own sectors tell: the zone still knows them, or has freed them.
+/// True if the zone has had this backup before. Its own sectors show that: the zone still knows them, or has freed
+/// them.
 fn was_adopted(zone: &State, checkpoint: CheckpointId, own: &BTreeSet<SectorId>) -> bool {
     // A checkpoint that the zone knows as unfinished was finished in another history.
     if zone.checkpoints.contains_key(&checkpoint) {
         return false;
     }
-    // A sector may have come ahead of its backup: in an earlier parcel, or with a later backup.
+    // A sector may have come ahead of its backup: in an earlier batch, or with a later backup.
     let came_early = |id: &SectorId| match &zone.zone {
         Some(record) => record.awaited.contains(id) || record.overtaken.contains(&checkpoint),
         None => false,

@@ -79,11 +79,11 @@ fn goals(
     if for_newest.is_empty() {
         return goals;
     }
-    // After damage, no head comes until the present head's backup is whole again.
+    // After damage, no head comes until the present head's backup is intact again.
     if let Some(shown) = task_at(state, task.source, present.seq_of(task.source)) {
         goals.push(within.lacks(&shown.layers));
     }
-    // A source that changes faster than it is uploaded would otherwise never be whole.
+    // A source that changes faster than it is uploaded would otherwise never be complete.
     if let Some(chain) = begun_chain(state, target, task.source) {
         let for_begun = within.lacks(chain);
         if !for_begun.is_subset(&for_newest) {
@@ -118,7 +118,6 @@ fn begun_chain(state: &State, target: TargetId, source: SourceId) -> Option<&[La
     None
 }
 
-/// How a new head compares with the one that a target shows.
 #[derive(PartialEq)]
 enum HeadEffect {
     Loses,
@@ -160,7 +159,8 @@ fn restores_less(state: &State, target: &TargetRecord, present: &RestorableBacku
     false
 }
 
-/// True if the `next` head, of this checkpoint, leads to other content of some source, and that is whole on the target.
+/// True if the `next` head, of this checkpoint, leads to other content of some source, and that is complete on the
+/// target.
 fn restores_more(
     state: &State,
     target: &TargetRecord,

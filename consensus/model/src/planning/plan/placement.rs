@@ -1,5 +1,5 @@
-//! The state says where copies are, but not which targets are full or unplugged at this moment. A plan that ignored
-//! this would wait for copies that nobody can make.
+//! The state says where copies are, but not which targets are full or unplugged right now. A plan that ignored this
+//! would wait for copies that no node can make.
 //!
 //! [`TargetCapacities`] carries these observations of a node. [`PlacementView`] joins them with the state, and tells
 //! the planner which sectors lack copies, which can be read now, and which targets can take them.
@@ -16,9 +16,9 @@ pub struct TargetCapacities {
     /// The longest stored sector, in bytes, that each target takes now. A full target takes none, and some disks limit
     /// the length of files. Targets that are not listed take all.
     longest: BTreeMap<TargetId, u64>,
-    /// The free bytes of targets that tell them.
+    /// The free bytes of targets that report them.
     pub free: BTreeMap<TargetId, u64>,
-    /// The targets that no device can read now. With `None`, those are absent that no node reports.
+    /// The targets that no node can read now. With `None`, those are absent that no node reports.
     pub absent: Option<BTreeSet<TargetId>>,
     /// Sectors that could not be read, although a target that answers has them.
     pub unreadable: BTreeSet<SectorId>,
@@ -74,7 +74,6 @@ impl<'a> PlacementView<'a> {
         self.state.copies.of(sector.id).filter(|c| matches!(c.state, CopyState::Open | CopyState::Stored)).collect()
     }
 
-    /// True if the target is among [`Self::targets`].
     pub fn may_get_copies(&self, id: TargetId) -> bool {
         self.targets.iter().any(|target| target.id == id)
     }
@@ -86,7 +85,7 @@ impl<'a> PlacementView<'a> {
             self.state.stays(copy) && will_be_stored()
         };
         let targets = self.of(sector).into_iter().filter(counts).map(|copy| copy.target);
-        // Each swapped disk needs the system data. For content, all of them count as one place.
+        // Each swapped disk needs the system data. For content, they count as one location.
         if sector.system { targets.count() } else { self.state.count_places(targets) }
     }
 
@@ -122,7 +121,7 @@ impl<'a> PlacementView<'a> {
         !self.absent.contains(&target)
     }
 
-    /// True if there is a whole copy to copy from now.
+    /// True if an intact copy can be read now.
     pub fn is_readable(&self, sector: &RawSector) -> bool {
         if self.takes.unreadable.contains(&sector.id) {
             return false;

@@ -46,7 +46,7 @@ fn is_system_data_due(
     is_shown(state, written) || is_away(written, placed) || is_head_orphaned(state)
 }
 
-/// True if a difference is in reach and its base is not, so that no target can show its head.
+/// True if a difference is reachable and its base is not, so that no target can show its head.
 fn has_lost_base(state: &State, system: &RawSector, placed: &PlacementView<'_>) -> bool {
     let Some(base) = system.base else { return false };
     if is_away(system, placed) {

@@ -1,7 +1,7 @@
 //! A plan lists only the next few copies, but an estimate of the time left needs the whole upload queue.
 //!
 //! This module lists all content that still waits for copies, and predicts each copy's target much as the planner would
-//! choose it. Retention also asks [`sectors`], to keep the parts of a backup until a whole one has its copies.
+//! choose it. Retention also asks [`sectors`], to keep the parts of a backup until a complete one has its copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 

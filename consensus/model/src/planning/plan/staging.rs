@@ -46,7 +46,6 @@ pub(crate) fn stagers(state: &State, sector: SectorId) -> BTreeSet<NodeId> {
     reaching.filter(|node| state.takes_work(*node) && !holders.contains(node)).collect()
 }
 
-/// The bytes that a sector takes in a spool.
 pub fn staged_len(state: &State, sector: SectorId) -> u64 {
     stored_len(state, sector)
 }
@@ -77,7 +76,7 @@ pub fn staged_in_vain(state: &State, node: NodeId) -> Vec<SectorId> {
 /// True if a second node can continue with all sectors of a checkpoint, as far as that would help.
 ///
 /// Beside other checkpoints, only staging that has begun is waited for: their sectors may fill the spools for weeks.
-/// `takes` tells whether a node answers and has space for so many bytes.
+/// `takes` says whether a node responds and has space for so many bytes.
 pub fn is_staged(state: &State, checkpoint: CheckpointId, takes: impl Fn(NodeId, u64) -> bool) -> bool {
     let planned = plan(state);
     let is_crowded = state.running_all().len() > 1 || others_need_spools(state, checkpoint, &planned);

@@ -13,7 +13,7 @@ use crate::records::{CopyFault, FolderBirthTime, InnerMount, RootMount, SourceMo
 
 const MOUNT_POINT: &str = "a mounted file system";
 const PLAIN_DIRECTORY: &str = "a plain directory";
-/// Begins the entry of `below` that holds a birth.
+/// Prefix of the `below` entry with a birth time.
 const BORN: &str = "/born ";
 /// Ends each entry of `below` that is no persistent mount.
 const NOT_PERSISTENT: char = '/';

@@ -44,7 +44,7 @@ pub(super) struct TrackedBase {
     pub sent: u64,
 }
 
-/// A base must not outlast these: it holds the old secret, opens with the old kit, or comes from a removed device.
+/// A base must not outlast these: it holds the old secret, opens with the old kit, or comes from a removed node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct KeysInUse {
     owner: Digest,

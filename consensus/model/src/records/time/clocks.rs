@@ -1,8 +1,8 @@
 //! A node must date its proposals, but cannot trust its own wall clock.
 //!
 //! So it polls the clocks of the other nodes, and advances each answer with its own monotonic (*steady*) clock.
-//! [`read`] decides which of them counts. The leader dates the proposals of other nodes again. So a wrong clock changes
-//! the zone's time only if no other clock is heard. None of this is replicated, and the caller passes in this machine's
+//! [`read`] decides which of them counts. The leader redates the proposals of other nodes. So a wrong clock changes the
+//! zone's time only if no other clock is received. None of this is replicated, and the caller passes in this machine's
 //! clocks.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,6 @@ const BACK_AFTER_MS: u64 = 120_000;
 /// The clock of a silent node still counts for this long, ms.
 const SILENT_MS: u64 = 12 * 3_600_000;
 
-/// Both clocks of this machine.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalClocks {
     /// Milliseconds since 1970, by the clock that people set.
@@ -54,11 +53,9 @@ impl Heard {
     }
 }
 
-/// The answer of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockAnswer {
     pub clock_ms: u64,
-    /// The node's feature level.
     pub level: u32,
     /// Its [`Node::incarnation`](crate::records::Node::incarnation).
     pub incarnation: u64,
@@ -75,7 +72,7 @@ impl ClockAnswer {
 /// The clocks that this node knows of.
 #[derive(Debug, Default)]
 pub struct Clocks {
-    /// Clocks of nodes that were heard recently. `None` if no node was asked yet.
+    /// Clocks of nodes that responded recently. `None` if no node was asked yet.
     others: Option<BTreeMap<NodeId, Heard>>,
     /// The last answer of each node, however old.
     said: BTreeMap<NodeId, ClockAnswer>,
@@ -151,7 +148,7 @@ impl Clocks {
         self.others.is_some()
     }
 
-    /// True if the clock of another node was heard recently.
+    /// True if another node's clock was received recently.
     pub fn knows_another(&self) -> bool {
         self.others.as_ref().is_some_and(|others| !others.is_empty())
     }

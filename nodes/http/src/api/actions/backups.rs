@@ -22,7 +22,7 @@ pub struct NewCheckpoint {
     /// Ids of sources; all if there are none.
     #[serde(default)]
     pub sources: Vec<String>,
-    /// Sources that held files and are empty now, or lie elsewhere, are taken as they are.
+    /// Accepts sources that held files and are now empty or located elsewhere.
     #[serde(default)]
     pub allow_empty: bool,
 }
@@ -74,7 +74,7 @@ pub async fn begin(
     Ok(api.now())
 }
 
-/// Gives up a running checkpoint, named by its id or number.
+/// Cancels a running checkpoint, named by its id or number.
 pub async fn stop(api: &web::Data<Api>, by: Caller, named: &str) -> Result<(), Problem> {
     let state = api.now();
     let found = state.checkpoints.values().find(|c| c.id.to_string() == named || c.seq.to_string() == named);

@@ -1,8 +1,8 @@
-//! Signing in to the console and out of it, the lock and the password. The rules are in `console_auth`; here they meet
-//! the clock, the disk and the audit log.
+//! Signing in to the console and out of it, the lock and the password. The logic is in `console_auth`; this adds the
+//! clock, the disk and the audit log.
 //!
 //! Hashing a password is slow and takes 64 MiB, so it runs off the server's threads, one at a time, and with no lock on
-//! the sign-ins. A guess is counted before it is hashed. The time of an answer must not tell whether a name exists.
+//! the sign-ins. A guess is counted before it is hashed. Response times must not reveal whether a name exists.
 
 use std::net::IpAddr;
 
@@ -23,20 +23,19 @@ use crate::console_auth::codes::SpentCode;
 use crate::console_auth::password::{self, Password, WeakPassword};
 use crate::console_auth::people::Person;
 
-/// Why a browser was not signed in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignInRefusal {
     Spent(SpentCode),
-    /// Neither a code of this device nor its password.
+    /// Neither a code of this node nor its password.
     Wrong,
-    /// Too many wrong passwords came from this address. A code is still taken.
+    /// Too many wrong passwords came from this address. A code is still accepted.
     Wait {
         seconds: u64,
     },
 }
 
-/// Signs a browser in, in the place of its `old` cookies: with a code, a person's password, or without a name with the
-/// device's password. Returns its new cookie.
+/// Signs a browser in, replacing its `old` cookies: with a code, a person's password, or without a name with the node's
+/// password. Returns its new cookie.
 pub async fn sign_in(
     api: &Data<Api>,
     (name, typed): (&str, Zeroizing<String>),
@@ -155,14 +154,14 @@ async fn hashing<T: Send + 'static>(
 ) -> Result<T, Problem> {
     static TURN: Mutex<()> = Mutex::const_new(());
     let turn = TURN.lock().await;
-    // The turn goes with the work, which outlasts a request whose client has left.
+    // The permit moves with the work, which outlasts a request whose client has left.
     let done = web::block(move || (work(), drop(turn)).0)
         .await
         .map_err(|_| Problem::internal("the daemon is shutting down"))?;
     done.map_err(|e| Problem::internal(t!("cannot hash the password: {e}")))
 }
 
-/// How a request's cookies stand. `is_use`: a person asks, and not a page by itself.
+/// The status of a request's cookies. `is_use`: a person asks, not an automatic refresh.
 pub fn admit(api: &Data<Api>, cookies: &[String], is_use: bool) -> SignInStatus {
     let now = now_ms();
     let standing = api.console_auth.browsers().admit(cookies.iter().map(String::as_str), now, is_use);
@@ -183,7 +182,7 @@ fn locked(api: &Data<Api>, visitor: &BrowserLabel) {
     actix_web::rt::task::spawn_blocking(move || keep(&api, event));
 }
 
-/// Writes an event into the past, and the sign-ins as they are after it. It waits for the disk.
+/// Records an event in the history, and the sign-ins as they are after it. It waits for the disk.
 fn keep(api: &Api, event: ActivityEvent) {
     api.console_auth.save_or_warn();
     api.past.note(event);
@@ -209,7 +208,7 @@ pub async fn sign_out(api: &Api, id: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Sets the device's password, or removes it. `by` is the browser that stays signed in.
+/// Sets the node's password, or removes it. `by` is the browser that stays signed in.
 pub async fn set_password(
     api: &Api,
     text: Option<Zeroizing<String>>,

@@ -41,7 +41,7 @@ pub struct CheckJobFindings {
     /// The first ones, each with its target's name.
     pub named: Vec<(Option<String>, Text)>,
     pub count: u64,
-    /// The first files that damage reaches, and whether another copy holds each.
+    /// The first damaged files, and whether another copy holds each.
     pub files: Vec<(String, bool)>,
     pub files_count: u64,
     /// Why the zone does not know them.
@@ -86,7 +86,7 @@ pub struct DrillableSource {
     pub devices: Vec<String>,
     pub last: Option<DrillView>,
     pub is_stored: bool,
-    /// This device has or allows it.
+    /// This node has or allows it.
     pub is_here: bool,
 }
 
@@ -161,7 +161,7 @@ fn findings(state: &State, report: &CheckReport) -> CheckJobFindings {
     }
 }
 
-/// Changes how often the zone checks its copies by itself.
+/// Changes how often the zone checks its copies automatically.
 pub async fn set_audits(
     api: &Data<Api>,
     basis: ChangeBasis<'_>,

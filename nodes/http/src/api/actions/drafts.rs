@@ -23,9 +23,9 @@ use super::targets::{NewTarget, candidate};
 use crate::api::changes::{aside, operate};
 use crate::api::{Api, Problem};
 
-/// Drafts that are kept. A further one ends the oldest.
+/// Drafts that are kept. A further one evicts the oldest.
 const KEPT_MAX: usize = 8;
-/// A draft that nobody looked at for so long is forgotten.
+/// A draft that is unused for this long is dropped.
 const UNUSED_MAX: Duration = Duration::from_secs(1800);
 /// The side of a picture, in pixels of one byte.
 pub const PICTURE_SIDE: usize = 960;
@@ -75,7 +75,7 @@ pub struct DraftView {
 }
 
 impl DraftView {
-    /// The value by which a person confirms the grave doubts, if there are any. It does not cover one that comes later.
+    /// The value by which a person confirms the serious warnings, if there are any. It does not cover a later one.
     pub fn consent(&self) -> Option<String> {
         consent(&self.doubts)
     }
@@ -86,18 +86,18 @@ fn consent(doubts: &[FolderWarning]) -> Option<String> {
     (!grave.is_empty()).then(|| sha256(&[Text::join(grave.iter(), "\n").english().as_bytes()]).to_string())
 }
 
-/// The answers to the form of a draft.
 pub struct DraftAnswers {
     pub credentials: Credentials,
     pub name: String,
     pub domain: String,
     /// The value of [`DraftView::consent`], if it was ticked.
     pub consent: String,
-    /// The person confirms that a folder of this device is kept in another building.
+    /// The person confirms that a folder of this node is kept in another building.
     pub is_kept_away: bool,
 }
 
-/// Keeps the place that an address or a code names, under the suggested `name` if that is free. Returns the draft's id.
+/// Keeps the location that an address or a code names, under the suggested `name` if that is free. Returns the draft's
+/// id.
 pub async fn begin(api: &Data<Api>, address: String, name: Option<String>) -> Result<String, Problem> {
     let name = name.filter(|name| targets::by_name(&api.now(), name).is_err());
     let new = candidate(api, NewTarget { address, credentials: None, name, domain: None }).await?;
@@ -115,7 +115,7 @@ pub async fn begin_with_picture(api: &Data<Api>, grey: Zeroizing<Vec<u8>>) -> Re
         .await
 }
 
-/// Looks at the place of a draft again: its disk may have come or gone.
+/// Checks the location of a draft again: its disk may have come or gone.
 pub async fn look(api: &Data<Api>, id: &str) -> Result<(), Problem> {
     let url = api.drafts.with(id, |draft| Ok(draft.new.url().clone()))?;
     let found = operate(api, Caller::Browser, move |cx| targets::doubts(cx, &url)).await?;

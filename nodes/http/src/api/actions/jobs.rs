@@ -1,4 +1,4 @@
-//! Work on one source that outlasts its request: drills, private copies, loads, undos, and the changes of mirrors
+//! Work on one source that outlasts its request: drills, test instances, loads, undos, and the changes of mirrors
 //! (decision 0361).
 
 mod databases;
@@ -31,7 +31,7 @@ use crate::api::{Api, Problem};
 /// Steps and warnings that a job keeps.
 const LINES_MAX: usize = 30;
 
-/// The work of a job whose request was found in order.
+/// The work of a job whose request is valid.
 type JobWork = Box<dyn FnOnce(&OpContext, &SourceJob) -> Result<JobResult, Failure> + Send>;
 
 struct SourceJob {

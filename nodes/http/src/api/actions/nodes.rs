@@ -1,4 +1,4 @@
-//! Renames nodes, and lets them rest.
+//! Renames and drains nodes.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub struct NodePatch {
     pub name: Option<String>,
     #[serde(default)]
     pub standing: Option<Drain>,
-    /// The house in which it stands. `site` is the zone's own.
+    /// Its failure domain. `site` is the zone's own.
     #[serde(default)]
     pub domain: Option<String>,
 }
@@ -34,9 +34,9 @@ pub struct NodePatch {
 #[serde(rename_all = "snake_case")]
 pub enum Drain {
     Member,
-    /// It ends what it holds and takes nothing new.
+    /// It finishes its current work and takes nothing new.
     Draining,
-    /// The same; another took its place, and it keeps what it has until it is wiped.
+    /// The same; another node replaced it, and it keeps its data until it is wiped.
     Standby,
 }
 

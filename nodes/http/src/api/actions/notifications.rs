@@ -1,4 +1,4 @@
-//! The channels of notifications, for the console. No view has their secrets.
+//! The notification channels, for the console. No view has their secrets.
 
 use actix_web::http::StatusCode;
 use actix_web::web::Data;
@@ -19,7 +19,7 @@ pub struct ChannelView {
     pub to: String,
     pub arrived_ms: Option<u64>,
     pub failing_ms: Option<u64>,
-    /// The only device that can use it, if that is another one.
+    /// The only node that can use it, if that is another one.
     pub only_on: Option<String>,
 }
 
@@ -45,7 +45,7 @@ pub async fn all(api: &Data<Api>) -> Result<Vec<ChannelView>, Problem> {
     Ok(all)
 }
 
-/// Runs a change between two exchanges with the other devices.
+/// Runs a change between two exchanges with the other nodes.
 async fn edit<T: Send + 'static>(
     api: &Data<Api>,
     work: impl FnOnce(&ChannelEditor) -> Result<T, Failure> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Adding, changing and removing the people of this device's console.
+//! Adding, changing and removing the people of this node's console.
 
 use std::net::IpAddr;
 
@@ -18,7 +18,7 @@ use crate::console_auth::browsers::Browsers;
 use crate::console_auth::password::{Password, WeakPassword};
 use crate::console_auth::people::{NAME_LEN_MAX, PEOPLE_MAX, Person, PersonRole, Profile, SOURCES_MAX};
 
-/// Why a person or a password is not taken.
+/// Why a person or a password is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PersonFault {
     Name,

@@ -18,7 +18,7 @@ pub struct PhonePass {
     /// It signs in once.
     pub link: String,
     pub url: String,
-    /// Of the device's own certificate.
+    /// Of the node's own certificate.
     pub fingerprint: Option<Digest>,
 }
 
@@ -45,7 +45,7 @@ pub async fn let_in(api: &Api, person: Option<String>) -> Result<PhonePass, Prob
     Ok(PhonePass { link: link(&url, &auth.codes().make_for(person, now_ms())), url, fingerprint })
 }
 
-/// Closes what [`let_in`] has opened. A lost phone must not come back with the next one that is let in.
+/// Closes what [`let_in`] has opened. A lost phone must not regain access when the next one is admitted.
 pub async fn shut_out(api: &Api) -> Result<(), Problem> {
     api.console_auth.browsers().remove_remote();
     api.console_auth.browsers().let_phones_in(false);

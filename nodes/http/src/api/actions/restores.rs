@@ -1,4 +1,4 @@
-//! Starting, stopping and repeating a restore of this device.
+//! Starting, stopping and repeating a restore on this node.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ pub async fn start(
     once(api, id, take).await
 }
 
-/// Puts stored files back in their place, on the device that has it. The same `id` again starts nothing.
+/// Restores files in place, on the node that has them. The same `id` again starts nothing.
 pub async fn put_back(
     (api, share): (&Data<Api>, &SourceShare),
     id: RestoreId,
@@ -73,7 +73,7 @@ pub async fn put_back(
     on_device((api, share), device, PutBackCall::Start { id, checkpoint, when, paths }).await
 }
 
-/// Lets other devices have files put back on this one, or ends that.
+/// Allows or forbids other nodes to restore in place on this one.
 pub async fn let_others_put_back(api: &Data<Api>, may: bool) -> Result<(), Problem> {
     let home = api.home.clone();
     let done = aside(move || allowed::let_others_put_back(&home, may)).await?;
@@ -86,7 +86,7 @@ pub async fn again(api: &Data<Api>, id: RestoreId, before: &str, caller: Caller)
     once(api, id, move |node| node.restores.again(node, id, before, is_foreign(node, caller)?).map_err(refused)).await
 }
 
-/// Whether the asker is a token of another device. This waits for the disk.
+/// Whether the caller is a token of another node. This waits for the disk.
 pub fn is_foreign(node: &RunningNode, caller: Caller) -> Result<bool, Problem> {
     let is_own =
         node.parts.as_ref().map(|parts| caller.is_of_this_device(parts.consent(&node.cluster.view()))).transpose();

@@ -1,5 +1,5 @@
-//! Which backups stay: the zone's retention policy, the fate of a single backup, and the answer to an alarm that holds
-//! some.
+//! Which backups are kept: the zone's retention policy, actions on a single backup, and the answer to an alarm that
+//! holds some.
 
 use actix_web::web::Data;
 use zoneward_backup::retention::UNDELETED;
@@ -26,7 +26,7 @@ pub async fn set_rules(
 }
 
 pub enum KeepingChange {
-    /// No rule lets it go. It gets the one tag that all rules keep.
+    /// No policy deletes it. It gets the one tag that all policies keep.
     Pin,
     Unpin,
     Tag(String),

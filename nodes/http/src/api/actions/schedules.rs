@@ -17,7 +17,7 @@ use crate::api::actions::backups::Kind;
 use crate::api::changes::operate;
 use crate::api::{Api, Problem};
 
-/// A schedule as it is to be: what is not named is as for a new one.
+/// The new settings of a schedule. Omitted fields get their defaults.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSchedule {
@@ -55,7 +55,7 @@ pub struct DrillPlan {
     pub node: Option<String>,
 }
 
-/// Puts a schedule in the place of the one that was seen. Without a `basis` it must be new.
+/// Replaces the schedule that was seen. Without a `basis` it must be new.
 pub async fn put(
     api: &web::Data<Api>,
     by: Caller,

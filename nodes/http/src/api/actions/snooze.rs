@@ -1,4 +1,4 @@
-//! Putting a thing to do off for a week. Notices and `doctor` still tell of it.
+//! Snoozing a problem for a week. Notifications and `doctor` still report it.
 
 use actix_web::web::{self, Data};
 use zoneward_base::message::Text;

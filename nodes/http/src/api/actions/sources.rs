@@ -34,25 +34,24 @@ use crate::api::{Api, Problem};
 /// Patterns in one request.
 const EXCLUDES_MAX: usize = 1000;
 
-/// A source to be remembered.
+/// A source to be added.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSource {
-    /// Absolute, without `.` and `..`; or `KIND://NAME`, which is read only after `zoneward source allow` on its
-    /// device.
+    /// Absolute, without `.` and `..`; or `KIND://NAME`, which is read only after `zoneward source allow` on its node.
     pub path: String,
     /// For a database server: `[USER@]` and a socket, `HOST:PORT` or `container:NAME`. For a disk: its path.
     /// For a machine: `qemu:///system`, `qemu:///session` or the path of a QMP socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The absolute path of the file with that user's password, on the source's device.
+    /// The absolute path of the file with that user's password, on the source's node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<String>,
     /// -50 … 50
     #[serde(default)]
     #[schema(minimum = -50, maximum = 50)]
     pub priority: i32,
-    /// 1 … 3; by priority if nothing is said.
+    /// 1 … 3; by priority if omitted.
     #[serde(default)]
     #[schema(minimum = 1, maximum = 3)]
     pub copies: Option<u8>,
@@ -69,10 +68,10 @@ pub struct NewSource {
     /// A daemon records each change. Only for folders, PostgreSQL and MariaDB.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub continuous: bool,
-    /// A database is drilled after its first backup, and then each week. If nothing is said: yes, if all devices can.
+    /// A database is drilled after its first backup, and then each week. Default: yes, if all nodes support it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_drill: Option<bool>,
-    /// Ids of the nodes that can read it; `[]`: all; the answering node if nothing is said.
+    /// Ids of the nodes that can read it; `[]`: all; by default the answering node.
     #[serde(default)]
     pub nodes: Option<Vec<String>>,
 }
@@ -106,12 +105,11 @@ pub struct SourcePatch {
     pub nodes: Option<Vec<String>>,
 }
 
-/// Tells `null` from nothing.
+/// Distinguishes `null` from absent.
 pub fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(d: D) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(d).map(Some)
 }
 
-/// Adds a source under this id.
 pub async fn add(api: &web::Data<Api>, by: Caller, id: SourceId, new: NewSource) -> Result<Arc<State>, Problem> {
     let readers = new.nodes.as_deref().map(node_ids).transpose()?.map_or(SourceReaders::Default, SourceReaders::These);
     let meant = meant_path(&api.now(), new.path).await?;
@@ -134,7 +132,7 @@ pub async fn add(api: &web::Data<Api>, by: Caller, id: SourceId, new: NewSource)
     put(api, by, id, (path, readers), settings).await
 }
 
-/// Adds the files of another computer as a source of this device, if the login works.
+/// Adds the files of another computer as a source of this node, if the login works.
 pub async fn add_remote(
     api: &web::Data<Api>,
     id: SourceId,
@@ -153,7 +151,7 @@ pub async fn add_remote(
     .await
 }
 
-/// Adds an application that runs on this device.
+/// Adds an application that runs on this node.
 pub async fn add_application(api: &web::Data<Api>, by: Caller, application: String) -> Result<SourceId, Problem> {
     let id = SourceId::random();
     let warnings = operate(api, by, move |cx| warnings(cx, sources::applications::add(cx, &application, id)?)).await?;
@@ -220,7 +218,7 @@ pub async fn remove(api: &web::Data<Api>, by: Caller, id: &str, basis: ChangeBas
     Ok(api.now())
 }
 
-/// Lets this device read the path of a source, but not run its commands.
+/// Lets this node read the path of a source, but not run its commands.
 pub async fn allow(api: &web::Data<Api>, by: Caller, id: &str, basis: ChangeBasis<'_>) -> Result<(), Problem> {
     let state = api.now();
     let source = known_source(&state, id)?;
@@ -254,14 +252,14 @@ fn warnings(cx: &OpContext, outcome: OpOutcome<ChangedSource>) -> Result<Vec<Tex
     Ok(warnings)
 }
 
-/// The names of the targets whose files a source at this path of this device would hold.
+/// The names of the targets whose files a source at this path of this node would hold.
 pub async fn targets_in(api: &web::Data<Api>, path: PathBuf) -> Result<Vec<String>, Problem> {
     let node = api.node.clone();
     let state = api.now();
     aside(move || targets_met(&state, &path, |target| node.reaches(target))).await
 }
 
-/// The path that a text means. Its escaped reading counts if it is in a source, or on this device.
+/// The path that a text means. Its escaped reading counts if it is in a source, or on this node.
 async fn meant_path(state: &State, text: String) -> Result<Vec<u8>, Problem> {
     let explains = |path: &[u8], s: &Source| meet(&s.path, path) && !meet(&s.path, text.as_bytes());
     if let Some(path) = unescaped(&text).filter(|path| state.sources_ever().any(|s| explains(path, s))) {

@@ -40,12 +40,13 @@ pub struct TargetCheck {
     /// A warning about a server that works, but lacks something.
     #[schema(value_type = Option<String>)]
     pub caveat: Option<Text>,
-    /// Doubts about a new folder: it is missing, its disk does not seem to be mounted, or it shares one with a source.
+    /// Warnings about a new folder: it is missing, its disk does not seem to be mounted, or it shares one with a
+    /// source.
     #[schema(value_type = Vec<String>)]
     pub warnings: Vec<Text>,
 }
 
-/// How a test or one of its steps stands.
+/// The state of a test or one of its steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = TargetTestState)]
@@ -64,15 +65,15 @@ pub struct TargetCheckLine {
     pub state: TargetCheckOutcome,
     /// `content`: other zones that have a folder there.
     pub other_zones: Option<u64>,
-    /// `content`: the beginnings of their folders' names, at most 8. A zone's own name is encrypted.
+    /// `content`: the prefixes of their folders' names, at most 8. A zone's own name is encrypted.
     pub zones: Vec<String>,
     /// `range`: `false` if there was no sector to read, and none could be stored and removed again.
     pub tried: Option<bool>,
-    /// `room`, where the target tells.
+    /// `room`, if the target reports it.
     pub free_bytes: Option<u64>,
     /// `list`: sectors of this zone.
     pub sectors: Option<u64>,
-    /// `keep`: deleted data can be brought back; `null` if the credentials may not ask.
+    /// `keep`: deleted data can be recovered; `null` if the credentials may not ask.
     pub keeps: Option<bool>,
     /// `write`, and `read` if there is a sector to read.
     pub bytes_per_second: Option<u64>,
@@ -173,7 +174,7 @@ fn begin(
 }
 
 impl RunningTest {
-    /// Puts a line in the place of the one that runs.
+    /// Replaces the line of the running step.
     fn put(&self, line: TargetCheckLine) {
         let lines = &mut self.0.lock().lines;
         lines.retain(|l| l.state != TargetCheckOutcome::Running);

@@ -25,17 +25,17 @@ use crate::api::changes::operate;
 use crate::api::queries::setup::known_target;
 use crate::api::{Api, Problem};
 
-/// A place that is to become a target. It has no `Debug`: a code may hold secrets.
+/// A location that is to become a target. It has no `Debug`: a code may hold secrets.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTarget {
-    /// A URL, an absolute path on the answering device, or a code `zwt1-…`.
+    /// A URL, an absolute path on the answering node, or a code `zwt1-…`.
     pub address: String,
     /// Names and values, as in a file of credentials. They are never shown again.
     #[serde(default, deserialize_with = "secrets")]
     #[schema(value_type = Option<std::collections::BTreeMap<String, String>>)]
     pub credentials: Option<Credentials>,
-    /// `target-N` if nothing is said.
+    /// `target-N` by default.
     #[serde(default)]
     pub name: Option<String>,
     /// Its failure domain.
@@ -43,7 +43,7 @@ pub struct NewTarget {
     pub domain: Option<String>,
 }
 
-/// Changes to a target. Fields that are not named stay. An empty text takes a value away.
+/// Changes to a target. Omitted fields stay. An empty string clears a value.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TargetPatch {
@@ -55,7 +55,7 @@ pub struct TargetPatch {
     pub evacuating: Option<bool>,
     #[serde(default)]
     pub name: Option<String>,
-    /// `site/NAME` is in the house; any other is elsewhere.
+    /// `site/NAME` is on site; any other is off-site.
     #[serde(default)]
     pub domain: Option<String>,
     /// As in `4.99EUR/month` or `5.49EUR/TiB/month`.
@@ -70,10 +70,10 @@ pub struct TargetPatch {
     /// The amount that audits may download in a month, as in `20GiB`.
     #[serde(default)]
     pub audit_budget: Option<String>,
-    /// For a disk that is used in turns with others: the time between two swaps, as in `7d`.
+    /// For a disk that is rotated with others: the time between two swaps, as in `7d`.
     #[serde(default)]
     pub swap_every: Option<String>,
-    /// They are taken only if they open the target. This needs a token made with `--setup`.
+    /// They are accepted only if they open the target. This needs a token made with `--setup`.
     #[serde(default, deserialize_with = "secrets")]
     #[schema(value_type = Option<std::collections::BTreeMap<String, String>>)]
     pub credentials: Option<Credentials>,
@@ -109,7 +109,7 @@ fn without_reason_for_overlap(failure: Failure) -> Failure {
     if is_overlap { Failure { why: None, ..failure } } else { failure }
 }
 
-/// The fault of a form that puts a target elsewhere although it was found in this house, and does not confirm that.
+/// The error of a form that marks a target as off-site although it was found on site, and does not confirm that.
 pub fn found_here() -> Problem {
     Problem::value("/place", "the target was detected on site, at the same location as the nodes")
 }

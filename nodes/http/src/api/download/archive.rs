@@ -1,10 +1,9 @@
-//! A stored folder as a ZIP file, which any computer or phone can open (decision 0460). It is sent while it is read,
-//! and its memory does not grow with the folder.
+//! A stored folder as a ZIP file, which any computer or phone can open (decision 0460). It is streamed, and its memory
+//! does not grow with the folder.
 //!
-//! It holds files and folders under [`names`] that every system can take, all in one top folder. A link could lead
+//! It holds files and folders under [`names`] that every system accepts, all in one top folder. A link could lead
 //! whoever unpacks it elsewhere, so links and special files are only listed in the [`notes`]. So is a file that is
-//! damaged in every copy. A target that is out of reach breaks the download instead, because the next try may get
-//! everything.
+//! damaged in every copy. An unreachable target aborts the download instead, because the next try may get everything.
 
 mod names;
 mod notes;
@@ -59,7 +58,6 @@ pub struct ArchiveRequest<'a> {
     pub on: Option<&'a str>,
     pub part: Option<u64>,
     pub part_size: Option<u64>,
-    /// The language of the notes.
     pub lang: Lang,
 }
 
@@ -104,10 +102,10 @@ fn top_of(folder: &[u8]) -> &[u8] {
     folder.rsplit(|b| *b == b'/').find(|name| !name.is_empty()).unwrap_or(b"backup")
 }
 
-/// The name of an archive, without its ending.
+/// The name of an archive, without its extension.
 fn title(folder: &[u8], part: Option<Part>) -> String {
     let mut title = safe_name(top_of(folder));
-    // Endings are added to it.
+    // Extensions are added to it.
     title.truncate(title.floor_char_boundary(200));
     match part {
         Some(part) => format!("{title}-part-{}", part.number),
@@ -128,7 +126,7 @@ async fn send(
         let view = open(api, alarms)?;
         match write(api, &view, &folder, part, lang, to) {
             Ok(()) => {
-                // Nobody may be there to take it.
+                // The receiver may be gone.
                 let _ = to.blocking_send(Ok((Bytes::new(), None)));
                 Ok(())
             }
@@ -228,7 +226,6 @@ fn write(
     Ok(archive.zip.finish()?)
 }
 
-/// An archive that is being sent.
 struct Archive<'a> {
     api: &'a Api,
     zip: ZipWriter<Client<'a>>,
@@ -291,7 +288,7 @@ impl Archive<'_> {
     }
 }
 
-/// Sends whole pieces to the client. Until the first one is full, a failure can still be answered as such.
+/// Sends full chunks to the client. Until the first one is full, a failure can still get an error response.
 struct Client<'a> {
     to: &'a mpsc::Sender<DownloadPiece>,
     piece: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The token behind a request, and whether it may set up this device (decision 0101).
+//! The token behind a request, and whether it may set up this node (decision 0101).
 
 use actix_web::web::Data;
 use actix_web::{HttpMessage, HttpRequest};
@@ -14,7 +14,7 @@ pub fn of_token(api: &Api, req: &HttpRequest) -> Caller {
     Caller::Token(req.extensions().get::<TokenLogin>().and_then(|login| state.tokens.get(&login.token)).map(|t| t.hash))
 }
 
-/// Refuses a token that was not made on this device with `--setup`.
+/// Refuses a token that was not made on this node with `--setup`.
 pub async fn need_setup(api: &Data<Api>, req: &HttpRequest) -> Result<(), Problem> {
     operate(api, of_token(api, req), |cx| cx.require_setup()).await
 }

@@ -24,7 +24,6 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Connection {
     timeouts: Duration,
-    /// The number of [`ServingGuard`] guards.
     serving: watch::Sender<usize>,
 }
 

@@ -12,7 +12,6 @@ use zoneward_base::message::Text;
 
 use crate::api::Problem;
 
-/// The media type that asks for it.
 pub const ENVELOPE: &str = "application/vnd.zoneward.envelope+json";
 
 #[derive(Serialize)]

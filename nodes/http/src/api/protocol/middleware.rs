@@ -45,7 +45,7 @@ fn host(req: &ServiceRequest) -> &str {
     }
 }
 
-/// A browser may be led here by a name that somebody else owns; it then says that name.
+/// DNS rebinding: a browser may be led here by somebody else's name, and then sends that name.
 fn is_nobodys(name: &str) -> bool {
     let address = name.strip_prefix('[').and_then(|n| n.strip_suffix(']')).unwrap_or(name);
     name.eq_ignore_ascii_case("localhost") || address.parse::<std::net::IpAddr>().is_ok()
@@ -75,7 +75,7 @@ fn headers_len(req: &ServiceRequest) -> usize {
     req.uri().to_string().len() + req.headers().iter().map(|(k, v)| k.as_str().len() + v.len() + 4).sum::<usize>()
 }
 
-/// Who asks, and what it may still ask.
+/// The caller, and its remaining allowance.
 #[derive(Clone, Debug)]
 pub struct TokenLogin {
     pub token: TokenId,
@@ -89,7 +89,7 @@ fn bearer(req: &ServiceRequest) -> Result<Option<&str>, Problem> {
     text.map(|(_, t)| Some(t.trim())).ok_or_else(|| Problem::unauthorized("Authorization is not Bearer zwt_…"))
 }
 
-/// Who asks: needed where a scope is.
+/// The caller: required where a scope is.
 async fn login(req: &ServiceRequest, api: &Api, need: EndpointNeed) -> Result<Option<TokenLogin>, Problem> {
     // A public route is open even with an expired token.
     let open = matches!(need, EndpointNeed::Nothing);
@@ -118,7 +118,7 @@ async fn login(req: &ServiceRequest, api: &Api, need: EndpointNeed) -> Result<Op
     }
 }
 
-/// Whether the request comes from this device, and not only from a proxy on it.
+/// Whether the request comes from this machine, and not only from a proxy on it.
 fn from_here(req: &ServiceRequest) -> bool {
     req.peer_addr().is_some_and(|a| a.ip().is_loopback())
         && names_no_host(req)
@@ -162,15 +162,14 @@ async fn read_body(req: &mut ServiceRequest) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The first and the last of every request. Its id is there before anything is done: all that is logged meanwhile has
-/// it.
+/// Wraps every request. Its id is assigned first, so all that is logged meanwhile has it.
 pub async fn front(
     api: Data<Api>,
     req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let id = request_id();
-    // Lines of every level are to have it.
+    // Log lines of every level must have it.
     let span = error_span!("request", request = id);
     answer(&api, req, next, id).instrument(span).await
 }
@@ -192,7 +191,7 @@ async fn answer(
     let route = if for_page { Some("console") } else { openapi::route(req.path()) };
     let (res, rate) = match check(&mut req, api, for_page).await {
         Ok(login) => {
-            // A program that only reads, such as a monitor, lets the node doze.
+            // A program that only reads, such as a monitor, lets the node idle.
             if !method.is_safe() || (for_page && !api.marks.is_visited()) {
                 api.node.cluster.rouse();
             }
@@ -212,7 +211,7 @@ async fn answer(
     let status = res.status().as_u16();
     let ms = millis(begun.elapsed());
     debug!(method = method.as_str(), route, status, ms, "answered");
-    // An answer made from the state tells how old that may be.
+    // A response made from the state reports how stale that may be.
     if res.headers().contains_key(crate::api::protocol::reply::REVISION)
         && let Some(age) = api.node.cluster.heard()
         && let Ok(value) = HeaderValue::from_str(&age.as_millis().to_string())
@@ -227,12 +226,12 @@ async fn answer(
     Ok(res.map_body(|_, body| BoxBody::new(ServedBody { body, _serving })))
 }
 
-/// The failure of an answer. One of the server's own is logged.
+/// The failure of a response. An internal one is logged.
 pub fn problem_of(res: &ServiceResponse<BoxBody>) -> Option<Problem> {
     if res.status().is_server_error()
         && let Some(e) = res.response().error()
     {
-        // Outside no more than the number is told.
+        // Clients get only the error code.
         debug!(error = %e, "request failed");
         let code = Problem::of(e).failure.code;
         // A program may ask each second.
@@ -243,7 +242,7 @@ pub fn problem_of(res: &ServiceResponse<BoxBody>) -> Option<Problem> {
     res.response().error().map(Problem::of)
 }
 
-/// Failures become problems; every answer gets the headers that all have, unless it has its own.
+/// Failures become problems; every response gets the common headers, unless it has its own.
 fn finish(res: ServiceResponse<BoxBody>, rate: Option<RateAllowance>, id: String) -> ServiceResponse<BoxBody> {
     let mut res = match problem_of(&res) {
         Some(problem) => {

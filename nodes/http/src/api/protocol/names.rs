@@ -45,7 +45,7 @@ pub fn unescaped(text: &str) -> Option<Vec<u8>> {
     (path != text.as_bytes() && !path.contains(&0) && show_path(&path) == text).then_some(path)
 }
 
-/// The path of this device that a text means. Its last parts need not exist. This may wait for a disk.
+/// The local path that a text means. Its last parts need not exist. This may wait for a disk.
 pub fn on_this_device(text: &str) -> PathBuf {
     let literal = PathBuf::from(text);
     let Some(escaped) = unescaped(text).map(|p| PathBuf::from(OsString::from_vec(p))) else { return literal };

@@ -17,7 +17,6 @@ use crate::api::{PROBLEM, Problem, ProblemBody, metrics, steps};
 /// Registers handlers and describes them.
 macro_rules! endpoints {
     ($($module:ident::$name:ident),* $(,)?) => {
-        /// Registers everything that is served.
         pub fn configure(config: &mut web::ServiceConfig) {
             $(config.service($module::$name);)*
         }
@@ -145,7 +144,6 @@ mod own {
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(make);
 
-/// The description of the API.
 pub fn document() -> &'static Value {
     &DOCUMENT
 }
@@ -178,7 +176,6 @@ fn make() -> Value {
     doc
 }
 
-/// The authorization that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndpointNeed {
     Nothing,
@@ -228,7 +225,6 @@ fn find(path: &str) -> Option<&'static Route> {
     ROUTES.iter().find(|r| fits(r.path, path))
 }
 
-/// The path's pattern.
 pub fn route(path: &str) -> Option<&'static str> {
     find(path).map(|r| r.path)
 }

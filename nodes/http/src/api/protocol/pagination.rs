@@ -9,12 +9,12 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::api::{PAGE, PAGE_MAX, Problem};
 
-/// What may be said with every read.
+/// Parameters of every read.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ReadParams {
-    /// Answer only with a state that has this revision in it: what one's own change answered as X-Zoneward-Revision.
+    /// Answer only with a state that includes this revision: the X-Zoneward-Revision that one's own change returned.
     pub min_revision: Option<u64>,
 }
 
@@ -23,7 +23,7 @@ pub struct ReadParams {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct PageParams {
-    /// Items of one answer, 1 … 1000, 100 if nothing is said.
+    /// Items of one answer, 1 … 1000; default 100.
     #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,
     /// `next` of the page before.
@@ -41,7 +41,6 @@ pub struct List<T: ToSchema> {
 }
 
 impl PageParams {
-    /// The number of items that were asked for.
     pub fn limit(&self) -> Result<usize, Problem> {
         let limit = Some(self.limit.unwrap_or(PAGE)).filter(|limit| (1..=PAGE_MAX).contains(limit));
         limit.ok_or_else(|| Problem::malformed("limit is out of range").at("limit", t!("1 … {PAGE_MAX}")))

@@ -87,7 +87,6 @@ impl Problem {
         self
     }
 
-    /// The request cannot be understood.
     pub fn malformed(why: impl Into<Text>) -> Self {
         Self::from(Failure::new(table::BAD_REQUEST, "the request is malformed").why(why))
     }
@@ -148,7 +147,7 @@ impl Problem {
         )
     }
 
-    /// The request is understood and asks for something that cannot be.
+    /// The request is well-formed, but a value is invalid.
     pub fn value(pointer: &str, detail: impl Into<Text>) -> Self {
         Self::from(Failure::new(table::BAD_VALUE, "a value is not valid")).at(pointer, detail)
     }
@@ -201,7 +200,7 @@ impl Problem {
             .at("Idempotency-Key", "a new request needs a new key")
     }
 
-    /// Only the owner may say this, and not here.
+    /// Only the owner may do this, and not here.
     pub fn owner(why: &Text, command: &Text) -> Self {
         let failure = Failure::new(table::OWNER_NEEDED, "only the owner may do this")
             .why(why)
@@ -209,12 +208,11 @@ impl Problem {
         Self::from(failure)
     }
 
-    /// Something of the server's own failed.
+    /// An internal server error.
     pub fn internal(why: impl Into<Text>) -> Self {
         Self::from(Failure::new(table::API_INTERNAL, "the node could not handle the request").why(why))
     }
 
-    /// The failure of an operation.
     pub fn of_failure(api: &Api, mut failure: Failure) -> Self {
         let outside = |text: &Text| api.outside(text);
         match failure.fault.take().map(|fault| *fault) {
@@ -252,7 +250,7 @@ impl Problem {
         }
     }
 
-    /// A command that the zone did not take.
+    /// A command that the zone rejected.
     pub fn of_command(e: &CommandError) -> Self {
         let text = chain(e);
         match e {
@@ -335,7 +333,7 @@ impl Problem {
         if self.status == StatusCode::UNAUTHORIZED {
             answer.insert_header(("WWW-Authenticate", "Bearer realm=\"zoneward\""));
         }
-        // It has no part that could fail to be written; without it the status still says what matters.
+        // Serialization cannot fail, and without a body the status still says what matters.
         answer.body(serde_json::to_vec(&body).unwrap_or_default())
     }
 }

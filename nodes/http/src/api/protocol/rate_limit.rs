@@ -1,4 +1,4 @@
-//! How fast a token may ask, and how slowly a guess is answered. Of this node, in memory, bounded.
+//! Rate limits for tokens, and delays for failed logins. Per node, in memory, bounded.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,23 +9,22 @@ use zoneward_sectors::ids::TokenId;
 
 use crate::api::Problem;
 
-/// Requests a second of one token, and how many at once after a rest.
+/// Requests a second of one token, and the burst size.
 pub const PER_SECOND: u32 = 50;
 pub const BURST: u32 = 100;
-/// Tokens whose pace is remembered: twice as many as can be valid.
+/// Tokens whose rate is tracked: twice as many as can be valid.
 const REMEMBERED_MAX: usize = 2 * zoneward_model::limits::TOKENS_MAX;
-/// Failed logins that wait for their answer at once; more are turned away.
+/// Failed logins that wait for their response at once; more are rejected.
 const WAITING_MAX: usize = 32;
 /// The wait of the first failed login; each more within [`FORGET`] doubles it, up to the second.
 const WAIT: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(3));
 /// A quiet time after which failed logins are forgotten.
 const FORGET: Duration = Duration::from_secs(60);
 
-/// A token's remaining allowance of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateAllowance {
     pub remaining: u32,
-    /// Seconds until it may ask all of [`BURST`] again.
+    /// Seconds until all of [`BURST`] is available again.
     pub reset_s: u64,
 }
 
@@ -35,7 +34,6 @@ struct Bucket {
     at: Instant,
 }
 
-/// The pace of each token.
 #[derive(Debug, Default)]
 pub struct Rates(Mutex<BTreeMap<TokenId, Bucket>>);
 
@@ -44,7 +42,7 @@ impl Rates {
     pub fn take(&self, id: TokenId, now: Instant) -> Result<RateAllowance, Problem> {
         let mut all = self.0.lock();
         if all.len() >= REMEMBERED_MAX && !all.contains_key(&id) {
-            // Whoever has rested long enough has all of its burst again, remembered or not.
+            // A token that was idle long enough has its full burst again, tracked or not.
             all.retain(|_, b| now.duration_since(b.at) < Duration::from_secs(u64::from(BURST / PER_SECOND)));
         }
         let full = f64::from(BURST);
@@ -60,7 +58,6 @@ impl Rates {
     }
 }
 
-/// Failed logins.
 #[derive(Debug, Default)]
 pub struct Failures {
     waiting: AtomicUsize,
@@ -84,7 +81,7 @@ impl Failures {
         WAIT.0.saturating_mul(1 << before.min(16)).min(WAIT.1)
     }
 
-    /// Slows a failed login down; answers what to say. Whoever has a valid token is not slowed.
+    /// Delays a failed login, and returns its error. A valid token is never delayed.
     pub async fn slow(&self, why: Problem) -> Problem {
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);

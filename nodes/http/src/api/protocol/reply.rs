@@ -13,12 +13,11 @@ use crate::api::{HttpResult, Problem};
 /// The revision of the state that an answer was made from.
 pub const REVISION: &str = "x-zoneward-revision";
 
-/// Hex digits of a hash in a validator: enough that two never meet by chance.
+/// Hex digits of a hash in a validator: enough that two never collide by chance.
 const SHORT: usize = 16;
 
-/// A validator: the state's revision, what an operator set of the record, and the bytes of the answer. Any difference
-/// makes another one; `If-Match` looks at the middle part alone, so that the zone's own work does not get in an
-/// operator's way.
+/// A validator: the state's revision, the record's settings, and the bytes of the response. Any difference changes it;
+/// `If-Match` compares only the middle part, so that the zone's own work does not block an operator's change.
 fn etag(revision: u64, settings: Option<&Digest>, body: &[u8]) -> String {
     let body = &hex(&sha256(&[body]).0)[..SHORT];
     match settings {
@@ -79,12 +78,12 @@ pub fn with_status(
     Ok(if known { answer.finish() } else { answer.content_type("application/json").body(bytes) })
 }
 
-/// An answer that is of this moment only.
+/// A response that is valid only now.
 pub fn of_now(body: &impl Serialize) -> HttpResult {
     Ok(HttpResponse::Ok().insert_header((CACHE_CONTROL, "no-store")).insert_header((VARY, "Accept")).json(body))
 }
 
-/// Nothing more to say.
+/// A response without a body.
 pub fn gone(revision: u64) -> HttpResponse {
     HttpResponse::NoContent().insert_header((REVISION, revision.to_string())).finish()
 }

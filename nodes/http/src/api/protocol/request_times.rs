@@ -1,4 +1,4 @@
-//! How long requests took, by route, method and code: as many as there are routes, never one of a client's making.
+//! Request durations by route, method and code. Clients cannot create new series.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -19,11 +19,10 @@ struct Histogram {
     sum_s: f64,
 }
 
-/// The times of all requests.
 #[derive(Debug, Default)]
 pub struct RequestTimes(Mutex<BTreeMap<Key, Histogram>>);
 
-/// A method as a label: what is none of ours is not repeated.
+/// A method as a label: an unknown one is not echoed.
 fn label(method: &Method) -> &'static str {
     match *method {
         Method::GET => "GET",

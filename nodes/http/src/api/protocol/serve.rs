@@ -23,7 +23,7 @@ use crate::console_auth::certificate::Certificate;
 use crate::console_auth::{ConsoleAddresses, ConsoleAuth};
 use crate::server::{self, ListeningSocket, RunningServer, ServerLimits};
 
-/// Where the API listens unless something else is said.
+/// The API's default address.
 const LISTEN: &str = "127.0.0.1:7440";
 /// The port for phones that the console has let in, if it is free.
 const PHONES_PORT: u16 = 7446;
@@ -35,7 +35,6 @@ pub(crate) const LIMITS: ServerLimits = ServerLimits {
     idle: Duration::from_secs(30),
 };
 
-/// A place to listen.
 #[derive(Debug)]
 pub struct Listener {
     socket: TcpListener,
@@ -50,7 +49,6 @@ impl Listener {
     }
 }
 
-/// Everything that is listened to.
 pub struct Listeners {
     pub local: Option<Listener>,
     pub tls: Option<(Listener, Certificate)>,
@@ -61,8 +59,7 @@ pub struct Listeners {
 /// Registers the console's pages.
 pub(crate) type Pages = fn(&mut web::ServiceConfig);
 
-/// Takes the place that `choice` names; `None` if there is to be no API. A place that another program holds is no
-/// reason to stop.
+/// Binds the address that `choice` names; `None` if there is to be no API. An address in use is no reason to stop.
 pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<MissedPort>), Failure> {
     if choice.is_some_and(|c| c.eq_ignore_ascii_case("off")) {
         return Ok((None, None));
@@ -80,7 +77,7 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<MissedPort
     Ok(take("api", address))
 }
 
-/// Takes the place of `--tls`, which may be open to the network.
+/// Binds the address of `--tls`, which may be open to the network.
 pub fn bind_tls(choice: Option<&str>) -> Result<(Option<Listener>, Option<MissedPort>), Failure> {
     let Some(text) = choice.filter(|c| !c.is_empty() && !c.eq_ignore_ascii_case("off")) else {
         return Ok((None, None));
@@ -234,7 +231,6 @@ where
     })
 }
 
-/// How bodies are read.
 fn json() -> web::JsonConfig {
     use actix_web::error::JsonPayloadError as E;
     web::JsonConfig::default().limit(BODY_LEN_MAX).error_handler(|e, _| {
@@ -248,7 +244,6 @@ fn json() -> web::JsonConfig {
     })
 }
 
-/// How parameters are read.
 fn query() -> web::QueryConfig {
     web::QueryConfig::default().error_handler(|e, _| Problem::malformed(Text::of(&e)).into())
 }

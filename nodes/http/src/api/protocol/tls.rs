@@ -1,4 +1,4 @@
-//! The same pages and API over TLS. It is a server of its own, so that the network cannot take this device's
+//! The same pages and API over TLS. It is a server of its own, so that the network cannot exhaust the local
 //! connections.
 
 use std::io;
@@ -15,7 +15,6 @@ use crate::api::protocol::serve::{LIMITS, Pages, app};
 use crate::console_auth::certificate::Certificate;
 use crate::server::{self, ListeningSocket, RunningServer, ServerLimits};
 
-/// Marks a connection that has TLS.
 pub struct OverTls;
 
 /// Who has opened the port of a connection.

@@ -29,7 +29,7 @@ use crate::api::{Api, NodeReports, Problem};
 
 /// Days that are summed up unless more are asked for.
 pub const DAYS: u64 = 30;
-/// Lines of the past in one answer.
+/// History lines in one answer.
 const LINES: usize = 50;
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -55,12 +55,12 @@ pub struct ActivityView {
     pub older: Option<usize>,
 }
 
-/// The pause, and the devices that hold work back.
+/// The pause, and the nodes that defer work.
 #[derive(Debug, Default)]
 pub struct WorkHolds {
     pub troubles: Vec<HealthIssue>,
     pub can_pause: bool,
-    /// Some device has work under way.
+    /// Some node has work under way.
     pub is_busy: bool,
 }
 
@@ -93,9 +93,9 @@ pub struct RunningView {
     pub total_bytes: Option<u64>,
     pub bytes_per_second: u64,
     pub seconds_left: Option<u64>,
-    /// Its sectors that devices hold in their homes for other devices.
+    /// Its sectors that nodes hold in their state directories for other nodes.
     pub temporary_bytes: u64,
-    /// The most that those can take: on each device two sectors of the largest size, or the space that its disk has.
+    /// The most that those can take: on each node two sectors of the largest size, or the space that its disk has.
     pub temporary_limit_bytes: u64,
     /// Seconds since any of its steps moved a byte.
     pub still_seconds: u64,
@@ -105,7 +105,7 @@ pub struct RunningView {
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub struct RunningSource {
     pub name: String,
-    /// The names of the devices on which it lies.
+    /// The names of the nodes that it is on.
     pub devices: Vec<String>,
     /// `waiting`, `reading`, `storing` once it is read, or `done`.
     pub state: &'static str,
@@ -164,7 +164,7 @@ pub struct PastView {
     pub encrypted_files: bool,
 }
 
-/// Brings the list of the past up to date. It may write to the disk.
+/// Updates the history. It may write to the disk.
 pub fn catch_up(api: &Data<Api>, state: &State) {
     api.past.catch_up(state);
     let line = |r: RestoreView| {
@@ -236,7 +236,7 @@ pub async fn running(
     Ok(all)
 }
 
-/// The bytes that a backup holds in the devices' homes, and their limit.
+/// The bytes that a backup holds in state directories, and their limit.
 fn temporary_space(state: &State, reports: &NodeReports, c: &Checkpoint, steps: &[StepView]) -> (u64, u64) {
     let sector_max = state.zone.as_ref().map_or(0, |zone| 1u64 << zone.sector_max_log2);
     let of_device = |n: &Node| {
@@ -289,7 +289,7 @@ fn progress(api: &Api, state: &State, reports: &NodeReports, c: &Checkpoint, ste
     }
 }
 
-/// `skip`: lines of the past to leave out, counted from the newest.
+/// `skip`: history lines to leave out, counted from the newest.
 pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<ActivityView, Problem> {
     let reports = api.reports().await?;
     let state = api.now();
@@ -337,11 +337,11 @@ pub struct BackupDetails {
     pub running: Option<RunningView>,
     /// `None` while it runs, and if it looked at no source.
     pub outcome: Option<Outcome>,
-    /// The names of the sources that it refused or put off, by id.
+    /// The names of the sources that it refused or deferred, by id.
     pub names: BTreeMap<String, String>,
     /// Those of them that the zone no longer has.
     pub removed: Vec<String>,
-    /// The devices of each source that it read, by the source's id.
+    /// The nodes of each source that it read, by the source's id.
     pub devices: BTreeMap<String, Vec<String>>,
     pub log: Vec<(u64, RunLogEvent)>,
     /// `None` unless it is complete.

@@ -29,7 +29,7 @@ pub struct AlarmView {
     pub cause: AlarmCause,
     /// The suspect files. For a dump or an image: percent.
     pub files: u64,
-    /// The number of the backup that raised it. `null` for a moment that no backup has judged yet.
+    /// The number of the checkpoint that raised it. `null` for a recovery point that no backup has judged yet.
     pub checkpoint: Option<u64>,
     #[schema(format = DateTime)]
     pub since: String,
@@ -42,13 +42,13 @@ pub struct AlarmView {
     pub page: String,
 }
 
-/// A backup or a moment that has good files.
+/// A checkpoint or recovery point with good files.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(as = GoodState)]
 pub struct GoodView {
     #[schema(format = DateTime)]
     pub at: String,
-    /// Give it as `on`: the number of a backup, or the time of a moment.
+    /// Give it as `on`: a checkpoint's number, or a recovery point's time.
     pub on: String,
 }
 
@@ -59,7 +59,6 @@ impl From<LastGood> for GoodView {
     }
 }
 
-/// The console's page of a source's alarm.
 pub fn address(source: impl std::fmt::Display) -> String {
     format!("sources/{source}/alarm")
 }
@@ -94,7 +93,7 @@ impl AlarmView {
     }
 }
 
-/// The corruption in the newest moments, which no backup has judged yet.
+/// The corruption in the newest recovery points, which no backup has judged yet.
 pub fn of_moments(zone: &Zone, ruined: &[CorruptedMoments]) -> Vec<AlarmView> {
     let mut all = Vec::new();
     for ruin in ruined {

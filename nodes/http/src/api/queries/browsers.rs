@@ -1,4 +1,4 @@
-//! The browsers that are signed in to this device's console.
+//! The browsers that are signed in to this node's console.
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -30,7 +30,7 @@ pub struct BrowserView {
     /// The last use by a person.
     pub used: String,
     pub locked: bool,
-    /// `null` for an owner who came with a code or the device's password.
+    /// `null` for an owner who signed in with a code or the node's password.
     pub person: Option<String>,
 }
 

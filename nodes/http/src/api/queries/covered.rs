@@ -32,16 +32,16 @@ pub struct CoveredView {
     pub reading: Option<FileJobPending>,
     /// The oldest first. There is a gap between any two.
     pub covered: Vec<SpanView>,
-    /// Only `changes` fills it: the oldest first. Those within a 120th of the stretch count as one.
+    /// Only `changes` fills it: the oldest first. Those within a 120th of the range count as one.
     pub changes: Vec<ChangeView>,
-    /// Why further moments may exist that cannot be read.
+    /// Why unreadable recovery points may exist.
     #[schema(value_type = Vec<String>)]
     pub doubts: Vec<Text>,
     /// The times after its `last_good` are suspect.
     pub alarm: Option<AlarmView>,
 }
 
-/// With a stretch, the changes in it are read too.
+/// With a range, the changes in it are read too.
 pub async fn covered(
     (api, share): (&Data<Api>, &SourceShare),
     id: &str,

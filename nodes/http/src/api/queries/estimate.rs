@@ -28,7 +28,7 @@ use crate::api::{Api, Problem};
 
 /// The longest count.
 const TIME_MAX: Duration = Duration::from_secs(300);
-/// A count that nobody asked for so long ends, and is forgotten. A page without script asks every 30 s.
+/// A count that nobody polls for this long ends, and is forgotten. A page without script polls every 30 s.
 const UNASKED_MAX: Duration = Duration::from_secs(60);
 
 /// A folder as a first backup without patterns would find it.
@@ -66,7 +66,7 @@ struct Count {
 
 impl JobKind for Count {
     type Output = Estimate;
-    /// This includes stopped counts that a disk has not let go yet.
+    /// This includes stopped counts that are still blocked on a disk.
     const RUNNING_MAX: usize = 8;
     const BUSY: &str = "other folders are still being scanned";
     const KEPT_MAX: usize = 3;
@@ -77,7 +77,7 @@ impl JobKind for Count {
     }
 }
 
-/// The count of a folder so far. The first question begins it.
+/// The count of a folder so far. The first request begins it.
 pub async fn estimate(api: &Data<Api>, at: &str) -> Result<Estimate, Problem> {
     let own = api.clone();
     let at = at.to_owned();

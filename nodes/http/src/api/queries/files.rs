@@ -1,5 +1,5 @@
-//! Stored files: a folder at one moment, and the names that fit a search. They come from [`zoneward_restore::history`],
-//! as those of `ls` and `find` do.
+//! Stored files: a folder at one point in time, and the names that match a search. They come from
+//! [`zoneward_restore::history`], as those of `ls` and `find` do.
 
 pub mod content_preview;
 pub mod dry_run;
@@ -65,7 +65,7 @@ impl From<CheckpointRef> for CheckpointLabel {
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 #[schema(as = File)]
 pub struct FileView {
-    /// With its device where that is needed. A folder that holds only one folder is listed by the path of that one.
+    /// With its node where that is needed. A folder that holds only one folder is listed by the path of that one.
     pub path: String,
     /// `file`, `dir`, `symlink`, `fifo`, `chardev` or `blockdev`
     pub kind: &'static str,
@@ -76,19 +76,19 @@ pub struct FileView {
     pub changed: Option<String>,
     /// The target of a symbolic link.
     pub link: Option<String>,
-    /// Its different contents in all checkpoints, and with `moments` in those too. `null` for a folder, and while they
-    /// are counted.
+    /// Its different contents in all checkpoints, and with `moments` in recovery points too. `null` for a folder, and
+    /// while they are counted.
     pub versions: Option<usize>,
     /// If this checkpoint lacks it: the last one that holds it.
     pub last_seen: Option<CheckpointLabel>,
-    /// With `last_seen`: the time of a moment after that checkpoint that has its last version. Give it as `on`.
+    /// With `last_seen`: the time of a later recovery point that has its last version. Give it as `on`.
     #[schema(format = DateTime)]
     pub last_moment: Option<String>,
-    /// With `last_seen`: its source was removed, or leaves it out. So it need not be deleted.
+    /// With `last_seen`: its source was removed, or excludes it. So it may not have been deleted.
     pub left_out: bool,
     /// Only the owner's key opens its content.
     pub owner_only: bool,
-    /// The devices on which it lies. Set for the hits of a search, and for a source and the folders above one.
+    /// The nodes that it is on. Set for the hits of a search, and for a source and the folders above one.
     pub devices: Vec<String>,
     /// The cursor of a page that begins after it.
     #[serde(skip)]
@@ -137,7 +137,8 @@ pub struct FilesView {
     pub time: Option<String>,
     /// With a time, or `latest` of a continuous source: the state that is shown of each source.
     pub taken: Vec<TakenView>,
-    /// Continuous folders are shown at their newest moment, which is later than `on`. Their content needs `on=latest`.
+    /// Continuous folders are shown at their newest recovery point, which is after `on`. Their content needs
+    /// `on=latest`.
     pub moments: bool,
     /// Why versions may be missing.
     #[schema(value_type = Vec<String>)]
@@ -150,7 +151,7 @@ pub struct FilesView {
     /// The id of the database server whose dumps these are.
     #[serde(skip)]
     pub database: Option<String>,
-    /// A program that the thumbnails of `items` need, and that this device lacks.
+    /// A program that the thumbnails of `items` need, and that this node lacks.
     #[serde(skip)]
     pub lacking: Vec<zoneward_pictures::Converter>,
     /// Its neighbours, of those that are not forgotten.
@@ -176,7 +177,7 @@ pub struct FilesView {
     pub more: bool,
 }
 
-/// The moment and the manner of a look at files.
+/// The time and the options for browsing files.
 #[derive(Clone, Debug)]
 pub struct BrowseOptions {
     pub share: SourceShare,
@@ -188,14 +189,14 @@ pub struct BrowseOptions {
     pub deleted: bool,
     /// A folder lists no other entries than those.
     pub only_deleted: bool,
-    /// Without `on` and `before_ms`: the moments of continuous folders count too.
+    /// Without `on` and `before_ms`: recovery points of continuous folders count too.
     pub moments: bool,
     /// How long to wait for the entries, and then for their numbers of versions.
     pub timeouts: (Duration, Duration),
 }
 
 impl BrowseOptions {
-    /// The folders in and around a name whose moments count, with their own names.
+    /// The folders in and around a name whose recovery points count, with their own names.
     fn followed(&self, api: &Api, name: &[u8]) -> Vec<(SourceId, Vec<u8>)> {
         if !self.moments || self.on.is_some() || self.before_ms.is_some() {
             return Vec::new();
@@ -226,7 +227,7 @@ pub fn stored_names(paths: &[String]) -> Result<Vec<Vec<u8>>, Problem> {
     paths.iter().map(|path| stored_name("/paths", path)).collect()
 }
 
-/// The name of the device on which these names can be put back.
+/// The name of the node on which these names can be restored in place.
 pub fn put_back_on(api: &Api, share: &SourceShare, names: &[Vec<u8>]) -> Option<String> {
     let state = api.node.cluster.view();
     let are_own = names.iter().all(|name| share.holds(&state, api.node.id(), name));
@@ -236,7 +237,7 @@ pub fn put_back_on(api: &Api, share: &SourceShare, names: &[Vec<u8>]) -> Option<
     device_of(&state, api.node.id(), names).map(|device| device_name(&state, device))
 }
 
-/// A path as this device shows it. Other devices, and the list of problems, put this device's label before it.
+/// A path as this node shows it. Other nodes, and the list of problems, prefix it with this node's label.
 pub fn shown_here(api: &Api, text: &str) -> Result<String, Problem> {
     let name = stored_name("at", text)?;
     let own = api.node.cluster.view().label(api.node.id());
@@ -337,7 +338,7 @@ async fn fill(
     followed.retain(|(_, top)| names.iter().any(|name| is_within(name, top)));
     let followed: Vec<SourceId> = followed.into_iter().map(|(id, _)| id).collect();
     let count = |_: &Zone, history: &History, names: Vec<Vec<u8>>| history.counts(&names);
-    // An old catalog that cannot be read must not hide today's files. The page of a file's versions tells the reason.
+    // An old catalog that cannot be read must not hide today's files. The page of a file's versions gives the reason.
     let counts = if names.is_empty() {
         None
     } else {
@@ -374,7 +375,7 @@ struct FolderQuery {
     limit: usize,
     deleted: bool,
     only_deleted: bool,
-    /// Folders that are never joined with one in them, because their moments may have more.
+    /// Folders that are never joined with a subfolder, because their recovery points may have more.
     stops: Vec<Vec<u8>>,
 }
 
@@ -406,7 +407,7 @@ pub async fn folder(
         state.sources.values().find(|s| s.is_database() && !s.write_only && is_within(&at, &state.name_on(me, s)));
     let view = FilesView { continuous: continuous.collect(), database: database.map(|s| s.id.to_string()), ..view };
     let is_image = InnerPath::parse(&at).is_some();
-    // An opened image is kept for all who ask.
+    // An opened image is shared by all callers.
     if is_image && !manner.share.holds(&state, me, &at) {
         return Ok(view);
     }
@@ -455,7 +456,7 @@ pub async fn folder(
 
 fn list(zone: &Zone, history: &History, q: FolderQuery) -> Result<FilesView, ZoneError> {
     let newest = history.newest()?;
-    // Only the history knows the checkpoint of the newest moment.
+    // Only the history knows the checkpoint of the newest recovery point.
     let stored = q.checkpoint;
     let (history, checkpoint) = newest.as_ref().map_or((history, stored), |(history, on)| (history, on.checkpoint));
     let q = FolderQuery { checkpoint, ..q };
@@ -491,7 +492,7 @@ fn list(zone: &Zone, history: &History, q: FolderQuery) -> Result<FilesView, Zon
     Ok(FilesView { this, owner_only, items, next, alarms, doubts: history.doubts(), ..FilesView::default() })
 }
 
-/// The devices of those sources whose names are chosen.
+/// The nodes of those sources whose names are chosen.
 fn devices(zone: &Zone, held: &[HeldSource], is_chosen: impl Fn(&[u8]) -> bool) -> Vec<String> {
     let chosen = held.iter().filter(|held| is_chosen(&held.name));
     devices_of(zone.state(), chosen.filter_map(|held| zone.state().source_ever(held.source)))

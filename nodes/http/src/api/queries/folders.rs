@@ -1,4 +1,4 @@
-//! Folders of this device to choose a source from. Only names of folders are told, and none in the state directory.
+//! Folders of this node to choose a source from. Only folder names are listed, and none in the state directory.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -38,7 +38,7 @@ pub struct Folders {
     pub names: Vec<String>,
     /// There may be more than are named.
     pub more: bool,
-    /// Folders of this device that people usually back up, and that are in no source.
+    /// Folders of this node that people usually back up, and that are in no source.
     pub suggestions: Vec<Suggestion>,
 }
 
@@ -71,7 +71,7 @@ pub async fn folders(api: &Data<Api>, at: &str) -> Result<Folders, Problem> {
     .await?
 }
 
-/// The path that a text names, if it is there, answers, and is not in the state directory. This may wait for a disk.
+/// The path that a text names, if it exists, responds, and is not in the state directory. This may wait for a disk.
 pub(super) fn place(api: &Api, text: &str) -> Result<PathBuf, Problem> {
     let bad = |why: Text| Problem::value("at", why);
     let path = path_of(on_this_device(text).as_os_str().as_bytes(), "at")?;

@@ -37,14 +37,14 @@ pub struct OverviewView {
     pub empty: bool,
     /// There are backups, but no source is left: nothing is backed up any more.
     pub no_sources: bool,
-    /// A problem endangers data or keeps files from their backup, whatever the levels say.
+    /// A problem endangers data or keeps files from their backup, whatever the ratings say.
     pub needs_attention: bool,
     pub reliability: LevelView,
-    /// `null` unless backups or restores are hindered: from level 5 on, or after a minute at level 4.
+    /// `null` unless backups or restores are impaired: from rating 5 on, or after a minute at rating 4.
     pub availability: Option<LevelView>,
-    /// Targets that count as elsewhere only because a person said so: they were found in the house.
+    /// Targets that count as off-site only because a person said so: they were found on site.
     pub on_trust: Vec<String>,
-    /// All that was lost with a device or in a fire, and is not back yet.
+    /// All that was lost with a node or in a disaster, and is not yet restored.
     pub not_back: Vec<TroubleView>,
     /// The sources that may still have suspect files.
     pub alarms: Vec<AlarmView>,
@@ -65,7 +65,7 @@ pub struct OverviewView {
     #[schema(format = DateTime)]
     pub last_backup: Option<String>,
     pub backlog: BacklogView,
-    /// The target with the least space, of those that tell it.
+    /// The target with the least space, of those that report it.
     pub room: Option<RoomView>,
     /// The target whose paid time ends first.
     pub paid: Option<PaidView>,
@@ -80,7 +80,7 @@ pub struct OverviewView {
 pub struct BacklogView {
     pub bytes: u64,
     pub files: u64,
-    /// Sources that are due to be measured, and whose device has not done it.
+    /// Sources that are due to be measured, and whose node has not done it.
     pub unmeasured: u64,
     /// Sources that no backup holds.
     pub never_stored: u64,
@@ -170,7 +170,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, TopBar), Problem
     Ok((view, TopBar::of(api, &state, levels)))
 }
 
-/// Both levels with every problem.
+/// Both ratings with every problem.
 #[derive(Debug)]
 pub struct Safety {
     pub headline: Headline,

@@ -1,4 +1,4 @@
-//! The people of this device's console, the folders that they can be given, and what they did.
+//! The people of this node's console, the folders that they can be given, and what they did.
 
 use zoneward_base::message::Text;
 use zoneward_ops::health::activity_log::devices_of;
@@ -10,7 +10,7 @@ use crate::api::{Api, Problem};
 use crate::console_auth::audit_log::AuditEntry;
 use crate::console_auth::people::{Person, Profile};
 
-/// Deeds in one answer.
+/// Audit entries in one answer.
 pub const ENTRIES: usize = 50;
 
 /// A person without their password.
@@ -72,7 +72,7 @@ pub async fn audit_log(api: &Api, skip: usize) -> Result<Vec<AuditEntry>, Proble
         .map_err(|e| Problem::internal(api.outside(&Text::of(&e))))
 }
 
-/// The name of the source, target, device or person with this id. `kind` is the folder of its page.
+/// The name of the source, target, node or person with this id. `kind` is the folder of its page.
 pub fn name_of(api: &Api, kind: &str, id: &str) -> Option<String> {
     let state = api.node.cluster.view();
     match kind {

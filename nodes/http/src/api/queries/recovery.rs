@@ -22,17 +22,17 @@ pub struct RecoveryView {
     /// The names of the zone and of the answering node.
     pub zone: String,
     pub device: String,
-    /// Copies that are damaged or still to be made, and data without a whole copy.
+    /// Copies that are damaged or still to be made, and data without an intact copy.
     pub damage: Vec<TroubleView>,
     /// The steps that make copies now.
     pub repairs: Vec<StepView>,
-    /// `on_device`, `unproved` or `outdated`; `null` if this node knows nothing against the recovery kit.
+    /// `on_device`, `unproved` or `outdated`; `null` if this node knows of no problem with the recovery kit.
     pub kit: Option<&'static str>,
     /// The targets that hold a head, the newest head first. A recovery can begin at each of them.
     pub targets: Vec<StartView>,
     /// The newest head, for `recover --head`.
     pub head_code: Option<String>,
-    /// When every stored byte was last read and found whole; `null` if some never were.
+    /// When every stored byte was last read and found intact; `null` if some never were.
     #[schema(format = DateTime)]
     pub all_read: Option<String>,
     /// The number of the newest checkpoint.

@@ -1,4 +1,4 @@
-//! The restores of this device.
+//! The restores of this node.
 
 use std::cmp::Reverse;
 use std::os::unix::ffi::OsStrExt;
@@ -50,18 +50,18 @@ pub struct RestoreView {
     pub at: Option<String>,
     /// With a time, or `latest` of a continuous source: the state of each source, once the restore runs.
     pub taken: Vec<TakenView>,
-    /// Why newer moments may exist that could not be read.
+    /// Why newer, unreadable recovery points may exist.
     #[schema(value_type = Vec<String>)]
     pub doubts: Vec<Text>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
     pub paths: Vec<String>,
     pub to: String,
-    /// The files go back to their own place, and `to` is the folder around them.
+    /// The files are restored in place, and `to` is the folder around them.
     pub in_place: bool,
-    /// The name of the device that does it.
+    /// The name of the node that runs it.
     pub device: String,
-    /// That device's id, unless it is the answering one.
+    /// That node's id, unless it is the answering one.
     #[serde(skip)]
     pub elsewhere: Option<NodeId>,
     /// `waiting`, `running`, `done`, `incomplete`, `failed`, `stopped`
@@ -96,12 +96,12 @@ pub struct RestoreView {
     pub failed: u64,
     /// Those of them whose stored bytes are damaged or gone.
     pub damaged: u64,
-    /// Those of them whose stored bytes are out of reach for now.
+    /// Those of them whose stored bytes are unreachable for now.
     pub unreachable: u64,
     pub warnings: u64,
     /// Entries that were there and stay, because `overwrite` says so.
     pub stayed: u64,
-    /// Entries from other devices that lost special rights or were left out, because `as_stored` was not set.
+    /// Entries from other nodes that lost special rights or were left out, because `as_stored` was not set.
     pub withheld: u64,
     /// Users and groups whose files did not get their name, in words; the first ones.
     #[schema(value_type = Vec<String>)]
@@ -128,10 +128,10 @@ impl RestoreView {
         Self::for_share(api, &SourceShare::All, j, &j.ask.paths)
     }
 
-    /// `names` are the job's paths as this device shows them.
+    /// `names` are the job's paths as this node shows them.
     fn for_share(api: &Api, share: &SourceShare, j: &RestoreJob, names: &[Vec<u8>]) -> Self {
         let taken = TakenView::all(&api.node.cluster.view(), api.node.id(), &j.taken);
-        // A restore of the newest state that has taken no moment has its checkpoint.
+        // A restore of the newest state that used no recovery point has its checkpoint.
         let when = if j.ended_ms.is_some() { RestoreTime::Checkpoint } else { j.ask.when };
         let f = &j.figures;
         let step = j.step();
@@ -198,7 +198,7 @@ impl RestoreView {
     }
 }
 
-/// All that this device remembers, the newest first. One that waits or runs has no `ended`.
+/// All that this node remembers, the newest first. One that waits or runs has no `ended`.
 pub fn all(api: &Api) -> Vec<RestoreView> {
     let mut jobs: Vec<RestoreJob> = api.node.restores.all().into_values().collect();
     jobs.sort_by_key(|job| Reverse(job.asked_ms));
@@ -209,7 +209,7 @@ pub fn one(api: &Api, text: &str) -> Result<RestoreView, Problem> {
     Ok(RestoreView::of(api, &job(api, text)?))
 }
 
-/// The restore that a device tells of, as its answer to a call.
+/// The restore that a node reports in its answer to a call.
 pub async fn on_device(
     (api, share): (&Data<Api>, &SourceShare),
     device: NodeId,

@@ -1,4 +1,4 @@
-//! The rules for old backups, and the backups that they would let go.
+//! The retention policy, and the checkpoints that it would delete.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub struct RetentionOverview {
     /// The choice that the rest is about.
     pub tried: RulesChoice,
     pub grace_s: u32,
-    /// For so long former rules go on counting, unless the owner confirms these.
+    /// How long the former policy still applies, unless the owner confirms this one.
     pub former_s: u64,
     pub staying: u64,
     /// The newest first.
@@ -101,7 +101,7 @@ pub async fn rules(api: &Data<Api>, tried: Option<RulesChoice>) -> Result<Retent
     .await
 }
 
-/// Adds the space that a choice frees. A witness has no catalogs to tell that.
+/// Adds the space that a choice frees. A witness has no catalogs to compute that.
 pub async fn with_freed(
     api: &Data<Api>,
     view: RetentionOverview,

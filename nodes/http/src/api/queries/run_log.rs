@@ -1,4 +1,4 @@
-//! The log of one backup. It is read from the zone's state, so each device has it, whichever did the work.
+//! The log of one backup. It is read from the zone's state, so each node has it, whichever did the work.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use zoneward_model::records::{Checkpoint, State, TaskState};
 use zoneward_ops::health::activity_log::devices_of;
 use zoneward_ops::text::units::show_path;
 
-/// A name is `None` if its device or source was removed, and the zone has forgotten it.
+/// A name is `None` if its node or source was removed, and the zone has forgotten it.
 #[derive(Debug, PartialEq)]
 pub enum RunLogEvent {
     Begun {
@@ -19,7 +19,7 @@ pub enum RunLogEvent {
         files: u64,
         new_bytes: u64,
     },
-    /// A device could not read it, so another one tried.
+    /// A node could not read it, so another one tried.
     Passed {
         source: Option<String>,
         device: Option<String>,
@@ -53,7 +53,7 @@ pub fn of(state: &State, c: &Checkpoint) -> Vec<(u64, RunLogEvent)> {
         let files = task.stats.files;
         let new_bytes = task.stats.new_bytes;
         if task.state == TaskState::Done {
-            // The clocks of two devices may differ.
+            // The clocks of two nodes may differ.
             all.push((task.as_of_ms.max(c.started_ms), RunLogEvent::Read { source, devices, files, new_bytes }));
         }
     }

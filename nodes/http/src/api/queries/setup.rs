@@ -1,4 +1,4 @@
-//! The zone's sources, targets, devices and schedules, all together or one by one.
+//! The zone's sources, targets, nodes and schedules, all together or one by one.
 
 use std::sync::Arc;
 
@@ -39,16 +39,16 @@ pub struct Setup {
     pub rules: Option<RetentionPolicy>,
     /// Some source is a database or a machine.
     pub can_drill: bool,
-    /// Those of this device, the newest first.
+    /// Those of this node, the newest first.
     pub jobs: Vec<JobView>,
     pub store: Option<StoreView>,
     /// The targets that friends give in return for space here.
     pub balances: Vec<Balance>,
     /// The names of the browsers that are signed in to this node, as in `/browsers`.
     pub browsers: Vec<String>,
-    /// Other devices may have files put back on this one.
+    /// Other nodes may restore files in place on this one.
     pub others_put_back: bool,
-    /// No channel of notifications can be used.
+    /// No notification channel can be used.
     pub has_no_recipient: bool,
     /// Each with the id of the source, target or node that it is about.
     pub troubles: Vec<(String, HealthIssue)>,
@@ -110,12 +110,12 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
     })
 }
 
-/// The disks that are plugged in to this device, or why they cannot be listed.
+/// The disks that are plugged in to this node, or why they cannot be listed.
 pub async fn disks() -> Result<Result<Vec<AttachedDisk>, Text>, Problem> {
     aside(disks::all).await
 }
 
-/// The applications that run on this device, and are no source.
+/// The applications that run on this node, and are not sources.
 pub async fn applications(api: &Data<Api>, by: Caller) -> Result<Vec<Application>, Problem> {
     operate(api, by, |cx| cx.require_setup().map(|()| applications::find(&cx.state(), cx.me()))).await
 }
@@ -135,7 +135,7 @@ pub fn targets(api: &Api, state: &State, reports: &NodeReports) -> Vec<TargetVie
     all
 }
 
-/// The names of the targets that count as elsewhere only by their domain: they were found in the house.
+/// The names of the targets that count as off-site only by their domain: they were found on site.
 pub fn on_trust(api: &Api, state: &State) -> Vec<String> {
     let all = api.node.places.all();
     let is_said = |t: &&TargetRecord| KnownLocation::of_target(state, &all, t).distance == PlaceDistance::Elsewhere;

@@ -1,4 +1,4 @@
-//! The few facts that stand above every page.
+//! The few facts that are shown above every page.
 
 use actix_web::web::Data;
 use zoneward_model::health::safety_rating::SafetyRatings;
@@ -12,7 +12,7 @@ pub struct TopBar {
     pub name: String,
     /// Reliability, 1 to 7.
     pub level: u8,
-    /// Restores that run on this device.
+    /// Restores that run on this node.
     pub restoring: usize,
 }
 

@@ -19,7 +19,7 @@ pub async fn overview(api: web::Data<Api>, q: web::Query<ReadParams>) -> HttpRes
     reply::of_now(&queries::overview::overview(&api).await?.0)
 }
 
-/// How much of the past.
+/// How much history.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]

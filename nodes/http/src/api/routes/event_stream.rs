@@ -21,9 +21,9 @@ use crate::api::protocol::connection::TIMEOUT;
 use crate::api::protocol::middleware::TokenLogin;
 use crate::api::{Api, HttpResult, Problem};
 
-/// Something is sent at least so often: proxies close what is silent, and who is gone is noticed.
+/// Something is sent at least this often: proxies close silent streams, and a write detects a lost client.
 const BEAT: Duration = Duration::from_secs(15);
-/// Pieces that wait for a client.
+/// Chunks that wait for a client.
 const WAITING_MAX: usize = 16;
 /// A client's delay before it reconnects, ms.
 const RETRY_MS: u32 = 3000;
@@ -36,7 +36,7 @@ pub const PATH: &str = "/api/v1/events";
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Listen {
-    /// Some of `zone,nodes,sources,targets,checkpoints,sectors,steps`; all if nothing is said.
+    /// Some of `zone,nodes,sources,targets,checkpoints,sectors,steps`; all by default.
     pub topics: Option<String>,
 }
 
@@ -49,8 +49,8 @@ fn topics(text: Option<&str>) -> Result<BTreeSet<&'static str>, Problem> {
     text.split(',').map(|w| find(w).ok_or_else(|| unknown(w))).collect()
 }
 
-/// Changes as they happen: `change` names what is new, other or gone, `resync` says to read everything again. The id of
-/// an event is the revision; `Last-Event-ID` goes on after it.
+/// Changes as they happen: `change` names what is new, changed or gone, `resync` says to read everything again. The id
+/// of an event is the revision; `Last-Event-ID` resumes after it.
 #[utoipa::path(tag = "events", security(("token" = ["status:read"])),
     params(Listen, ("Last-Event-ID" = Option<u64>, Header, description = "The last event that was seen")),
     responses((status = 200, description = "A stream", content_type = "text/event-stream", body = String)))]
@@ -75,7 +75,7 @@ pub async fn events(api: web::Data<Api>, req: HttpRequest, q: web::Query<Listen>
     Ok(answer.body(BoxBody::new(Stream { pieces, _slot: place })))
 }
 
-/// The body: pieces as they come.
+/// The body: chunks as they come.
 struct Stream {
     pieces: mpsc::Receiver<Bytes>,
     _slot: StreamSlot,
@@ -101,7 +101,7 @@ struct Feed {
 }
 
 impl Feed {
-    /// `None` once nobody takes it.
+    /// `None` once the client is gone.
     async fn send(&self, text: String) -> Option<()> {
         tokio::time::timeout(TIMEOUT, self.to.send(Bytes::from(text))).await.ok()?.ok()
     }
@@ -143,7 +143,7 @@ impl Feed {
             tokio::select! {
                 _ = self.to.closed() => return None,
                 changed = newest.changed() => changed.ok()?,
-                // With the id, so that who comes back need not read what does not concern it.
+                // With the id, so that a client that reconnects can skip what does not concern it.
                 _ = beat.tick() => self.send(format!("id: {at}\n: still here\n\n")).await?,
             }
         }

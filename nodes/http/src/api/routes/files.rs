@@ -17,26 +17,26 @@ use crate::api::queries::files::{self as queries, BrowseOptions, FileJobPending,
 use crate::api::share::SourceShare;
 use crate::api::{Api, HttpResult, Problem, download};
 
-/// How long a request waits before it is told that the answer is not there yet.
+/// How long a request waits before it gets the reply that the result is pending.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A folder at one moment.
+/// A folder at one point in time.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Folder {
-    /// The folder's path as answers show it; `/` if nothing is said.
+    /// The folder's path as answers show it; `/` by default.
     at: Option<String>,
-    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest moment. Without it: the newest
-    /// checkpoint.
+    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest recovery point. Default: the
+    /// newest checkpoint.
     on: Option<String>,
     /// Without `on`: the last checkpoint that began before this time, or else the first one.
     #[param(format = DateTime)]
     before: Option<String>,
     /// Entries that only earlier checkpoints hold are listed too.
     deleted: Option<bool>,
-    /// Continuous folders are shown at their newest moment, and `deleted` looks into earlier ones. Not with `on` or
-    /// `before`.
+    /// Continuous folders are shown at their newest recovery point, and `deleted` includes earlier ones. Not with `on`
+    /// or `before`.
     moments: Option<bool>,
     /// Items of one answer.
     #[param(minimum = 1, maximum = 1000, default = 100)]
@@ -53,12 +53,13 @@ pub struct Search {
     /// Words that a file's name contains. With `*` or `/`, a pattern as for `zoneward find`. Case and accents do not
     /// matter.
     q: String,
-    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest moment. Without it: the newest
-    /// checkpoint.
+    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest recovery point. Default: the
+    /// newest checkpoint.
     on: Option<String>,
     /// All earlier checkpoints are searched too.
     deleted: Option<bool>,
-    /// Continuous folders are searched at their newest moment, and `deleted` looks into earlier ones. Not with `on`.
+    /// Continuous folders are searched at their newest recovery point, and `deleted` includes earlier ones. Not with
+    /// `on`.
     moments: Option<bool>,
 }
 
@@ -69,7 +70,7 @@ pub struct Search {
 pub struct Versions {
     /// The path as answers show it.
     of: String,
-    /// The versions in the moments of continuous folders are listed too.
+    /// Also lists versions in the recovery points of continuous folders.
     moments: Option<bool>,
     /// Items of one answer.
     #[param(minimum = 1, maximum = 1000, default = 100)]
@@ -78,19 +79,19 @@ pub struct Versions {
     cursor: Option<String>,
 }
 
-/// A file at one moment.
+/// A file at one point in time.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Content {
     /// The path as answers show it.
     of: String,
-    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest moment. Without it: the newest
-    /// checkpoint.
+    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest recovery point. Default: the
+    /// newest checkpoint.
     on: Option<String>,
 }
 
-/// A folder at one moment, or a part of it.
+/// A folder at one point in time, or a part of it.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -106,22 +107,22 @@ pub struct Archive {
     part_size: Option<u64>,
 }
 
-/// A folder at one moment, in parts.
+/// A folder at one point in time, in parts.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ArchiveParts {
     /// The folder's path as answers show it.
     of: String,
-    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest moment. Without it: the newest
-    /// checkpoint.
+    /// A checkpoint's number or id, a time as for `--at`, or `latest` for the newest recovery point. Default: the
+    /// newest checkpoint.
     on: Option<String>,
-    /// Bytes of each part at most; 2 GiB if nothing is said. A larger file is a part by itself.
+    /// Bytes of each part at most; 2 GiB by default. A larger file is a part by itself.
     #[param(minimum = 1048576)]
     part_size: Option<u64>,
 }
 
-/// 202 while the answer is not whole, so that no program takes it for an empty one.
+/// 202 while the answer is incomplete, so that no program takes it for an empty one.
 pub fn whole_or_later(reading: Option<FileJobPending>, view: &impl Serialize) -> HttpResult {
     let mut answer = reply::of_now(view)?;
     if reading.is_some() {
@@ -172,7 +173,7 @@ pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
     whole_or_later(view.reading, &view)
 }
 
-/// The first 200 names that fit.
+/// The first 200 names that match.
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Search),
     responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
 #[get("/api/v1/files/search")]
@@ -201,7 +202,7 @@ pub async fn content(api: web::Data<Api>, q: web::Query<Content>) -> HttpResult 
     download::download((&api, &SourceShare::All), &q.of, q.on.as_deref()).await
 }
 
-/// A folder as a ZIP file. `NAME-left-out.txt` in it lists what is missing or renamed. If a target is out of reach, the
+/// A folder as a ZIP file. `NAME-left-out.txt` in it lists what is missing or renamed. If a target is unreachable, the
 /// connection ends before the last chunk.
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Archive),
     responses((status = 200, description = "An attachment", content_type = "application/zip", body = String,

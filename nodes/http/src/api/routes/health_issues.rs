@@ -41,7 +41,7 @@ pub async fn find(api: web::Data<Api>, state: Arc<State>, reports: NodeReports) 
     found.await.map_err(|_| Problem::internal("the daemon is shutting down"))
 }
 
-/// Takes the place of the state directory out of facts.
+/// Removes the path of the state directory from facts.
 pub fn outside(api: &Api, mut facts: Value) -> Value {
     for fact in facts.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
         if let Value::String(text) = fact {
@@ -84,7 +84,7 @@ pub fn view(api: &Api, issue: &HealthIssue) -> TroubleView {
     }
 }
 
-/// Everything that is not as it should be, as this node sees it, with the commands that repair it.
+/// All problems that this node sees, with the commands that fix them.
 #[utoipa::path(tag = "zone", security(("token" = ["status:read"])), params(PageParams), responses((status = 200, body = List<TroubleView>)))]
 #[get("/api/v1/troubles")]
 pub async fn troubles(api: web::Data<Api>, req: HttpRequest, q: web::Query<PageParams>) -> HttpResult {

@@ -1,4 +1,4 @@
-//! `/jobs`: drills, private copies, loads, undos, and the changes of mirrors. Each node knows only its own.
+//! `/jobs`: drills, test instances, loads, undos, and the changes of mirrors. Each node knows only its own.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, delete, get, post, web};
@@ -16,7 +16,7 @@ pub struct Jobs {
     items: Vec<JobView>,
 }
 
-/// Begins a job on the answering device, or names the same one that runs. The token must be made there with `--setup`.
+/// Begins a job on the answering node, or returns the same one that runs. The token must be made there with `--setup`.
 #[utoipa::path(tag = "jobs", security(("token" = ["admin"])), request_body = JobAction,
     params(("id" = String, Path, description = "The source's id")),
     responses((status = 202, body = JobView, headers(("Location" = String)))))]
@@ -53,7 +53,7 @@ pub async fn job(api: web::Data<Api>, id: web::Path<String>) -> HttpResult {
     reply::of_now(&actions::job(&api, &id)?)
 }
 
-/// Asks a job to stop. Its state changes once it has tidied up. The token must be made on this device with `--setup`.
+/// Asks a job to stop. Its state changes once it has cleaned up. The token must be made on this node with `--setup`.
 #[utoipa::path(tag = "jobs", security(("token" = ["admin"])), params(("id" = String, Path, description = "The job's id")),
     responses((status = 200, body = JobView)))]
 #[delete("/api/v1/jobs/{id}")]

@@ -19,10 +19,10 @@ pub struct Version {
     pub api: [&'static str; 1],
 }
 
-/// How the node is.
+/// The node's health.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Health {
-    /// It takes part and hears a majority.
+    /// It takes part and reaches a quorum.
     pub ready: bool,
     /// Why not, in one word: `starting`, `quorum`, `refused`, `stopped`.
     #[schema(value_type = Option<String>)]
@@ -51,14 +51,14 @@ fn plain(status: StatusCode, word: &'static str) -> HttpResponse {
     HttpResponse::build(status).insert_header((CACHE_CONTROL, "no-store")).content_type("text/plain").body(word)
 }
 
-/// 200 while the process turns.
+/// 200 while the process runs.
 #[utoipa::path(tag = "health", responses((status = 200, description = "It turns", content_type = "text/plain", body = String)))]
 #[get("/livez")]
 pub async fn livez() -> HttpResponse {
     plain(StatusCode::OK, "ok")
 }
 
-/// 200 while the node takes part and hears a majority, else 503 with one word that says why.
+/// 200 while the node takes part and reaches a quorum, else 503 with one word that says why.
 #[utoipa::path(tag = "health", responses(
     (status = 200, description = "It can serve", content_type = "text/plain", body = String),
     (status = 503, description = "It cannot: `starting`, `quorum`, `refused`, `stopped` or `full`", content_type = "text/plain", body = String),
@@ -78,7 +78,7 @@ pub async fn version() -> HttpResult {
     reply::of_now(&Version { name: "zoneward", version: zoneward_ops::process::release::RELEASE, api: ["v1"] })
 }
 
-/// How this node is, in a few words.
+/// This node's health, in brief.
 #[utoipa::path(tag = "health", responses((status = 200, body = Health)))]
 #[get("/api/v1/health")]
 pub async fn health(api: web::Data<Api>) -> HttpResult {

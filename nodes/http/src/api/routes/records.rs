@@ -151,7 +151,7 @@ pub fn find_checkpoint<'a>(state: &'a State, text: &str) -> Result<&'a Checkpoin
 pub struct Sectors {
     /// Only those of this checkpoint: its id, its number, or `latest`.
     pub checkpoint: Option<String>,
-    /// Items of one answer, 1 … 1000, 100 if nothing is said.
+    /// Items of one answer, 1 … 1000; default 100.
     #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,
     /// `next` of the page before.

@@ -1,4 +1,4 @@
-//! Restores that this node makes for who asks: into a folder of the node, never over a source.
+//! Restores that this node runs for a client: into a folder of the node, never over a source.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,15 +38,15 @@ use crate::api::{Api, HttpResult, Problem, actions, queries};
 pub struct NewRestore {
     /// `latest`, a checkpoint's number, or its id.
     pub checkpoint: String,
-    /// With `latest`: a time as for `--at`, best in RFC 3339. Without it, `latest` is the newest moment of a continuous
-    /// source.
+    /// With `latest`: a time as for `--at`, best in RFC 3339. Without it, `latest` is a continuous source's newest
+    /// recovery point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
     /// Absolute paths, `DEVICE:/path` or `dfs://NAME/path`: they and what is below them; everything if there are none.
     #[serde(default)]
     #[schema(max_items = 1000)]
     pub paths: Vec<String>,
-    /// An absolute folder of the answering node: every path comes to be below it. Files that are right already are
+    /// An absolute folder of the answering node: every path is restored below it. Files that are right already are
     /// kept.
     pub to: String,
     /// Everything is read back and compared.
@@ -56,7 +56,7 @@ pub struct NewRestore {
     /// else those with other content.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overwrite: Option<Replace>,
-    /// Files of other devices keep their set-uid bits, capabilities and devices too.
+    /// Files of other nodes keep their set-uid bits, capabilities and device files too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub as_stored: bool,
     /// All users and groups are matched by name. By default, only personal accounts are.
@@ -65,14 +65,14 @@ pub struct NewRestore {
     /// All users and groups keep their stored numbers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub numeric_owners: bool,
-    /// `to` must not exist yet, and may be in a source. It stands for the folder around `paths`, so that the files lie
+    /// `to` must not exist yet, and may be in a source. It stands for the folder around `paths`, so that the files are
     /// directly in it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_folder: bool,
     /// Entries in the wanted folders below `to` that the checkpoint does not hold are put aside. Not with `new_folder`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub delete: bool,
-    /// Nothing is started or changed. The answer is 200, and tells what would happen to each path.
+    /// Nothing is started or changed. The answer is 200, and reports what would happen to each path.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
 }
@@ -193,7 +193,7 @@ fn ask_of(node: &Arc<RunningNode>, state: &State, new: &NewRestore, caller: Call
     Ok(RestoreOrder { new_folder_for: new.new_folder.then(|| folder_around(&paths)), paths, ..ask })
 }
 
-/// The names under which device `me` shows a requested path.
+/// The names under which node `me` shows a requested path.
 fn names_of(state: &State, me: NodeId, sources: &[&Source], text: &[u8]) -> Result<Vec<Vec<u8>>, Text> {
     let (device, path) = device_and_path(state, text);
     let is_absolute = path.starts_with(b"/") || SourceName::parse(path).has_scheme();

@@ -1,5 +1,5 @@
-//! Routes that forget checkpoints, take that back, and set tags and the zone's own rules. A request that needs the
-//! owner is refused: the owner's key never goes over HTTP.
+//! Routes that forget checkpoints, undo that, and set tags and the retention policy. A request that needs the owner is
+//! refused: the owner's key never goes over HTTP.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ pub struct RulesView {
     pub tags: BTreeSet<String>,
 }
 
-/// Whether the zone frees the space of forgotten checkpoints by itself.
+/// Whether the zone frees the space of forgotten checkpoints automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Pruning {
@@ -61,24 +61,25 @@ pub enum Pruning {
     Off,
 }
 
-/// What is kept, and what that comes to now.
+/// The retention policy, and its current effect.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Retention)]
 pub struct RetentionView {
     /// `null`: every checkpoint is kept.
     pub rules: Option<RulesView>,
-    /// For so long what was forgotten can be taken back, by a time that no clock can be set to.
+    /// How long a forgotten checkpoint can be recovered, in trusted time, which no clock change affects.
     #[schema(minimum = 0, maximum = 315619200)]
     pub grace_seconds: u32,
     pub prune: Pruning,
-    /// For so long every moment of a continuous source is kept.
+    /// How long every recovery point of a continuous source is kept.
     pub keep_moments_seconds: u32,
-    /// Checkpoints that the rules no longer keep; they are forgotten with the next backup.
+    /// Checkpoints that the policy no longer keeps; they are forgotten with the next backup.
     pub due: Vec<String>,
     /// Why they wait for the owner; `null` if they do not.
     #[schema(value_type = Option<String>)]
     pub needs_owner: Option<Text>,
-    /// Checkpoints that only former rules keep. Those count for 30 days after a change that the owner has not signed.
+    /// Checkpoints that only a former policy keeps. That applies for 30 days after a change that the owner has not
+    /// signed.
     pub kept_by_former_rules: Vec<String>,
     /// Checkpoints that are forgotten.
     pub forgotten: Vec<ForgottenView>,
@@ -92,11 +93,11 @@ pub struct ForgottenView {
     pub seq: u64,
     #[schema(format = DateTime)]
     pub forgotten: String,
-    /// The grace period is over: it leaves with the next backup.
+    /// The grace period is over: the next backup deletes it.
     pub leaves: bool,
 }
 
-/// What is to be kept, all of it.
+/// The complete retention settings.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRetention {
@@ -104,17 +105,17 @@ pub struct NewRetention {
     #[serde(deserialize_with = "said")]
     #[schema(required = true)]
     pub rules: Option<RulesView>,
-    /// 0 … ten years; shorter than it is only by the owner's approval, on the command line.
+    /// 0 … ten years; shortening it needs the owner's approval, on the command line.
     #[schema(minimum = 0, maximum = 315619200)]
     pub grace_seconds: u32,
-    /// Left out, it stays as it is. `auto` needs this release on every device.
+    /// Unchanged if omitted. `auto` needs this release on every node.
     pub prune: Option<Pruning>,
-    /// Left out, it stays as it is. A change needs this release on every device.
+    /// Unchanged if omitted. A change needs this release on every node.
     #[schema(minimum = 3600, maximum = 7776000)]
     pub keep_moments_seconds: Option<u32>,
 }
 
-/// `null` has to be said: what is left out by mistake would forget nothing any more.
+/// `null` must be explicit: omitting the field by mistake would stop all forgetting.
 fn said<'de, D: Deserializer<'de>>(d: D) -> Result<Option<RulesView>, D::Error> {
     Option::deserialize(d)
 }
@@ -135,7 +136,7 @@ async fn change_checkpoint<T: Send + 'static>(
     reply::seen(req, state.revision, Some(&edit_conflicts::of_checkpoint(c)), &view)
 }
 
-/// Marks a checkpoint: when the grace period is over it goes, and until then this can be undone. The newest one stays,
+/// Marks a checkpoint: it is deleted after the grace period, and until then this can be undone. The newest one stays,
 /// and what waits for the owner is refused.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["delete"])),
     params(("id" = String, Path, description = "Id, number or `latest`"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
@@ -148,8 +149,8 @@ pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<Strin
     change_checkpoint(&api, &req, &path, run).await
 }
 
-/// Takes the mark back: the checkpoint is kept again. If the zone's rules would forget it again, it gets the tag
-/// `undeleted`, which they keep.
+/// Removes the mark: the checkpoint is kept again. If the retention policy would forget it again, it gets the tag
+/// `undeleted`, which it keeps.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["delete"])),
     params(("id" = String, Path, description = "Id or number"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
     responses((status = 200, body = CheckpointView)))]
@@ -158,7 +159,7 @@ pub async fn undelete(api: web::Data<Api>, req: HttpRequest, path: web::Path<Str
     change_checkpoint(&api, &req, &path, |cx, id, seen| operations::undelete(cx, &[id], seen)).await
 }
 
-/// Sets all tags of a checkpoint. A new one that the zone's rules keep takes a forgotten checkpoint back.
+/// Sets all tags of a checkpoint. A new tag that the retention policy keeps undeletes a forgotten checkpoint.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["config:write"])), request_body = TagsView,
     params(("id" = String, Path, description = "Id, number or `latest`"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
     responses((status = 200, body = CheckpointView)))]
@@ -173,7 +174,7 @@ pub async fn set_tags(
     change_checkpoint(&api, &req, &path, move |cx, id, seen| operations::tag(cx, &[id], &tags, seen)).await
 }
 
-/// Which checkpoints the zone keeps by itself.
+/// The zone's retention policy.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["status:read"])), params(ReadParams), responses((status = 200, body = RetentionView)))]
 #[get("/api/v1/retention")]
 pub async fn retention(api: web::Data<Api>, req: HttpRequest, q: web::Query<ReadParams>) -> HttpResult {
@@ -221,7 +222,7 @@ fn rules_of(v: RulesView) -> RetentionPolicy {
     RetentionPolicy { last, hourly, daily, weekly, monthly, yearly, within_s: within_seconds, tags }
 }
 
-/// Sets which checkpoints the zone keeps by itself. A shorter grace period is the owner's to say.
+/// Sets the zone's retention policy. Only the owner may shorten the grace period.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["config:write"])), request_body = NewRetention,
     params(("If-Match" = String, Header, description = "ETag of the retention as it was read")),
     responses((status = 200, body = RetentionView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]

@@ -18,7 +18,7 @@ use crate::api::protocol::pagination::ReadParams;
 use crate::api::protocol::reply;
 use crate::api::{Api, HttpResult, NodeReports};
 
-/// Both levels of the zone.
+/// Both ratings of the zone.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Levels)]
 pub struct LevelsView {
@@ -35,7 +35,7 @@ impl LevelsView {
     }
 }
 
-/// A level, why it is not better, and what to do.
+/// A rating, why it is not better, and what to do.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Level)]
 pub struct LevelView {
@@ -48,13 +48,13 @@ pub struct LevelView {
     pub consequence: Text,
     #[schema(value_type = String)]
     pub reason: Text,
-    /// The reason as a kind of docs/dev/problems.md; `all-survives` or `all-works` at level 1.
+    /// The reason as a kind of docs/dev/problems.md; `all-survives` or `all-works` at rating 1.
     pub kind: &'static str,
     #[schema(value_type = Object)]
     pub facts: serde_json::Value,
     #[schema(value_type = String)]
     pub next_action: Text,
-    /// What to type for it.
+    /// The commands that fix it.
     #[schema(value_type = Vec<String>)]
     pub commands: Vec<Text>,
     /// What else was found, the worst first.
@@ -68,7 +68,7 @@ pub struct LevelView {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Finding)]
 pub struct FindingView {
-    /// The level that it alone would lead to.
+    /// The rating that it alone would lead to.
     pub number: u8,
     #[schema(value_type = String)]
     pub reason: Text,
@@ -82,7 +82,7 @@ pub struct FindingView {
     pub commands: Vec<Text>,
 }
 
-/// The levels as this node computes them now.
+/// The ratings as this node computes them now.
 pub fn of_now(api: &Api, state: &State, reports: &NodeReports) -> SafetyRatings {
     let now = now_ms();
     api.levels.of(state, zoneward_ops::health::observations::of_node(&api.node, state, reports, now), now)

@@ -28,7 +28,7 @@ use crate::api::protocol::pagination::{List, PageParams, ReadParams};
 use crate::api::protocol::reply;
 use crate::api::{Api, HttpResult, NodeReports, Problem};
 
-/// A schedule and how it stands.
+/// A schedule and its status.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = Schedule)]
 pub struct ScheduleView {
@@ -50,7 +50,7 @@ pub struct ScheduleView {
     #[schema(minimum = 0, maximum = 10080)]
     pub idle_wait_minutes: u32,
     pub paused: bool,
-    /// The moment of its calendar that it began last.
+    /// The scheduled time of its last run.
     #[schema(format = DateTime)]
     pub begun: Option<String>,
     /// `paused`, `next`, `waits`, `begins` or `unreadable`.
@@ -66,14 +66,14 @@ pub struct ScheduleView {
     pub seen: String,
 }
 
-/// When scheduled work is left alone, and what counts as idle. All of it is set at once.
+/// When scheduled work is deferred, and what counts as idle. All of it is set at once.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Conditions)]
 pub struct ConditionsView {
     /// Whether work may begin on a node that runs on battery.
     pub on_battery: bool,
-    /// Whether work may begin on a node whose line is metered.
+    /// Whether work may begin on a node with a metered connection.
     pub on_metered: bool,
     /// Percent of a node's cores that other programs may use while it counts as idle.
     #[schema(minimum = 0, maximum = 100)]
@@ -83,12 +83,12 @@ pub struct ConditionsView {
     pub idle_io_percent: u8,
 }
 
-/// How stored copies are looked after. All of it is set at once.
+/// How stored copies are audited. All of it is set at once.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Audits)]
 pub struct AuditsView {
-    /// Seconds in which each copy is looked at once, by random parts of it.
+    /// Seconds in which each copy is checked once, by random samples.
     #[schema(minimum = 1, maximum = 315619200)]
     pub every_seconds: u32,
     /// Seconds in which all of each copy is read once; 0: never. No shorter than `every_seconds`.
@@ -102,7 +102,7 @@ pub struct AuditsView {
     pub silence_seconds: u32,
 }
 
-/// All limits; the first that fits the hour counts.
+/// All limits; the first that matches the hour applies.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Limits)]
@@ -204,7 +204,7 @@ fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Problem> {
     state.policy.schedules.get(name).ok_or_else(|| Problem::not_found(&t!("no schedule has this name")))
 }
 
-/// Adds a schedule, or puts another in its place: then `If-Match` says what it was made from.
+/// Adds a schedule, or replaces one: then `If-Match` says what it was made from.
 #[utoipa::path(tag = "schedules", security(("token" = ["config:write"])), request_body = NewSchedule,
     params(("name" = String, Path, description = "At most 200 bytes without control characters"), ("If-Match" = Option<String>, Header, description = "ETag of the schedule as it was read; none for a new one")),
     responses((status = 200, body = ScheduleView), (status = 201, body = ScheduleView, headers(("Location" = String)))))]
@@ -223,7 +223,7 @@ pub async fn put_schedule(
     show(&req, &state, &api.reports().await?, &name, status)
 }
 
-/// Forgets a schedule; what it made stays.
+/// Removes a schedule; its backups stay.
 #[utoipa::path(tag = "schedules", security(("token" = ["config:write"])),
     params(("name" = String, Path, description = "What it is called"), ("If-Match" = String, Header, description = "ETag of the schedule as it was read")),
     responses((status = 204, description = "It is forgotten")))]
@@ -233,7 +233,7 @@ pub async fn remove_schedule(api: web::Data<Api>, req: HttpRequest, path: web::P
     Ok(reply::gone(api.now().revision))
 }
 
-/// When scheduled work is left alone, and what counts as idle.
+/// When scheduled work is deferred, and what counts as idle.
 #[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(ReadParams), responses((status = 200, body = ConditionsView)))]
 #[get("/api/v1/conditions")]
 pub async fn conditions(api: web::Data<Api>, req: HttpRequest, q: web::Query<ReadParams>) -> HttpResult {
@@ -263,7 +263,7 @@ pub async fn set_conditions(api: web::Data<Api>, req: HttpRequest, body: web::Js
     show_conditions(&req, &api.now())
 }
 
-/// How stored copies are looked after.
+/// How stored copies are audited.
 #[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(ReadParams), responses((status = 200, body = AuditsView)))]
 #[get("/api/v1/audits")]
 pub async fn audits(api: web::Data<Api>, req: HttpRequest, q: web::Query<ReadParams>) -> HttpResult {
@@ -282,7 +282,7 @@ fn show_audits(req: &HttpRequest, state: &State) -> HttpResult {
     reply::seen(req, state.revision, Some(&edit_conflicts::of_audits(a)), &view)
 }
 
-/// Sets how stored copies are looked after.
+/// Sets how stored copies are audited.
 #[utoipa::path(tag = "schedules", security(("token" = ["config:write"])), request_body = AuditsView,
     params(("If-Match" = String, Header, description = "ETag of the audits as they were read")),
     responses((status = 200, body = AuditsView)))]
@@ -329,7 +329,7 @@ fn download_limit(state: &State, window: &str) -> Option<u64> {
     state.policy.limits.iter().find(|limit| limit.window == window)?.download_bytes_s
 }
 
-/// Sets all limits; every node takes them over within seconds.
+/// Sets all limits; every node applies them within seconds.
 #[utoipa::path(tag = "schedules", security(("token" = ["config:write"])), request_body = LimitsView,
     params(("If-Match" = String, Header, description = "ETag of the limits as they were read")),
     responses((status = 200, body = LimitsView)))]

@@ -26,7 +26,7 @@ use crate::api::share::SourceShare;
 use crate::api::views::{SourceView, StoredBackups};
 use crate::api::{Api, HttpResult, Problem, queries};
 
-/// Remembers a source; the next backup takes it.
+/// Adds a source; the next backup includes it.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = NewSource,
     params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
     responses((status = 201, body = SourceView, headers(("Location" = String)))))]
@@ -86,7 +86,7 @@ pub async fn source_covered(api: web::Data<Api>, path: web::Path<String>) -> Htt
     files::whole_or_later(view.reading, &view)
 }
 
-/// A stretch of time. An end that is not given is open.
+/// A time range. An omitted end is open.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -136,7 +136,7 @@ pub struct Applications {
     items: Vec<Application>,
 }
 
-/// The database servers, Compose projects and machines that run on the answering device and are no source. The token
+/// The database servers, Compose projects and machines that run on the answering node and are not sources. The token
 /// must be made there with `--setup`.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])), responses((status = 200, body = Applications)))]
 #[get("/api/v1/applications")]
@@ -150,7 +150,7 @@ pub struct ChosenApplication {
     id: String,
 }
 
-/// Tries one of those, allows it, and makes it a source. The token must be made on the answering device with `--setup`.
+/// Tries one of those, allows it, and makes it a source. The token must be made on the answering node with `--setup`.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = ChosenApplication,
     responses((status = 201, body = SourceView, headers(("Location" = String)))))]
 #[post("/api/v1/applications")]
@@ -178,16 +178,16 @@ pub async fn allow_source(api: web::Data<Api>, req: HttpRequest, path: web::Path
     reply::of_now(&queries::setup::allowed(&api, &path).await?)
 }
 
-/// A place on the answering device.
+/// A path on the answering node.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct At {
-    /// An absolute path on the answering device.
+    /// An absolute path on the answering node.
     pub at: String,
 }
 
-/// The folders in a folder of the answering device, by name. The token must be made there with `--setup`.
+/// The folders in a folder of the answering node, by name. The token must be made there with `--setup`.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])), params(At), responses((status = 200, body = Folders)))]
 #[get("/api/v1/folders")]
 pub async fn folders(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -> HttpResult {
@@ -196,7 +196,7 @@ pub async fn folders(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -
 }
 
 /// Counts the files of a folder in the background: ask again while it is `running`. The token must be made on the
-/// answering device with `--setup`.
+/// answering node with `--setup`.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])), params(At), responses((status = 200, body = Estimate)))]
 #[get("/api/v1/folders/estimate")]
 pub async fn estimate(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -> HttpResult {

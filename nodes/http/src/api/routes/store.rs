@@ -1,4 +1,4 @@
-//! `/store`: the zone's own store. Commands change it, on the device whose disk is meant.
+//! `/store`: the zone's own store. Commands change it, on the node whose disk is meant.
 
 use actix_web::{HttpRequest, get, web};
 use zoneward_model::records::State;
@@ -20,7 +20,7 @@ pub fn view(api: &Api, state: &State, reports: &NodeReports) -> Option<StoreView
     Some(view)
 }
 
-/// The zone's own store: its checked copies, its levels, its disks and its buckets.
+/// The zone's own store: its checked copies, its ratings, its disks and its buckets.
 #[utoipa::path(tag = "zone", security(("token" = ["status:read"])), params(ReadParams), responses((status = 200, body = StoreView)))]
 #[get("/api/v1/store")]
 pub async fn store(api: web::Data<Api>, req: HttpRequest, q: web::Query<ReadParams>) -> HttpResult {

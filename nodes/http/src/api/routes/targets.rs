@@ -20,7 +20,7 @@ fn begun(check: &TargetCheck) -> HttpResponse {
     HttpResponse::Accepted().insert_header(location).insert_header((CACHE_CONTROL, "no-store")).json(check)
 }
 
-/// Tests a place, and adds it as a target if it passes. The token must be made on the answering device with `--setup`.
+/// Tests a location, and adds it as a target if it passes. The token must be made on the answering node with `--setup`.
 #[utoipa::path(tag = "targets", security(("token" = ["target:write"])), request_body = NewTarget,
     responses((status = 202, body = TargetCheck, description = "Begun; Location names the test", headers(("Location" = String)))))]
 #[post("/api/v1/targets")]
@@ -29,7 +29,7 @@ pub async fn add_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<N
     Ok(begun(&target_checks::of_new(&api, candidate(&api, body.into_inner()).await?, true)?))
 }
 
-/// Tests a place without adding it. The token must be made on the answering device with `--setup`.
+/// Tests a location without adding it. The token must be made on the answering node with `--setup`.
 #[utoipa::path(tag = "targets", security(("token" = ["target:write"])), request_body = NewTarget,
     responses((status = 202, body = TargetCheck, description = "Begun; Location names the test", headers(("Location" = String)))))]
 #[post("/api/v1/target-tests")]
@@ -72,7 +72,7 @@ pub async fn change_target(
     show(&api, &req, &state, &path, StatusCode::OK).await
 }
 
-/// Removes a target once its copies are made elsewhere; its files stay. The token must be made on the answering device
+/// Removes a target once its copies are made elsewhere; its files stay. The token must be made on the answering node
 /// with `--setup`.
 #[utoipa::path(tag = "targets", security(("token" = ["target:write"])),
     params(("id" = String, Path, description = "The target's id"), ("If-Match" = String, Header, description = "ETag of the target as it was read")),

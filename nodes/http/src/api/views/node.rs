@@ -30,18 +30,19 @@ pub struct NodeView {
     pub commit: Option<String>,
     /// Where other nodes reach it.
     pub address: Option<String>,
-    /// The house in which it stands; `null`: the zone's site.
+    /// Its failure domain; `null`: the zone's site.
     pub domain: Option<String>,
     pub voter: bool,
     pub leader: bool,
     /// The node that answers.
     pub this: bool,
-    /// It was heard within the last five seconds.
+    /// It responded within the last five seconds.
     pub up: bool,
-    /// When the answering node last heard it; `null` while it is up, or if it was not heard since that node started.
+    /// When the answering node last reached it; `null` while it is up, or if it was not reached since that node
+    /// started.
     #[schema(format = DateTime)]
     pub silent_since: Option<String>,
-    /// Free on the disk of its state directory. This and the next three are as it last said; `null` if it did not.
+    /// Free on the disk of its state directory. This and the next three are as last reported; `null` if they were not.
     pub free_bytes: Option<u64>,
     pub on_battery: Option<bool>,
     /// It is often off, as a laptop is.
@@ -83,7 +84,7 @@ impl NodeView {
     }
 }
 
-/// Whether a node was heard just now.
+/// Whether a node responded just now.
 pub fn is_up(reports: &NodeReports, id: NodeId) -> bool {
     let now = zoneward_zone::util::clock::now_ms();
     reports.get(&id).is_some_and(|r| now.saturating_sub(r.at_ms) < SILENT_MS)

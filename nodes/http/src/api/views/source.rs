@@ -27,11 +27,11 @@ pub struct SourceView {
     pub id: String,
     /// Absolute. Control characters and bytes that are not UTF-8 are escaped.
     pub path: String,
-    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
+    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another node's.
     pub name: String,
     /// `folder`, `bucket`, or the `KIND` of a path `KIND://NAME`.
     pub kind: String,
-    /// The way to a database server, a disk or a machine; `null`: the usual one.
+    /// How to reach a database server, a disk or a machine; `null`: the default.
     pub from: Option<String>,
     /// The last drill of a database server or a machine.
     pub drill: Option<DrillView>,
@@ -72,10 +72,10 @@ pub struct SourceView {
     pub added: String,
     /// Entries that it had when it was last backed up.
     pub entries: u64,
-    /// The newest checkpoint that can be restored and looked at it.
+    /// The newest restorable checkpoint that read it.
     pub last_checkpoint: Option<u64>,
-    /// Noticed by the answering node when the source or its patterns were set there: patterns that fit nothing, or are
-    /// kept otherwise than they were given, and a link that is not followed. Empty once that node has started anew.
+    /// Found by the answering node when the source or its patterns were set there: patterns that match nothing, or are
+    /// stored differently than given, and a link that is not followed. Empty once that node has restarted.
     #[schema(value_type = Vec<String>)]
     pub warnings: Vec<Text>,
     /// The names of `nodes`.
@@ -88,7 +88,7 @@ pub struct SourceView {
     pub files: Option<u64>,
     /// Stored copies of that sector of its newest backup that has fewest.
     pub copies_present: Option<u64>,
-    /// The next moment of a schedule that covers it; `null` if none does.
+    /// The next run of a schedule that covers it; `null` if none does.
     #[schema(format = DateTime)]
     pub next_run: Option<String>,
     /// Set while backups leave it as it was.
@@ -175,7 +175,7 @@ fn next_run_ms(state: &State, source: &Source, now_ms: u64) -> Option<u64> {
 /// The backups of one source.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoredBackups {
-    /// The newest checkpoint that can be restored and looked at it.
+    /// The newest restorable checkpoint that read it.
     read_by: Option<u64>,
     newest: Option<Newest>,
     /// Stored copies of that sector of its newest backup that has fewest.

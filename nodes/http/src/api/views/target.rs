@@ -37,49 +37,49 @@ pub struct TargetView {
     /// Stored copies, and their bytes.
     pub copies: u64,
     pub used_bytes: u64,
-    /// Bytes that may be there, as a person said, else as its operator does.
+    /// Its quota, as set by a person, else by its operator.
     pub quota_bytes: Option<u64>,
-    /// Bytes that can still be written, within that quota; `null` where nobody tells.
+    /// Bytes that can still be written, within that quota; `null` if not reported.
     pub free_bytes: Option<u64>,
     /// By how much it grew a day, over the last 30 days; `null` while it is too early to say.
     pub growth_bytes_per_day: Option<u64>,
     /// Whole days until it is full at this rate; `null` if it does not grow, or that is not known.
     pub full_in_days: Option<u64>,
-    /// As a person said, else as its operator does.
+    /// As set by a person, else by its operator.
     pub price: Option<PriceView>,
     /// The cost of a month with its present content.
     pub cost_per_month: Option<MoneyView>,
     /// Until when it is paid for.
     #[schema(format = DateTime)]
     pub paid_until: Option<String>,
-    /// `person`: somebody said so; `target`: then the token ends that lets us in.
+    /// `person`: somebody set it; `target`: the access token expires then.
     pub paid_until_from: Option<String>,
     /// Whole days until then; below zero once it is over.
     pub renew_in_days: Option<i64>,
     /// Nodes that can use it now.
     pub reached_by: Vec<String>,
-    /// A node that is heard can use it.
+    /// An online node can use it.
     pub up: bool,
-    /// While it is not up: why each node that is heard cannot use it.
+    /// While it is not up: why each online node cannot use it.
     pub away: Vec<AwayView>,
     /// Where it counts as being: `device`, `site`, `unknown` or `elsewhere`.
     pub place: String,
     /// Where the nodes found it, whatever its `domain` says.
     pub found_place: String,
-    /// When a copy there was last read and found right, in part or whole.
+    /// When a copy there was last verified, in part or in full.
     #[schema(format = DateTime)]
     pub last_audit: Option<String>,
     pub audits: TargetAuditsView,
     /// While it is evacuated: sectors that still lack their copies elsewhere.
     pub left_to_copy: Option<u64>,
-    /// For a disk that is used in turns with others: the time between two swaps.
+    /// For a disk that is rotated with others: the time between two swaps.
     pub swap_every_seconds: Option<u32>,
-    /// The disk is away as planned.
+    /// The disk is swapped out as planned.
     pub swapped_out: bool,
     /// Without any other target, it restores each source as of this time or later, except for the lacking ones.
     #[schema(format = DateTime)]
     pub whole_as_of: Option<String>,
-    /// The sources of which it has no whole backup.
+    /// The sources of which it has no complete backup.
     pub lacks_sources: Vec<String>,
     /// For each source, the backup that a recovery from this target alone gives.
     pub restores: Vec<RestorableView>,
@@ -92,7 +92,7 @@ pub struct TargetView {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(as = TargetAudits)]
 pub struct TargetAuditsView {
-    /// For any 31 days; `null` for a target in the house.
+    /// For any 31 days; `null` for an on-site target.
     pub budget_bytes: Option<u64>,
     /// A person has set the budget.
     pub budget_is_set: bool,
@@ -154,7 +154,7 @@ pub struct MoneyView {
 }
 
 impl TargetView {
-    /// Whether it was found on a device of the zone, or in the same house.
+    /// Whether it was found on a node, or at the same site.
     pub fn is_found_near(&self) -> bool {
         matches!(self.found_place.as_str(), "device" | "site")
     }
@@ -218,7 +218,7 @@ impl TargetView {
     }
 }
 
-/// A URL without what lets somebody in.
+/// A URL without credentials.
 fn plain_url(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| *scheme != "file") else {
         return url.to_owned();

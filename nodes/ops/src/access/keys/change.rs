@@ -26,7 +26,7 @@ use crate::errors::{Failure, table, typed};
 
 const DAY_S: u32 = 86_400;
 
-/// Refuses a change while a target is away that would keep the old key file. Only disks in turns may get the new one
+/// Refuses a change while an unreachable target would keep the old key file. Only rotated disks may get the new one
 /// later.
 pub fn demand_targets(zone: &Zone) -> Result<(), Failure> {
     let record = |id: TargetId| zone.state().targets.get(&id);
@@ -75,7 +75,7 @@ pub fn passphrase_on_targets(zone: &Zone) -> bool {
     })
 }
 
-/// Writes a new key file: at home first, then on the targets.
+/// Writes a new key file: in the state directory, then on the targets.
 fn replace(zone: &mut Zone, keys: &OwnerKeys, file: &OwnerKeyFile) -> Result<(), Failure> {
     let with_passphrase = passphrase_on_targets(zone);
     let path = zone.home.owner_key();

@@ -22,7 +22,6 @@ pub fn random_word_numbers() -> [usize; 3] {
     [0, 1, 2].map(|n| n * third + usize::from(random[n]) % third + 1)
 }
 
-/// The HTML of a kit.
 pub fn read(kit: &Path) -> Result<Zeroizing<String>, Failure> {
     let bytes = fsx::read_limited(kit, KIT_LEN_MAX).map(Zeroizing::new);
     let bytes = bytes.map_err(|source| HomeError::Io { what: "read", path: kit.to_owned(), source })?;

@@ -1,4 +1,4 @@
-//! The sheet with the logins of targets. After a disaster nothing else has them: the zone's own copy is behind them.
+//! The sheet with the targets' credentials. After a disaster nothing else has them: the zone's own copy is behind them.
 
 use std::path::Path;
 
@@ -18,14 +18,14 @@ use crate::i18n::Lang;
 const GROUP_LEN: usize = 5;
 const LINE_GROUPS: usize = 10;
 
-/// The details that let somebody in to one target.
+/// The credentials of one target.
 #[derive(Debug)]
 pub struct KitLogin {
     pub name: String,
     pub code: TargetCode,
 }
 
-/// The logins of all targets that need one.
+/// The credentials of all targets that need some.
 pub fn of_zone(zone: &Zone) -> Result<Vec<KitLogin>, Failure> {
     let mut all = Vec::new();
     for target in zone.state().targets.values() {
@@ -38,18 +38,18 @@ pub fn of_zone(zone: &Zone) -> Result<Vec<KitLogin>, Failure> {
     Ok(all)
 }
 
-/// Notes that a kit with today's logins was written.
+/// Records that a kit with the current credentials was written.
 pub fn note(zone: &Zone) -> Result<(), Failure> {
     note_of(zone.home.dir(), zone.state().targets.values())
 }
 
-/// Notes that the logins of these targets are kept outside the zone.
+/// Records that these targets' credentials are kept outside the zone.
 pub fn note_of<'a>(home: &Path, targets: impl Iterator<Item = &'a TargetRecord>) -> Result<(), Failure> {
     let noted = locations::credentials::note(home, &targets.filter_map(TargetRecord::login).collect());
     Ok(noted.map_err(|source| HomeError::Io { what: "write", path: home.to_owned(), source })?)
 }
 
-/// The sheet, or nothing if no target needs a login.
+/// The sheet, or nothing if no target needs credentials.
 pub(super) fn sheet(lang: Lang, logins: &[KitLogin]) -> Zeroizing<String> {
     if logins.is_empty() {
         return Zeroizing::default();
@@ -59,7 +59,7 @@ pub(super) fn sheet(lang: Lang, logins: &[KitLogin]) -> Zeroizing<String> {
         return Zeroizing::default();
     };
     let texts: Vec<_> = logins.iter().map(|login| Zeroizing::new(login.code.to_text().to_uppercase())).collect();
-    // Space for all of it at once: a text that grows leaves copies behind.
+    // Allocated at once: a string that grows leaves copies behind.
     let space: usize = texts.iter().map(|text| 2 * text.len() + 524_288).sum();
     let mut out = Zeroizing::new(String::with_capacity(sheet.len() + space));
     out.push_str(before);

@@ -1,5 +1,5 @@
-//! Where a kit is written, and how it takes the place of the one before: a change of keys that is interrupted leaves
-//! the kit that opens the zone, and never one that does not.
+//! Where a kit is written, and how it replaces the previous one: an interrupted key change leaves the kit that opens
+//! the zone, and never one that does not.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -17,7 +17,7 @@ use crate::errors::{Failure, table};
 /// Bytes of a kit at most.
 pub const KIT_LEN_MAX: u64 = 4 << 20;
 
-/// Refuses to write over what is there, unless it is a kit of this zone.
+/// Refuses to overwrite a file, unless it is a kit of this zone.
 pub fn refuse_foreign(path: &Path, zone: Option<ZoneId>) -> Result<(), Failure> {
     let is_own = |zone: ZoneId| {
         let bytes = fsx::read_limited(path, KIT_LEN_MAX).map(zeroize::Zeroizing::new);
@@ -46,12 +46,11 @@ struct Pending {
     key: Digest,
 }
 
-/// The outcome for a pending kit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PendingKitOutcome {
     /// Its keys are the zone's: it is in its place.
     InPlace,
-    /// Its keys never came to be: it is gone, and the one before holds.
+    /// Its keys never took effect: it is removed, and the previous kit holds.
     Dropped,
 }
 
@@ -70,7 +69,7 @@ fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
     move |e| Failure::new(table::KIT_UNWRITABLE, what).why(Text::of(&e)).help("choose another file with --kit")
 }
 
-/// Writes a kit beside the place that it is to have. [`settle`] puts it there, once the key file is the new one.
+/// Writes a kit beside its final path. [`settle`] moves it there, once the key file is the new one.
 pub fn stage(home: &StateDir, html: &[u8], kit: &Path, key_file: &[u8]) -> Result<(), Failure> {
     let kit = real(kit);
     kits::note(home.dir(), &kit)?;
@@ -79,11 +78,11 @@ pub fn stage(home: &StateDir, html: &[u8], kit: &Path, key_file: &[u8]) -> Resul
     record(home).store(&pending).map_err(|e| failed(&kit)(e.into()))
 }
 
-/// Puts a kit that waits into its place if the zone's key file is the one that it is for, else removes it. With
-/// `keep_old`, what was there is kept beside it.
+/// Moves a pending kit into place if the zone's key file is the one that it is for, else removes it. With `keep_old`,
+/// what was there is kept beside it.
 pub fn settle(home: &StateDir, keep_old: bool) -> Result<Option<PendingKitOutcome>, Failure> {
     let record = record(home);
-    // The record is written whole or not at all, so an unreadable one is somebody else's file, and stays.
+    // The record is written atomically, so an unreadable one is somebody else's file, and stays.
     let Some(pending) = record.load_if_readable() else { return Ok(None) };
     let kit = PathBuf::from(OsString::from_vec(pending.kit));
     let staged = beside(&kit, ".new");
@@ -99,7 +98,7 @@ pub fn settle(home: &StateDir, keep_old: bool) -> Result<Option<PendingKitOutcom
             }
             Some(PendingKitOutcome::InPlace)
         }
-        // Its disk is away: it waits until that is back.
+        // Its disk is unavailable: it waits until that is back.
         (true, false) if kit.parent().is_some_and(|dir| !dir.exists()) => return Ok(None),
         // It is in its place.
         (true, false) => None,
@@ -108,7 +107,7 @@ pub fn settle(home: &StateDir, keep_old: bool) -> Result<Option<PendingKitOutcom
             Some(PendingKitOutcome::Dropped)
         }
     };
-    // A cut write leaves words that nobody looks for.
+    // An interrupted write leaves words that nobody looks for.
     for left in [fsx::left_beside(&kit), fsx::left_beside(&staged)] {
         fsx::remove_file(&left).map_err(failed(&kit))?;
     }

@@ -14,7 +14,7 @@ use super::{KitInput, credentials, render_html};
 use crate::errors::{Failure, table};
 use crate::text::units;
 
-/// A kit opens everything: it must not lie where the backups do.
+/// A kit opens everything: it must not be stored with the backups.
 pub fn kit_is_apart(kit: &Path, targets: &[Url]) -> Result<(), Failure> {
     match target_around(kit, targets) {
         None => Ok(()),
@@ -84,6 +84,6 @@ pub fn printed_keys(file: &OwnerKeyFile, words: &Words) -> Result<Vec<zeroize::Z
     printed::texts(&keys, words).map_err(|e| Text::of(&e))
 }
 
-/// Where else the owner's sealed keys lie.
+/// Where else the owner's sealed keys are.
 pub const OTHER_KEY_FILE: &str =
     "each target has a copy named owner-key.json. Copy it here: it can be unlocked at least with the 24 recovery words";

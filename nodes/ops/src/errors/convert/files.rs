@@ -10,20 +10,19 @@ use zoneward_zone::home::files::{HOME_LOCK, STATE};
 
 use crate::errors::{Failure, typed};
 
-/// How a zone comes back whose state directory cannot be used any more.
+/// How to recover a zone whose state directory is unusable.
 pub const ANEW: &str = "leave this state directory unchanged. If the zone has other nodes, join again with an empty \
      state directory, after running this on one of them: zoneward node invite. Only if no other node remains, \
      recover the zone into a new state directory from a target and the recovery kit: zoneward --home DIR recover \
      --target URL";
 
-/// The folder to be given back: the state directory that a path is in, or the folder around it.
+/// The folder to be given back: the state directory that contains a path, or the parent folder.
 fn folder(path: &Path) -> &Path {
     let holds = |dir: &Path, name: &str| dir.join(name).symlink_metadata().is_ok();
     let is_home = |dir: &&Path| holds(dir, HOME_LOCK.name()) || holds(dir, STATE.name());
     path.ancestors().find(is_home).or(path.parent()).unwrap_or(path)
 }
 
-/// Adds the help for this error of the state directory's file at `path`.
 pub fn with_help(failure: Failure, path: &Path, e: &io::Error) -> Failure {
     let dir = folder(path);
     let shown = typed(&dir.display().to_string());

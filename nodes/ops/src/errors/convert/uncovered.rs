@@ -1,4 +1,4 @@
-//! The failure for a time that no backup and no moment covers.
+//! The failure for a time that no backup or recovery point covers.
 
 use zoneward_base::message::Text;
 

@@ -38,7 +38,7 @@ fn apply(line: &ActivityLine, open: &mut BTreeSet<String>) {
     match outcome {
         Outcome::Stopped => {}
         Outcome::Done => open.retain(|name| !sources.contains(name)),
-        // The lines of earlier releases do not tell which source had the problem.
+        // The lines of earlier releases do not say which source had the problem.
         Outcome::Partial | Outcome::Failed if line.incomplete.is_empty() => open.extend(sources.iter().cloned()),
         Outcome::Partial | Outcome::Failed => open.extend(line.incomplete.iter().cloned()),
     }

@@ -1,5 +1,5 @@
-//! The lines for damage that was healed. The state keeps a damaged copy beside its replacement, so none is missed,
-//! however quick the repair was.
+//! The lines for repaired damage. The state keeps a damaged copy beside its replacement, so none is missed, however
+//! quick the repair was.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub fn since(state: &State, known: &[ActivityLine]) -> Vec<ActivityLine> {
 
 /// The target of each damaged or lost copy that has a replacement, and when that was stored.
 fn replaced(state: &State) -> Vec<(TargetId, u64)> {
-    // Where a replacement went bad in its turn, only that one counts.
+    // If a replacement was itself damaged later, only that one counts.
     let mut bad: BTreeMap<(SectorId, TargetId), u64> = BTreeMap::new();
     for copy in state.copies.unsettled().filter(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost)) {
         let stored_ms = bad.entry((copy.sector, copy.target)).or_default();

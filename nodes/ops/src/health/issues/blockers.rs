@@ -1,11 +1,11 @@
-//! Problems that a backup would repair, while another problem keeps that backup from being made.
+//! Problems that a backup would repair, while another problem blocks that backup.
 
 use zoneward_model::health::safety_rating::{AffectedSources, RatingCause};
 use zoneward_model::records::RefusedSource;
 
 use super::{HealthIssue, HealthIssueKind};
 
-/// Sets [`HealthIssue::hindered_by`]. A hindrance that follows from another problem gives way to that one.
+/// Sets [`HealthIssue::hindered_by`]. A blocker that follows from another problem is replaced by that one.
 pub fn note_hindrances(all: &mut [HealthIssue]) {
     let of =
         |t: &HealthIssue| all.iter().find(|by| hinders(by, t)).map(|by| by.because.as_ref().unwrap_or(&by.key).clone());
@@ -30,7 +30,7 @@ fn hinders(by: &HealthIssue, issue: &HealthIssue) -> bool {
             stops_all(&by.kind)
                 || matches!(&by.kind, Level(Refused { source: own, .. } | SourceWaits { source: own, .. }) if covers(own, source))
         }
-        // A source that was left out counts as doubtful. If its files are still there, they need no restore.
+        // A skipped source counts as suspect. If its files are still there, they need no restore.
         Level(OneDisk { source, .. }) => {
             matches!(&by.kind, Level(Refused { source: own, code, .. }) if covers(own, source) && !may_be_gone(*code))
         }

@@ -1,4 +1,4 @@
-//! The findings of the two levels as problems.
+//! The findings of the two ratings as problems.
 
 use zoneward_model::health::safety_rating::{AffectedSources, RatingCause, WEEK_MS};
 use zoneward_model::membership::uptime::UptimeClass;
@@ -61,8 +61,8 @@ fn trouble(sight: HealthInputs<'_>, cause: &RatingCause) -> HealthIssue {
         RatingCause::NoDaemon | RatingCause::UpgradeNeeded { .. } => {
             about(Subject::Device(device_name(state, sight.here.me)))
         }
-        // The levels merge the other causes over all sources and name the first. A key with that name would change when
-        // only that source recovers.
+        // The ratings merge the other causes over all sources and name the first. A key with that name would change
+        // when only that source recovers.
         RatingCause::NoMajority { node, .. }
         | RatingCause::NothingWorks { node, .. }
         | RatingCause::SourceWaits { node, standing: Some(MemberState::Member), .. } => {

@@ -7,9 +7,9 @@ use zoneward_zone::follow_status::FollowStatus;
 use super::{HealthInputs, HealthIssue, HealthIssueKind, NIGHT_MS, Severity, device_name, sleeps};
 use crate::i18n::next_commands::path_text;
 
-/// A restart of a server or a router passes within this time.
+/// A server or a router restarts within this time.
 const LASTING_MS: u64 = 5 * 60_000;
-/// A follower that has confirmed nothing for so long hangs. A scan of a large folder takes less.
+/// A follower that has confirmed nothing for this long is hung. A scan of a large folder takes less.
 const STALLED_MS: u64 = 30 * 60_000;
 
 impl HealthInputs<'_> {
@@ -28,7 +28,7 @@ impl HealthInputs<'_> {
         let device = device_name(self.state, node);
         let path = path_text(&self.state.full_name(s));
         if self.here.daemon.is_none() {
-            // Nobody is heard, so nothing is known of other devices.
+            // There are no reports, so nothing is known of other nodes.
             return (node == self.here.me)
                 .then(|| self.on_source(s.id, HealthIssueKind::MomentsNeedDaemon {}).on(device));
         }
@@ -60,7 +60,7 @@ impl HealthInputs<'_> {
             all.push(about(HealthIssueKind::SourceUnfollowed { path: path(), off: None }).since(ms));
         }
         if let Some(ms) = f.unsent_since_ms.filter(|ms| age(*ms) >= LASTING_MS) {
-            // A laptop leaves its targets for the day.
+            // A laptop may be away from its targets all day.
             let is_out = sleeps(report) && age(ms) < NIGHT_MS;
             all.push(
                 about(HealthIssueKind::MomentsUnsent { why: f.unsent_why.clone() })

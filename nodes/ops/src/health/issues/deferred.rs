@@ -1,4 +1,4 @@
-//! Work that waits for the end of a pause, for a line that is not metered, or for mains power.
+//! Work that waits for the end of a pause, for an unmetered connection, or for mains power.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub fn holds(state: &State, reports: &BTreeMap<NodeId, NodeReport>, me: NodeId, 
     all
 }
 
-/// A row of pauses that outlasts a day is a warning, and so reaches the channels.
+/// Consecutive pauses that last over a day are a warning, and so trigger a notification.
 fn of_pause(state: &State, own: Option<&NodeReport>, now_ms: u64) -> Option<HealthIssue> {
     let pause = state.policy.pause?;
     // The daemon knows more clocks than this one.

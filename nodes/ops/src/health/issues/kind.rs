@@ -33,10 +33,10 @@ pub(super) struct Row {
     pub area: HealthIssueArea,
     /// It is advice on how the zone is set up, which may stand for months. All other kinds report an event.
     pub is_advice: bool,
-    /// Only the device that has this problem lists it. That includes the problems about an upgrade, which the nodes of
-    /// an earlier release do not know.
+    /// Only the node that has this problem lists it. That includes upgrade problems, which nodes of an earlier release
+    /// do not know.
     pub is_local: bool,
-    /// Its full sentence says when to type which of its two commands, so the second needs no comment.
+    /// Its full sentence says when to run which of its two commands, so the second needs no comment.
     pub explains_choice: bool,
 }
 
@@ -63,7 +63,7 @@ impl AlertTiming {
     }
 }
 
-/// A fact that can be replaced before a problem leaves the zone.
+/// A fact that can be redacted before a problem leaves the zone.
 pub(super) trait PrivateText {
     fn replace_with(&mut self, instead: &'static str);
 }
@@ -104,13 +104,12 @@ macro_rules! table {
         /// The kind of a problem, with its facts. The subject is not repeated here.
         #[derive(Clone, Debug, PartialEq)]
         pub enum HealthIssueKind {
-            /// A finding of the reliability or availability level.
+            /// A finding of the safety or availability rating.
             Level(RatingCause),
             $($kind { $($fact: $type),* },)*
         }
 
         impl HealthIssueKind {
-            /// The facts as a JSON object.
             pub fn facts(&self) -> Value {
                 match self {
                     $(Self::$kind { $($fact),* } => json!({ $((stringify!($fact)): $fact),* }),)*
@@ -120,7 +119,7 @@ macro_rules! table {
                 }
             }
 
-            /// One of each kind, except those of the levels. Facts vary with `n`.
+            /// One of each kind, except those of the ratings. Facts vary with `n`.
             #[cfg(any(test, feature = "fixtures"))]
             pub fn examples(n: usize) -> Vec<Self> {
                 vec![$(Self::$kind { $($fact: super::fixtures::Example::example(n)),* }),*]
@@ -222,7 +221,7 @@ impl HealthIssueKind {
         self.row().is_local
     }
 
-    /// What each of its two commands is for, if a person types only one of them. All other commands are steps.
+    /// What each of its two commands is for, if they are alternatives. All other commands are steps.
     pub fn choice(&self) -> Option<CommandLeadIns> {
         match self {
             Self::Level(cause) => of_next(&cause.next()),
@@ -232,7 +231,7 @@ impl HealthIssueKind {
 }
 
 impl HealthIssue {
-    /// The commands, the most likely first. Words in capitals are for the reader to fill in.
+    /// The commands, the most likely first. Words in capitals are placeholders.
     pub fn commands(&self) -> Vec<Text> {
         match &self.kind {
             HealthIssueKind::Level(cause) => next_commands::commands(&cause.next()),
@@ -240,7 +239,7 @@ impl HealthIssue {
         }
     }
 
-    /// The wait before a notification, and its reminders; `None` if none is sent. `sleeps` knows the devices that are
+    /// The wait before a notification, and its reminders; `None` if none is sent. `sleeps` knows the nodes that are
     /// often off.
     pub(crate) fn pace(&self, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, CaseRepeat)> {
         let pace = self.kind.pace(me, &sleeps).unwrap_or(AlertTiming::after(0));

@@ -1,4 +1,4 @@
-//! Facts that only this device knows. This is the one part of the list that reads files or asks targets.
+//! Facts that only this node knows. This is the only part of the list that reads files or queries targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -30,7 +30,6 @@ use super::{HealthIssue, HealthIssueKind, HealthIssueNotes, Severity, Subject};
 use crate::health::status::NodeStatus;
 use crate::notifications::channels::delivery_state::{DeliveryFile, DeliveryState};
 
-/// The observations of one device.
 #[derive(Debug, Default)]
 pub struct LocalObservations {
     pub me: NodeId,
@@ -38,7 +37,7 @@ pub struct LocalObservations {
     pub(super) daemon: Option<DaemonObservations>,
     /// Another process holds the state directory, so a running backup may be alive.
     pub(super) is_guest: bool,
-    /// Targets that it cannot use, not even through another device, and why.
+    /// Targets that it cannot use, not even through another node, and why.
     pub(super) unusable: BTreeMap<TargetId, Text>,
     /// Targets on which parity has repaired damage.
     pub(super) suspicions: BTreeMap<TargetId, TargetSuspicion>,
@@ -46,11 +45,11 @@ pub struct LocalObservations {
     pub(super) older_servers: BTreeSet<TargetId>,
     /// How far the zone's dates were ahead of its clock.
     pub(super) dates_ahead_ms: Option<u64>,
-    /// The devices that no longer accept its key.
+    /// The nodes that no longer accept its key.
     pub(super) refused_by: Vec<String>,
     /// The number of its offline backups that it has not handed over.
     pub(super) offline_backups: u64,
-    /// The open alarms of corruption, as its offline backups have them.
+    /// The open corruption alarms, according to its offline backups.
     pub(super) offline_alarms: Vec<zoneward_model::retention::alarms::Alarm>,
     /// The database servers that run on it.
     pub(super) servers: Arc<[discovery::RunningDatabase]>,
@@ -58,17 +57,17 @@ pub struct LocalObservations {
     pub(super) dead_data: Option<DeadData>,
     /// Its rollback, or why the journal cannot be read.
     pub(super) rollback: Option<Result<OwnRollback, Text>>,
-    /// Its recovery is unfinished, and when that began if the note can be read.
+    /// Its recovery is unfinished, with the start time if the record is readable.
     pub(super) recovery: Option<Option<u64>>,
     pub(super) not_back: Vec<PendingItem>,
     pub(super) cut_loads: Vec<unfinished::Record>,
-    /// Files of other computers that it has begun again and again.
+    /// Files of other computers whose backup it has restarted repeatedly.
     pub(super) stuck_files: Vec<(SourceId, remote::Unfinished)>,
     /// The path of a recovery kit that is in the state directory.
     pub(super) kit: Option<String>,
     pub(super) proof: Option<KitProof>,
     pub(super) notes: HealthIssueNotes,
-    /// The channels through which notices do not arrive, and since when.
+    /// The channels that fail to deliver notifications, and since when.
     pub(super) failing_channels: Vec<(String, u64)>,
     /// Why its list of channels cannot be read.
     pub(super) channels_unreadable: Option<Text>,
@@ -78,7 +77,7 @@ pub struct LocalObservations {
 pub(super) struct DaemonObservations {
     pub searching: bool,
     pub repaired: Option<Text>,
-    /// With the services.
+    /// Includes the services.
     pub actors: BTreeMap<String, WorkerHealth>,
     pub chores: Vec<ChoreReport>,
     pub missed_ports: Vec<crate::process::ports::MissedPort>,
@@ -113,7 +112,6 @@ impl LocalObservations {
         }
     }
 
-    /// The observations of a running node.
     pub fn of_node(node: &RunningNode, outlooks: BTreeMap<TargetId, TargetOutlook>) -> Self {
         let own = node.report();
         let is_lent = |id: &TargetId| own.through.get(id).is_some_and(Option::is_some);
@@ -145,7 +143,7 @@ impl LocalObservations {
         let failing = |book: &DeliveryState| {
             book.live().filter_map(|(id, channel)| Some((channel.name.clone(), book.post(id).failing_ms?))).collect()
         };
-        // A state that cannot be read is the problem of the next backup.
+        // An unreadable state is left to the next backup.
         let side = zoneward_zone::state::offline_state::read(home).ok().flatten().unwrap_or_default();
         Self {
             is_guest: home.is_guest(),
@@ -168,7 +166,7 @@ impl LocalObservations {
     }
 }
 
-/// Catalogs that cannot be read are the problem of their target or copy. The next backup says it too.
+/// Unreadable catalogs are a problem of their target or copy. The next backup reports them too.
 fn dead_data(zone: &Zone) -> Option<DeadData> {
     DeadData::of_home(zone, false).unwrap_or_else(|e| {
         tracing::debug!(error = %chain(&e), "the dead data cannot be measured");

@@ -1,4 +1,4 @@
-//! The rows of the list of what is not back yet, as problems.
+//! The rows of the pending recovery list, as problems.
 
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::RatingCause;
@@ -12,7 +12,7 @@ use super::{HealthIssue, HealthIssueKind, Subject, device_name};
 use crate::errors::typed;
 use crate::text::units::show_path;
 
-/// The list of what is not back yet.
+/// The list of what is not yet restored.
 pub fn not_back_rows(zone: &Zone) -> Vec<PendingItem> {
     pending_items::rows(ReadingDevice::of(zone), |target| zone.target(target).is_some())
 }
@@ -84,7 +84,7 @@ pub(super) fn explains(row: &HealthIssue, effect: &HealthIssue) -> bool {
 }
 
 impl HealthIssue {
-    /// Whether it is a row of the list of what is not back yet.
+    /// Whether it is a row of the pending recovery list.
     pub fn is_pending_item(&self) -> bool {
         matches!(self.kind, HealthIssueKind::NotBack { .. })
     }

@@ -1,4 +1,4 @@
-//! Finds the problems that the levels do not cover.
+//! Finds the problems that the ratings do not cover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,22 +31,22 @@ use crate::i18n::next_commands::path_text;
 use crate::mirrors::{FolderState, MirrorView, behind_since};
 use crate::zone::feature_level;
 
-/// A clock that is off by more is named. S3 refuses signatures that are 15 minutes off.
+/// A larger clock skew is reported. S3 refuses signatures that are 15 minutes off.
 const CLOCK_OFF_MS: u64 = 300_000;
-/// A target that is full in more days than these is only mentioned.
+/// A target with more days than this until it is full is only mentioned.
 const FULL_DAYS: u64 = 14;
-/// A backup that is later than its schedule by less is not mentioned.
+/// A backup that is overdue by less is not reported.
 const LATE_MS: u64 = 3 * 3_600_000;
 /// Another computer may be off for a weekend.
 const REMOTE_LATE_MS: u64 = 3 * DAY_MS;
-/// A mirror that lacks a backup for less is not mentioned.
+/// A mirror that lags behind a backup by less is not reported.
 const MIRROR_LATE_MS: u64 = 3_600_000;
 /// The time that the owner of a new zone has to print the kit and try it.
 const KIT_MS: u64 = 2 * DAY_MS;
 
 pub(super) fn find(sight: HealthInputs<'_>) -> Vec<HealthIssue> {
     let mut all = Vec::new();
-    // Nothing else comes back before the files.
+    // Nothing else is restored before the files.
     if sight.here.recovery.is_none() {
         let rows = sight.here.not_back.iter().filter(|row| !super::pending_recovery::repeats_alarm(sight.state, row));
         all.extend(rows.map(|row| super::of_row(sight.state, row)));
@@ -132,14 +132,14 @@ pub fn of_disk(device: String, FailingDisk { disk, label, why, holds, least_byte
     HealthIssue::new(kind, Subject::Device(device)).part(disk)
 }
 
-/// When a source counts as late: a schedule has come twice since its backup, and no longer waits for idle nodes.
+/// When a source counts as late: a schedule was due twice since its backup, and no longer waits for idle nodes.
 fn late_at(schedule: &Schedule, backed_up_ms: u64) -> Option<u64> {
     let moments = calendar::parse(&schedule.cron, schedule.time_zone.as_deref()).ok()?;
     let first = moments.after(backed_up_ms.max(schedule.since_ms))?;
     Some(moments.after(first)?.max(first + u64::from(schedule.idle_wait_min) * 60_000))
 }
 
-/// The first turn of a schedule after a backup, and the moment from which people are told that it has not come.
+/// The first scheduled run after a backup, and the time from which it is reported as missed.
 fn due_at(schedule: &Schedule, backed_up_ms: u64) -> Option<(u64, u64)> {
     let moments = calendar::parse(&schedule.cron, schedule.time_zone.as_deref()).ok()?;
     let first = moments.after(backed_up_ms.max(schedule.since_ms))?;
@@ -311,7 +311,7 @@ impl HealthInputs<'_> {
             schedules.filter_map(|(_, x)| due_at(x, backed_up)).filter(|(_, reported)| *reported <= self.now_ms).min();
         let may_still_be_off = s.is_remote() && age_ms < REMOTE_LATE_MS;
         let is_under_way = is_read && awake;
-        // Without a daemon no schedule runs, and nobody is heard.
+        // Without a daemon no schedule runs, and no node reports.
         if let Some((at, _)) = due
             && self.here.daemon.is_some()
             && !may_still_be_off
@@ -434,7 +434,7 @@ impl HealthInputs<'_> {
     }
 
     fn of_checkpoints(&self, all: &mut Vec<HealthIssue>) {
-        // Folds come each hour. Those of one day are one problem, which the tag on the newest ends.
+        // Compactions run hourly. Those of one day are one problem, which a tag on the newest resolves.
         let mut of_compactions = BTreeMap::new();
         let mut changes = sudden(self.state);
         for alarm in self.state.alarm_records().filter(|alarm| alarm.is_open()) {
@@ -552,7 +552,7 @@ impl HealthInputs<'_> {
         if signs().any(|(_, s)| s.has_fork()) {
             all.push(HealthIssue::new(HealthIssueKind::ZoneForked { devices, targets }, Subject::Zone));
         }
-        // Its command is typed on any other device.
+        // Its command is run on any other node.
         let doubled = |id, running| {
             self.on_device(id, HealthIssueKind::DeviceDoubled { running })
                 .on(None)
@@ -607,8 +607,8 @@ impl HealthInputs<'_> {
         if let Some(path) = self.here.kit.clone() {
             return Some(self.on_device(me, HealthIssueKind::KitInHome { path }));
         }
-        // A proof is noted in one state directory, so only one device asks for it: the one that made the keys, or the
-        // oldest.
+        // A proof is recorded in one state directory, so only one node asks for it: the one that created the keys, or
+        // the oldest.
         let zone = state.zone.as_ref()?;
         let members = state.nodes.values().filter(|n| n.standing == MemberState::Member);
         members.min_by_key(|n| (Some(n.id) != zone.owner_file_by, n.joined_ms, n.id)).filter(|n| n.id == me)?;

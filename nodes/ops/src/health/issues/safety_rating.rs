@@ -1,4 +1,4 @@
-//! The reliability and availability levels with their findings, as text and as JSON.
+//! The safety and availability ratings with their findings, as text and as JSON.
 
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::{Level, RatingCause};
@@ -6,7 +6,6 @@ use zoneward_model::health::safety_rating::{Level, RatingCause};
 use super::HealthIssueKind;
 use crate::i18n::{RatingKind, RatingText, next, next_commands, rung};
 
-/// A finding in words.
 pub fn cause(cause: &RatingCause) -> Text {
     HealthIssueKind::Level(cause.clone()).text("", 0)
 }
@@ -21,7 +20,7 @@ pub fn title(ladder: RatingKind, level: &Level) -> Text {
     }
 }
 
-/// A level as JSON; English, as all JSON.
+/// A rating as JSON, which is always in English.
 pub fn json(ladder: RatingKind, level: &Level) -> serde_json::Value {
     let r = rung(ladder, level.number);
     let act = |c: &RatingCause| next(&c.next());

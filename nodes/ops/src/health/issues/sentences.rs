@@ -7,7 +7,7 @@ use super::{Headline, HealthIssue, HealthIssueArea, HealthIssueKind, Subject};
 use crate::i18n;
 use crate::text::escape::one_line;
 
-/// The first line of `status` and of Home: the loss that the level stands for.
+/// The first line of `status` and of Home: the loss that the rating stands for.
 pub fn headline(headline: Headline) -> Text {
     Text::from(match headline {
         Headline::Empty => "Nothing is backed up yet",
@@ -25,7 +25,6 @@ pub fn headline(headline: Headline) -> Text {
     })
 }
 
-/// Describes a problem and its remedy.
 pub fn text(issue: &HealthIssue) -> Text {
     match parts(issue) {
         (what, None) => what,
@@ -42,7 +41,7 @@ pub fn parts(issue: &HealthIssue) -> (Text, Option<Text>) {
     }
 }
 
-/// The first of [`parts`] for a place that shows the commands apart from it.
+/// The first of [`parts`], for views that show the commands separately.
 pub fn without_commands(issue: &HealthIssue) -> Text {
     issue.kind.text(issue.subject.name(), issue.since_ms.unwrap_or(0))
 }
@@ -52,12 +51,12 @@ pub fn hindered() -> Text {
     t!("fix the problem that blocks backups, then run a backup")
 }
 
-/// What follows from the problem that was just told, until it is repaired.
+/// The effect of the problem just reported, until it is repaired.
 pub fn meanwhile(effect: &Text) -> Text {
     t!("meanwhile, {effect}")
 }
 
-/// The commands of a problem. The device is named unless it is `me`, and a command that replaces the first says so.
+/// The commands of a problem. The node is named unless it is `me`, and an alternative to the first command says so.
 pub fn commands(issue: &HealthIssue, me: &str) -> Vec<Text> {
     let mut all = issue.commands();
     if let Some(other) = all.get_mut(1)
@@ -69,7 +68,7 @@ pub fn commands(issue: &HealthIssue, me: &str) -> Vec<Text> {
     on_device(all, issue.device.as_deref().filter(|d| *d != me))
 }
 
-/// Names the device on which to type the first command.
+/// Names the node on which to run the first command.
 pub fn on_device(mut all: Vec<Text>, device: Option<&str>) -> Vec<Text> {
     if let Some(first) = all.first_mut()
         && let Some(device) = device
@@ -101,12 +100,11 @@ pub fn summary(open: usize) -> Text {
     if open == 0 { t!("nothing needs attention") } else { t!("{open} to review") }
 }
 
-/// The heading of the things to do.
 pub fn to_do() -> Text {
     t!("to do:")
 }
 
-/// The heading of the list of what is not back yet.
+/// The heading of the pending recovery list.
 pub fn not_back() -> Text {
     t!("not yet restored:")
 }
@@ -132,7 +130,6 @@ pub fn pending_item_lines(rows: &[HealthIssue], me: &str) -> Vec<Text> {
     if rows.is_empty() { Vec::new() } else { lines }
 }
 
-/// The heading of all that follows the things to do.
 pub fn details() -> Text {
     t!("details:")
 }

@@ -1,4 +1,4 @@
-//! The few things that a device remembers about problems: which were deferred, and how much waited on the last days.
+//! The few things that a node remembers about problems: which were deferred, and the backlog of recent days.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,7 +22,7 @@ pub struct HealthIssueNotes {
 }
 
 impl HealthIssueNotes {
-    /// Notes that cannot be read are none: a person is then asked once more.
+    /// Unreadable notes count as empty: the user is then asked again.
     pub fn read(home: &Path) -> Self {
         HomeFile::of(&files::ISSUE_NOTES, home).load_if_readable().unwrap_or_default()
     }

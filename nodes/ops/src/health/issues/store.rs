@@ -14,7 +14,7 @@ use zoneward_sectors::ids::NodeId;
 
 use super::{HealthIssue, HealthIssueKind, Severity, Subject, device_name};
 
-/// The one that best explains the store's availability comes first. Without reports, nothing is said of devices.
+/// The one that best explains the store's availability comes first. Without reports, node problems are omitted.
 pub fn of_store(
     state: &State,
     reports: &BTreeMap<NodeId, NodeReport>,
@@ -109,7 +109,7 @@ fn of_engine(
         GarageFault::Program(unfit) => vec![garage_issue(device.clone(), unfit.clone())],
         GarageFault::Other(why) => vec![fails(why)],
         GarageFault::DisksMissing(paths) => {
-            // The device needs its share of what is stored, and its other disks hold a part of that.
+            // The node needs its share of what is stored, and its other disks hold a part of that.
             let share = (u128::from(count.used_bytes()) * u128::from(engine.size().min(store.usable())))
                 .checked_div(store.usable().into());
             let missing = engine.disks.iter().filter(|disk| paths.contains(&disk.path));

@@ -1,7 +1,7 @@
-//! The first lines of `status`, `top` and the console's Home: how it stands, and at most three things to do.
+//! The first lines of `status`, `top` and the console's Home: the overall state, and at most three things to do.
 //!
-//! One dead device causes several problems, and most zones have some advice open for months. Neither may hide that
-//! device. So the cause comes first, then all else that has happened, and advice last.
+//! One dead node causes several problems, and most zones have some advice open for months. Neither may hide that node.
+//! So the cause comes first, then all other events, and advice last.
 
 use zoneward_model::health::safety_rating::{RatingCause, SafetyRatings, WEEK_MS};
 
@@ -9,12 +9,11 @@ use super::causes::is_about_own_disk;
 use super::{HealthInputs, HealthIssue, HealthIssueKind, Severity};
 
 const TO_DO_MAX: usize = 3;
-/// From this level on nothing can be deferred, unless the zone holds nothing yet.
+/// From this rating on nothing can be deferred, unless the zone holds nothing yet.
 const URGENT: u8 = 5;
-/// A zone that holds so much is asked for a place outside the house even in its first week.
+/// A zone that holds this much is asked for an off-site target even in its first week.
 const MUCH_LEN: u64 = 10 << 30;
 
-/// The first line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Headline {
     /// No backup has ended yet.
@@ -25,14 +24,14 @@ pub enum Headline {
     Stopped,
     /// Some backups cannot be restored now.
     Unreadable,
-    /// Something has happened that the level of reliability does not show.
+    /// Something has happened that the safety rating does not show.
     Attention,
-    /// The loss that this level of reliability stands for.
+    /// The loss that this safety rating stands for.
     Level(u8),
 }
 
 impl Headline {
-    /// The worst fact of a zone that has backups and sources, from its two levels and [`StatusSummary::alarm`].
+    /// The worst fact of a zone that has backups and sources, from its two ratings and [`StatusSummary::alarm`].
     pub(super) fn of(reliability: u8, availability: u8, needs_attention: bool) -> Self {
         match (reliability, availability) {
             (6.., _) | (URGENT, ..6) => Self::Level(reliability),
@@ -43,7 +42,7 @@ impl Headline {
         }
     }
 
-    /// Of the reasons of both levels, the one that explains this line. A problem explains [`Self::Attention`].
+    /// Of the reasons of both ratings, the one that explains this line. A problem explains [`Self::Attention`].
     pub fn reason<'a>(self, reliability: &'a RatingCause, availability: &'a RatingCause) -> Option<&'a RatingCause> {
         match self {
             Self::Attention => None,
@@ -73,7 +72,7 @@ impl HealthIssue {
         self.severity == Severity::Error || is_left_out
     }
 
-    /// Whether it is this finding of a level.
+    /// Whether it is this finding of a rating.
     pub fn is_finding(&self, cause: &RatingCause) -> bool {
         matches!(&self.kind, HealthIssueKind::Level(own) if own == cause)
     }
@@ -82,18 +81,18 @@ impl HealthIssue {
 #[derive(Debug)]
 pub struct StatusSummary {
     pub headline: Headline,
-    /// The first of `to_do` has happened, and is the cause of the headline.
+    /// The first of `to_do` is an event, and is the cause of the headline.
     pub begins_with_cause: bool,
     /// The reason of the headline, if it follows from that cause and is not in `to_do` itself.
     pub effect: Option<HealthIssue>,
-    /// All that a loss has taken, and that is not back yet. None of it is in `to_do`.
+    /// Everything that was lost and is not yet restored. None of it is in `to_do`.
     pub not_back: Vec<HealthIssue>,
     /// Events, and then advice. In each part the worst comes first.
     pub to_do: Vec<HealthIssue>,
     /// Further things to do, those that were deferred included.
     pub more: usize,
     pub may_put_off: bool,
-    /// The worst trouble that endangers data or keeps files from their backup, whether it was deferred or not.
+    /// The worst problem that endangers data or keeps files from being backed up, deferred or not.
     pub alarm: Option<HealthIssue>,
 }
 
@@ -110,7 +109,7 @@ pub fn brief(sight: HealthInputs<'_>, issues: &[HealthIssue]) -> StatusSummary {
     asked.retain(|t| !not_back.iter().any(|row| row.key == t.key || t.because.as_ref() == Some(&row.key)));
     let count = asked.len();
     let is_deferred = |key: &String| may_put_off && here.notes.is_deferred(key, now_ms);
-    // Who puts off the first target is not asked for the first backup instead.
+    // A user who defers the first target is not asked for the first backup instead.
     asked.retain(|t| !(is_deferred(&t.key) || is_empty && t.hindered_by.as_ref().is_some_and(is_deferred)));
 
     let has_happened = alarm.is_some() || asked.iter().any(|t| !t.kind.is_advice());
@@ -124,10 +123,10 @@ pub fn brief(sight: HealthInputs<'_>, issues: &[HealthIssue]) -> StatusSummary {
         asked.contains(t) && !t.kind.is_advice() && !(is_empty && t.is_finding(&RatingCause::NoTargets))
     };
     let deepest = with_causes(reason, issues).into_iter().rfind(can_be_cause);
-    // A lost majority names the silent device too, and has the other way out.
+    // A lost quorum names the offline node too, and offers the other remedy.
     let cause = deepest.map(|cause| asked.iter().copied().find(|t| repeats(cause, t)).unwrap_or(cause));
 
-    // The list is sorted by severity. The cure for a bad level is the first of its part.
+    // The list is sorted by severity. The fix for a bad rating comes first in its part.
     asked.sort_by_key(|t| (cause != Some(*t), t.kind.is_advice(), !(is_reason(t) && level > 3)));
     let mut to_do: Vec<HealthIssue> = Vec::new();
     for issue in asked {
@@ -153,7 +152,7 @@ fn headline_of(sight: HealthInputs<'_>, has_alarm: bool, has_happened: bool) -> 
     if sight.state.sources.is_empty() && reliability.number < 6 {
         return Headline::NoSources;
     }
-    // A level that only stands for advice gives way.
+    // A rating that only reflects advice yields to an event.
     if has_happened && reliability.number < 6 && HealthIssueKind::Level(reliability.reason.clone()).is_advice() {
         return match availability.number {
             6.. => Headline::Unreadable,
@@ -164,7 +163,7 @@ fn headline_of(sight: HealthInputs<'_>, has_alarm: bool, has_happened: bool) -> 
     Headline::of(reliability.number, availability.number, has_alarm)
 }
 
-/// A problem, then the one that explains or hinders it, and so on.
+/// A problem, then the one that explains or blocks it, and so on.
 fn with_causes<'a>(first: Option<&'a HealthIssue>, all: &'a [HealthIssue]) -> Vec<&'a HealthIssue> {
     let cause_of = |t: &&HealthIssue| {
         let key = t.because.as_ref().or(t.hindered_by.as_ref())?;
@@ -173,7 +172,7 @@ fn with_causes<'a>(first: Option<&'a HealthIssue>, all: &'a [HealthIssue]) -> Ve
     std::iter::successors(first, cause_of).take(all.len()).collect()
 }
 
-/// Whether a problem would tell a person the same as one that they have just read.
+/// Whether a problem would only repeat one that the user has just read.
 fn repeats(issue: &HealthIssue, earlier: &HealthIssue) -> bool {
     use RatingCause::{NoMajority, NodeDown, NothingWorks};
     let HealthIssueKind::Level(own) = &issue.kind else { return false };

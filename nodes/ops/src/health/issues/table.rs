@@ -724,7 +724,7 @@ table! {
             private: [why];
         }
 
-        // Only a notice at the end of a backup without a daemon has this one: the state keeps no trace of it.
+        // Only used in the notification after a backup without a daemon: the state keeps no trace of it.
         BackupFailed { code: u16 } = ("backup-failed", Warning, Zone) {
             text: "the last backup failed (ZW-{code})";
             commands: ["zoneward backup"];
@@ -863,7 +863,7 @@ table! {
         }
     }
 
-    // The findings of the two levels. Their commands follow from `RatingCause::next`.
+    // The findings of the two ratings. Their commands follow from `RatingCause::next`.
     levels {
         AllSurvives {} = ("all-survives", Info, Zone) {
             text: "every source has a complete off-site copy that is at most a day old";
@@ -1011,7 +1011,7 @@ table! {
         }
         UpgradeNeeded { node } = ("upgrade-needed", Error, Zone, is_local) {
             text: "{node} makes only offline backups until the zone is upgraded";
-            // It passes while somebody updates one node after the other.
+            // This is temporary during a rolling upgrade.
             notify: AlertTiming::after(10 * MINUTE_MS);
         }
         NobodyWorks { node } = ("nobody-works", Warning, Devices) {
@@ -1025,7 +1025,7 @@ table! {
             }
             text: "{heard} of {} are reachable: no quorum; {}",
                 plural(*voters as u64, "voting node", "voting nodes"), down(node, *standing);
-            // A laptop that has left the house hears no majority either.
+            // A laptop that is off site reaches no quorum either.
             notify: AlertTiming::after(if sleeps(me) || sleeps(node) { DAY_MS } else { 10 * MINUTE_MS });
         }
         AllPaused { target } = ("all-paused", Warning, Zone) {

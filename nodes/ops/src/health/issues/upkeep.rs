@@ -1,4 +1,4 @@
-//! Problems that come with age alone: deleting that waits for an absent device, and limits that draw near.
+//! Problems that come with age alone: deletion that waits for an offline node, and approaching limits.
 
 use zoneward_model::health::safety_rating::{DAY_MS, WEEK_MS};
 use zoneward_model::limits::EXPORT_LEN_MAX;
@@ -7,9 +7,9 @@ use zoneward_model::records::heads;
 
 use super::{HealthInputs, HealthIssue, HealthIssueKind, Severity, Subject, device_name};
 
-/// A device may be off for a weekend without a word.
+/// A node may be off for a weekend without a warning.
 const STOP_MS: u64 = 3 * DAY_MS;
-/// A token is named for so long before its end, and after it.
+/// A token is reported for this long before and after it expires.
 const TOKEN_NOTICE_MS: u64 = 2 * WEEK_MS;
 
 impl HealthInputs<'_> {
@@ -19,7 +19,7 @@ impl HealthInputs<'_> {
         if heads::has_many_handovers(self.state) {
             all.push(HealthIssue::new(HealthIssueKind::HandoversMany {}, Subject::Zone));
         }
-        // A recovery reads a whole state and a difference from it.
+        // A recovery reads a full state and a delta.
         let newest = zoneward_model::planning::plan::newest_system(self.state);
         let whole = newest.and_then(|sector| self.state.sectors.get(&sector.base?));
         let bytes: u64 = newest.into_iter().chain(whole).map(|sector| sector.tar_len).sum();
@@ -49,7 +49,7 @@ impl HealthInputs<'_> {
 
     fn of_token(&self, token: &Token) -> Option<HealthIssue> {
         let life_ms = token.expires_ms.saturating_sub(token.created_ms);
-        // A token for a few days is meant to end.
+        // A short-lived token is meant to expire.
         let is_lasting = life_ms > WEEK_MS + DAY_MS / 2;
         let since_ms = token.expires_ms - TOKEN_NOTICE_MS.min(life_ms / 3);
         let is_near = (since_ms..token.expires_ms.saturating_add(TOKEN_NOTICE_MS)).contains(&self.now_ms);

@@ -8,7 +8,7 @@ use zoneward_base::message::Text;
 use super::{HealthIssue, Severity, Subject, sentences};
 use crate::text::units::utc_time;
 
-/// Something that is not as it should be. docs/dev/problems.md lists the kinds and their facts.
+/// A problem. docs/dev/problems.md lists the kinds and their facts.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Trouble)]
 pub struct TroubleView {
@@ -30,7 +30,7 @@ pub struct TroubleView {
     /// A sentence in English. Its wording may change.
     pub text: String,
     pub commands: Vec<String>,
-    /// The device on which to type the first command; `null` means any.
+    /// The node on which to run the first command; `null` means any.
     pub device: Option<String>,
     /// For sentences in other languages.
     #[serde(skip)]

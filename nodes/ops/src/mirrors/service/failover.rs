@@ -1,8 +1,8 @@
-//! The thread for `--auto`: a silent device may be dead, or only cut off and still running its program.
+//! The thread for `--auto`: an unresponsive node may be dead, or only partitioned and still running its program.
 //!
-//! So a mirror does not take over at once. It commits a *challenge*, and waits for all of the `--auto` time. A live
-//! device that sees the challenge answers it. One that does not has lost its permit by then, and has stopped its
-//! program. Without a person, a mirror takes over only with the newest backup, and never with suspect files.
+//! So a mirror does not take over at once. It commits a *challenge*, and waits the full `--auto` time. A live node that
+//! sees the challenge answers it. One that does not has lost its lease by then, and has stopped its program. An
+//! automatic takeover happens only with the newest backup, and never with suspect files.
 
 use std::time::Instant;
 
@@ -22,8 +22,8 @@ use crate::mirrors::setup::shorter_auto_s;
 use crate::mirrors::{change, known, update};
 
 impl FolderKeeper {
-    /// On the live device: renews the permit, and reports on the program. On a mirror: challenges a silent live device,
-    /// and takes over if that does not answer in time.
+    /// On the live node: renews the lease, and reports on the program. On a mirror: challenges a silent live node, and
+    /// takes over if that does not answer in time.
     pub(super) fn keep_in_touch(&self) {
         let mut backoff = MirrorBackoff::new();
         let mut vigil = ChallengeWait::default();
@@ -48,12 +48,12 @@ impl FolderKeeper {
         });
     }
 
-    /// Whether a device leaves two pings in a row unanswered.
+    /// Whether a node misses two pings in a row.
     fn is_silent(&self, device: NodeId) -> bool {
         !self.node.answers(&[device]) && !self.node.answers(&[device])
     }
 
-    /// Answers a challenge, renews the permit when that is due, and reports how the program's last start or check went.
+    /// Answers a challenge, renews the lease when due, and reports how the program's last start or check went.
     fn stay_live(&self, source: &Source) -> Result<(), Failure> {
         let cx = self.context();
         let asked_ms = steady_ms();
@@ -85,7 +85,7 @@ impl FolderKeeper {
         Ok(())
     }
 
-    /// Makes this mirror live without a person. Suspect files are left to one.
+    /// Makes this mirror live automatically. Suspect files are left to the user.
     fn take_over(&self, state: &State, source: &Source) -> Result<(), Failure> {
         let waits_for_person = self.records.intent_log()?.waits_in_turn == Some(source.mirrors.turn);
         if waits_for_person {

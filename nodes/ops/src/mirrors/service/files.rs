@@ -33,9 +33,9 @@ struct FileJob {
     wanted: Option<(LayerId, u64)>,
     /// The revision of the state at which the mirror last needed no update.
     ready_at: Option<u64>,
-    /// The knowledge of earlier updates. Without it, an update compares all files.
+    /// What earlier updates have learned. Without it, an update compares all files.
     trail: Option<UpdateTrail>,
-    /// When all files were last compared, by the steady clock.
+    /// When all files were last compared, by the monotonic clock.
     compared_ms: u64,
     /// The last good version during an alarm, and the revision at which that was looked up.
     good: Option<LayerId>,
@@ -156,7 +156,7 @@ impl FolderKeeper {
         });
     }
 
-    /// Whether the gate holds updates back, as during a pause.
+    /// Whether the gate blocks updates, as during a pause.
     fn is_held(&self) -> bool {
         let state = self.node.cluster.view();
         let Some(gate) = self.node.gate(&state) else { return false };
@@ -175,7 +175,7 @@ impl FolderKeeper {
     }
 
     fn update(&self, trail: &mut UpdateTrail) -> Result<(), Failure> {
-        // A command that holds the trees brings them forward itself.
+        // A command that holds the trees updates them itself.
         let Some(mut trees) = MirrorTrees::try_lock(&self.home, self.id)? else { return Ok(()) };
         self.node.need_majority()?;
         let (version, updated, reported) =
@@ -247,7 +247,7 @@ impl FolderKeeper {
         let is_fit =
             |id: &&NodeId| state.nodes.contains_key(id) && source.auto_s(**id).is_some() && self.node.answers(&[**id]);
         let Some(to) = source.mirrors.folders.keys().find(is_fit) else { return };
-        // A program that fails on both devices would go back and forth.
+        // A program that fails on both nodes would go back and forth.
         let came_by_failed_check = source.mirrors.moves.last().is_some_and(|last| last.how == MoveReason::Check);
         if came_by_failed_check {
             return;

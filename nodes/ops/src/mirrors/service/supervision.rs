@@ -1,8 +1,8 @@
 //! The thread that starts a source's program while its folder is live, and stops it as soon as a mirror might take
 //! over.
 //!
-//! A stop never asks the zone, so it works without a majority. A start does: it begins a new turn, so that no move that
-//! was decided earlier can still count. A start is abandoned when the permit ends.
+//! A stop never asks the zone, so it works without a quorum. A start does: it begins a new turn, which invalidates any
+//! move that was decided earlier. A start is abandoned when the lease expires.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -31,7 +31,7 @@ impl FolderKeeper {
         self.records.program().unwrap_or(Some(ProgramState::Unsure))
     }
 
-    /// Whether the program may run now: the folder is live, and with `--auto` the permit lasts. `known` gets the
+    /// Whether the program may run now: the folder is live, and with `--auto` the lease is valid. `known` gets the
     /// settings that this is judged by.
     fn may_run(&self, known: &mut MirrorSettings) -> bool {
         let now_ms = steady_ms();
@@ -61,7 +61,7 @@ impl FolderKeeper {
         let mut settings = MirrorSettings::default();
         let mut stops = MirrorBackoff::new();
         let mut starts = MirrorBackoff::new();
-        // This state directory may have slept through a takeover that left it a majority of its own.
+        // This state directory may have missed a takeover that left it a quorum of its own.
         let mut is_in_doubt = self.node.cluster.view().sources.get(&self.id).is_some_and(|s| s.is_live_on(self.me()));
         let runs = running();
         self.each_tick(|_, source| {
@@ -106,7 +106,7 @@ impl FolderKeeper {
         if program == Some(running()) {
             return Ok(());
         }
-        // Waiting for the zone may outlast the permit. If the program cannot be stopped, it is started all the same.
+        // Waiting for the zone may outlast the lease. If the program cannot be stopped, it is started anyway.
         if settings.auto_s.is_some() && program == Some(ProgramState::Unsure) {
             MirrorBackoff::new().run(self, "stop a program", || self.commands(settings).stop());
         }
@@ -123,7 +123,7 @@ impl FolderKeeper {
         Ok(())
     }
 
-    /// Fails unless this state directory is up to date and the folder has its files. Then ends the folder's life as a
+    /// Fails unless this state directory is up to date and the folder has its files. Then the folder stops being a
     /// mirror.
     fn prepare(&self, cx: &OpContext, is_in_doubt: &mut bool) -> Result<(), Failure> {
         if *is_in_doubt {
@@ -136,7 +136,7 @@ impl FolderKeeper {
         Ok(self.watch().lock(|| MirrorTrees::try_lock(&self.home, self.id))?.go_live()?)
     }
 
-    /// Runs `--start`, and gives it up when the program may no longer run.
+    /// Runs `--start`, and aborts it when the program may no longer run.
     fn run_start(&self, settings: &mut MirrorSettings) -> Result<(), Failure> {
         let own = settings.clone();
         let give_up = AtomicBool::new(false);

@@ -1,9 +1,8 @@
-//! An intruder forgets backups, shortens the rules and stops the schedules. None of that is a problem, because owners
-//! do it too. So such a change is only told, once to each channel (decision 0391).
+//! An intruder forgets backups, shortens retention and stops the schedules. None of that is a problem, because owners
+//! do it too. So such a change is only reported, once to each channel (decision 0391).
 //!
-//! The operation enters it as a case, and so it gets the retries and turns of any notice. Changes of one kind that
-//! still wait become one case. They have messages and a daily limit of their own, so that no flood hides one, or a
-//! problem.
+//! The operation records it as a case, so it gets the retries and sender rotation of any alert. Pending changes of one
+//! kind become one case. They have their own messages and daily limit, so that no flood hides a change or a problem.
 
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::DAY_MS;
@@ -35,7 +34,7 @@ const NAMES_MAX: usize = 5;
 const NAME_LEN_MAX: usize = 80;
 /// Bytes of the cases in one message. The rest waits for the next one.
 const LETTER_LEN_MAX: usize = 1500;
-/// Messages of one channel in a day. Half of them are kept for changes that delete.
+/// Messages per channel and day. Half of them are reserved for changes that delete.
 pub(super) const A_DAY_MAX: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +42,7 @@ pub enum ChangeKind {
     /// These two name the numbers of backups.
     Forgotten,
     Untagged,
-    /// These two name the command that sets what counted before.
+    /// These two name the command that restores the previous setting.
     RulesShortened,
     MomentsShortened,
     ShortenedByOwner,
@@ -133,7 +132,7 @@ fn deletes(case: &AlertOccurrence) -> bool {
     case.line.severity == Severity::Warning.name()
 }
 
-/// Has a change told that an operation has made. A zone without backups is still being set up.
+/// Reports a change that an operation has made. A zone without backups is still being set up.
 pub(crate) fn note(cx: &OpContext, kind: ChangeKind, names: Vec<String>) {
     let state = cx.state();
     if state.newest().is_none() || cx.is_rehearsal() {
@@ -144,7 +143,7 @@ pub(crate) fn note(cx: &OpContext, kind: ChangeKind, names: Vec<String>) {
     }
 }
 
-/// Enters a change, in the place of this device's last one of its kind if that still waits. Returns its key.
+/// Records a change, replacing this node's last one of its kind if that is still pending. Returns its key.
 pub(crate) fn enter(
     book: &mut DeliveryState,
     state: &State,
@@ -162,7 +161,7 @@ pub(crate) fn enter(
         }
     }
     if kind == ChangeKind::Forgotten {
-        // `undelete` refuses a backup that is back, or gone.
+        // `undelete` refuses a backup that is already undeleted, or gone.
         names.retain(|seq| seq.parse().is_ok_and(|seq| state.checkpoints.of(seq).any(|c| c.forgotten.is_some())));
     }
     for name in new {
@@ -188,8 +187,8 @@ fn new_case(line: CaseSummary, me: NodeId, now_ms: u64) -> AlertOccurrence {
     }
 }
 
-/// Enters each "that was me" that has ended an alarm of corruption without the passphrase. The state shows them,
-/// because a backup that carries the tag answers its own alarm, and that is never a problem.
+/// Records each "that was me" that has cleared a corruption alarm without the passphrase. The state shows them, because
+/// a backup that carries the tag answers its own alarm, and that is never a problem.
 pub(super) fn enter_claims(book: &mut DeliveryState, state: &State, me: NodeId, now_ms: u64) {
     for alarm in state.alarm_records().filter(|alarm| alarm.is_of_corruption() && alarm.stands() && !alarm.is_open()) {
         let key = format!("{KEY}{}-{}", alarm.source, alarm.seq);
@@ -213,7 +212,7 @@ fn is_owed(book: &DeliveryState, id: &str, channel: &Channel, key: &str, case: &
     is_for_it && book.told.get(&told_key(id, key)).is_none()
 }
 
-/// Ends the changes that all channels have heard of, and gives up this device's after 30 days.
+/// Closes the changes that all channels have received, and abandons this node's after 30 days.
 pub(super) fn close(book: &mut DeliveryState, me: NodeId, now_ms: u64) {
     for (key, case) in open(book) {
         let is_stale = case.owner == Some(me) && now_ms.saturating_sub(case.opened_ms) > WAIT_MS;
@@ -223,7 +222,7 @@ pub(super) fn close(book: &mut DeliveryState, me: NodeId, now_ms: u64) {
     }
 }
 
-/// Spares a channel a change.
+/// Skips a change for one channel.
 pub(crate) fn skip(book: &mut DeliveryState, id: &str, key: &str, now_ms: u64) {
     book.told.put(
         &told_key(id, key),
@@ -232,7 +231,7 @@ pub(crate) fn skip(book: &mut DeliveryState, id: &str, key: &str, now_ms: u64) {
     );
 }
 
-/// All that a channel has not heard of. Changes that delete come first.
+/// All that a channel has not received. Changes that delete come first.
 fn letters(book: &DeliveryState, id: &str, channel: &Channel) -> Vec<Notification> {
     let mut cases = open(book);
     cases.retain(|(key, case)| is_owed(book, id, channel, key, case));
@@ -254,7 +253,7 @@ fn letters(book: &DeliveryState, id: &str, channel: &Channel) -> Vec<Notificatio
     all
 }
 
-/// The next letter of changes, if the day has space for it.
+/// The next message about changes, if the daily limit allows it.
 pub(super) fn owed(book: &DeliveryState, id: &str, channel: &Channel, clock: &AlertClock) -> Option<Notification> {
     let letter = letters(book, id, channel).into_iter().next()?;
     let most = if letter.cases.iter().any(|(_, _, case)| deletes(case)) { A_DAY_MAX } else { A_DAY_MAX / 2 };
@@ -262,12 +261,12 @@ pub(super) fn owed(book: &DeliveryState, id: &str, channel: &Channel, clock: &Al
     (book.post(id).changes_ms.iter().filter(is_recent).count() < most).then_some(letter)
 }
 
-/// Whether a channel has yet to hear of a change.
+/// Whether a channel has yet to receive a change.
 pub fn has_untold_changes(book: &DeliveryState) -> bool {
     book.live().any(|(id, channel)| !letters(book, id, channel).is_empty())
 }
 
-/// The last messages of a channel that goes. No limit holds them back.
+/// The last messages of a channel that is being removed. No limit applies.
 pub(crate) fn last_messages(
     book: &DeliveryState,
     id: &str,

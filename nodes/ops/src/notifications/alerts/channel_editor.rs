@@ -1,4 +1,4 @@
-//! Adds, tests and removes channels. Tests and the last messages to a channel that goes are notices.
+//! Adds, tests and removes channels. Tests and the last messages to a removed channel are notifications.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -79,8 +79,7 @@ pub fn named(book: &DeliveryState, name: &str) -> Result<Vec<(String, Channel)>,
     Ok(all)
 }
 
-/// Enters a channel, in the place of those with its name or its destination. Returns its id and whether it replaces
-/// one.
+/// Adds a channel, replacing those with its name or its destination. Returns its id and whether it replaces one.
 fn enter(book: &mut DeliveryState, channel: &mut Channel, name: Option<&str>) -> Result<(String, bool), Failure> {
     let same = book.live().filter(|(_, c)| Some(c.name.as_str()) == name || c.leads_where(channel));
     let replaced: Vec<_> = same.map(|(id, c)| (id.to_owned(), c.name.clone())).collect();
@@ -99,7 +98,7 @@ fn enter(book: &mut DeliveryState, channel: &mut Channel, name: Option<&str>) ->
     Ok((id, !replaced.is_empty()))
 }
 
-/// Fails on a device whose state the others no longer take.
+/// Fails on a node whose state the others no longer accept.
 pub fn must_keep_data(sender: AlertSender<'_>) -> Result<(), Failure> {
     match sender {
         AlertSender::Node { state, me } if !keepers(state).contains(&me) => Err(Failure::new(
@@ -114,19 +113,19 @@ pub fn must_keep_data(sender: AlertSender<'_>) -> Result<(), Failure> {
 pub struct AddedChannel {
     pub id: String,
     pub channel: Channel,
-    /// It took the place of another one.
+    /// It replaced another one.
     pub replaces: bool,
     /// The server's answer to the test.
     pub answer: Option<String>,
 }
 
-/// The channels of one device or target server. Other devices learn of a change by an
+/// The channels of one node or target server. Other nodes learn of a change by an
 /// [`exchange`](crate::notifications::channels::exchange).
 pub struct ChannelEditor<'a> {
     pub shelf: &'a DeliveryFile,
     pub sender: AlertSender<'a>,
     pub stop: &'a AtomicBool,
-    /// Hears what a person should know of a test.
+    /// Receives messages for the user about a test.
     pub say: &'a dyn Fn(&Text),
 }
 
@@ -143,7 +142,7 @@ impl ChannelEditor<'_> {
         send(&channel.way, self.shelf.home(), &message, self.stop)
     }
 
-    /// Enters a channel in a copy of the book, and stores nothing.
+    /// Adds a channel to a copy of the state, and stores nothing.
     pub fn rehearse(
         &self,
         book: &mut DeliveryState,
@@ -199,8 +198,8 @@ impl ChannelEditor<'_> {
         Ok(AddedChannel { id, channel, replaces, answer })
     }
 
-    /// Tells channels that they go, and all else that they have not heard of. One that is broken can still be removed.
-    /// Returns the key of the change, of which the other channels hear as usual.
+    /// Sends channels a removal notification, and all else that is pending. A broken one can still be removed. Returns
+    /// the key of the change, which the other channels receive as usual.
     fn take_leave(&self, going: &[(String, Channel)], kind: ChangeKind) -> Result<Option<String>, Failure> {
         let AlertSender::Node { state, me } = self.sender else { return Ok(None) };
         if going.is_empty() || state.newest().is_none() {
@@ -236,7 +235,7 @@ impl ChannelEditor<'_> {
         })?
     }
 
-    /// Sends a test and notes its fate. Returns the server's answer, or why the test did not arrive.
+    /// Sends a test and records the outcome. Returns the server's answer, or why the test did not arrive.
     pub fn test(&self, id: &str, channel: &Channel) -> Result<Result<String, Text>, Failure> {
         let sent = self.send_test(&self.shelf.read()?, channel);
         self.shelf.edit(|book| {
@@ -245,7 +244,7 @@ impl ChannelEditor<'_> {
                 sent => book.note(id, sent.is_ok(), now_ms()),
             }
             if sent.is_ok() {
-                // The next round corrects what the test has told a ping's monitor.
+                // The next round corrects what the test has reported to a ping's monitor.
                 let well = alerts::test_is_well(book, channel, now_ms());
                 book.posts.put(id, ChannelDeliveries { well: Some(well), ..book.post(id) }, now_ms());
             }

@@ -25,7 +25,7 @@ impl AlertClock {
         u64::try_from(u128::from(ms) * u128::from(self.day_ms) / u128::from(DAY_MS)).unwrap_or(u64::MAX)
     }
 
-    /// Whether a wait is over. One that began on a clock that was far ahead is: better one notice more than silence.
+    /// Whether a wait is over. One that began on a clock that was far ahead is: an extra alert is better than none.
     pub fn passed(&self, from_ms: u64, wait_ms: u64) -> bool {
         self.now_ms + self.early_ms >= from_ms.saturating_add(self.span(wait_ms)) || self.is_ahead(from_ms)
     }

@@ -1,4 +1,4 @@
-//! What a channel is owed, which device sends it, and what is noted afterwards. Pure.
+//! What is due for a channel, which node sends it, and what is recorded afterwards. Pure.
 
 use zoneward_model::health::safety_rating::{DAY_MS, WEEK_MS};
 
@@ -10,9 +10,9 @@ use crate::notifications::channels::delivery_state::{
 };
 use crate::notifications::channels::{Channel, ChannelKind};
 
-/// Messages of one channel in a day. The last one is kept for errors.
+/// Messages per channel and day. The last one is reserved for errors.
 const A_DAY_MAX: usize = 6;
-/// A reminder is left out if the case was in a message so shortly before.
+/// A reminder is skipped if the case was in a message this recently.
 const NEAR_MS: u64 = 12 * HOUR_MS;
 const PAUSE_MAX_MS: u64 = 4 * HOUR_MS;
 /// A day, and the grace period of a monitor.
@@ -26,12 +26,11 @@ pub enum CatalogUpdates {
     Still,
 }
 
-/// The content of one message.
 #[derive(Clone, Debug, Default)]
 pub struct Notification {
     /// With the key of each case; new errors first.
     pub cases: Vec<(CatalogUpdates, String, AlertOccurrence)>,
-    /// It is the monthly proof of life.
+    /// It is the monthly heartbeat message.
     pub proof: bool,
     /// The report of a ping.
     pub well: bool,
@@ -47,7 +46,7 @@ impl Notification {
     }
 }
 
-/// What the channel was told of this occurrence of a problem.
+/// What the channel was sent about this occurrence of a problem.
 fn told<'b>(
     book: &'b DeliveryState,
     id: &str,
@@ -80,7 +79,7 @@ fn may_try(post: &ChannelDeliveries, clock: &AlertClock) -> bool {
     clock.passed(post.tried_ms, pause_ms)
 }
 
-/// Whether it is this device's turn. The one that added the channel comes first, and each failure passes the turn on.
+/// Whether it is this node's turn. The one that added the channel comes first, and each failure passes the turn on.
 fn has_turn(view: &RoundView<'_>, channel: &Channel, post: &ChannelDeliveries) -> bool {
     let mut able = view.in_order();
     able.retain(|id| channel.can_be_used_by(*id));
@@ -93,8 +92,8 @@ fn fails_pings(case: &AlertOccurrence, clock: &AlertClock) -> bool {
     case.stage == CaseStage::Open && case.repeat != CaseRepeat::Monthly && !is_stale_event
 }
 
-/// Whether the test of a ping may report that all is well. It must not calm a monitor that was told of a problem, or
-/// that has missed its daily call.
+/// Whether the test of a ping may report success. It must not reset a monitor that was sent a problem, or that has
+/// missed its daily ping.
 pub fn test_is_well(book: &DeliveryState, channel: &Channel, now_ms: u64) -> bool {
     let clock = AlertClock::at(now_ms);
     let is_calm = |(id, known): (&str, &Channel)| {
@@ -106,7 +105,7 @@ pub fn test_is_well(book: &DeliveryState, channel: &Channel, now_ms: u64) -> boo
         && !book.cases.iter().any(|(key, case)| !is_change(key) && fails_pings(case, &clock))
 }
 
-/// The letter that this device is to send through a channel now.
+/// The message that this node is to send through a channel now.
 pub fn owed(book: &DeliveryState, id: &str, view: &RoundView<'_>, clock: &AlertClock) -> Option<Notification> {
     let channel = book.channels.get(id)?.as_ref()?;
     let post = book.post(id);
@@ -140,24 +139,24 @@ pub fn owed(book: &DeliveryState, id: &str, view: &RoundView<'_>, clock: &AlertC
         let is_a_day_ago = post.sent_ms.last().is_none_or(|ms| clock.passed(*ms, DAY_MS));
         is_due = is_a_day_ago || post.well != Some(letter.well);
     } else {
-        // Two days are between the same hour of a date in any two time zones.
+        // The same hour of a date is at most two days apart in any two time zones.
         let last_ms = if clock.is_ahead(post.proof_ms) { 0 } else { post.proof_ms.max(channel.added_ms) };
         letter.proof =
             !cut_off && clock.first_sunday_ms().is_some_and(|ms| (last_ms + 2 * DAY_MS..=clock.now_ms).contains(&ms));
     }
     let is_recent = |ms: &&u64| !clock.is_ahead(**ms) && clock.now_ms < **ms + clock.span(DAY_MS);
     let has_space = post.sent_ms.iter().filter(is_recent).count() < A_DAY_MAX - usize::from(!letter.has_new_error());
-    // A device that is cut off must not say that all is well.
+    // A partitioned node must not report that all is well.
     ((is_due || letter.proof) && has_space && !(cut_off && letter.well)).then_some(letter)
 }
 
-/// Notes a try before it is made. So one that kills its daemon is not repeated at once.
+/// Records an attempt beforehand, so that one that kills its daemon is not repeated at once.
 pub fn begin(book: &mut DeliveryState, id: &str, now_ms: u64) {
     let post = book.post(id);
     book.posts.put(id, ChannelDeliveries { tries: post.tries.saturating_add(1), tried_ms: now_ms, ..post }, now_ms);
 }
 
-/// Notes that a letter arrived.
+/// Records that a message was delivered.
 pub fn arrived(book: &mut DeliveryState, id: &str, letter: &Notification, now_ms: u64) {
     book.note(id, true, now_ms);
     let mut post = book.post(id);

@@ -1,4 +1,4 @@
-//! Puts a letter into words, and into JSON.
+//! Renders a notification as text and as JSON.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::text::units::{local_time, utc_time};
 
 /// Bytes of problems in one text. With the rest it stays below ntfy's limit of 4,096.
 const ISSUES_LEN_MAX: usize = 2800;
-/// Accounts that a server's proof of life names, for the same reason.
+/// Accounts that a server's heartbeat message names, for the same reason.
 const ACCOUNTS_MAX: usize = 10;
 
 #[derive(Clone, Copy)]
@@ -52,7 +52,7 @@ impl AlertSender<'_> {
     }
 }
 
-/// Who writes, and when.
+/// The sender and the time.
 #[derive(Clone, Copy)]
 pub struct NotificationHeader<'a> {
     pub sender: AlertSender<'a>,
@@ -88,7 +88,7 @@ impl NotificationHeader<'_> {
         }
     }
 
-    /// Each device with the age of its stalest source, and the size of all copies.
+    /// Each node with the age of its stalest source, and the size of all copies.
     fn proof_of_zone(self, state: &State) -> Text {
         let complete = state.complete();
         let newest = |source| {
@@ -169,7 +169,7 @@ pub fn of_letter(letter: &Notification, from: NotificationHeader<'_>) -> Message
     Message { urgency, well: letter.well, ..message }
 }
 
-/// The one problem of a device whose zone does not open, so that it can make no round.
+/// The one problem of a node whose zone does not open, so that it cannot run a round.
 pub fn failure_message(sender: AlertSender<'_>, lang: Lang, now_ms: u64, code: u16) -> Message {
     let issue = HealthIssue::new(HealthIssueKind::BackupFailed { code }, Subject::Zone);
     let line = super::tracking::line(&issue);

@@ -22,12 +22,12 @@ use crate::notifications::channels::delivery_state::DeliveryStateError;
 use crate::notifications::channels::exchange::{self, NotificationService};
 
 pub(super) const ROUND_MS: u64 = MINUTE_MS;
-/// A device that has just started or woken up has not found its network, targets and peers yet.
+/// A node that has just started or woken up has not found its network, targets and peers yet.
 const SETTLE_MS: u64 = 2 * MINUTE_MS;
 /// The shortest round and the shortest time to settle, on the short days of tests.
 pub(super) const SHORTEST_MS: (u64, u64) = (250, 2_000);
 
-/// The service that tells people.
+/// The service that sends notifications.
 pub struct Notifier {
     desk: Arc<NotificationService>,
     day_ms: u64,
@@ -77,7 +77,7 @@ impl Rounds<'_> {
         let mut awake = Instant::now();
         let mut last = (Instant::now(), now_ms());
         while !self.stop.is_set() {
-            // The steady clock stands still while the device sleeps.
+            // The monotonic clock stops while the node sleeps.
             if now_ms().abs_diff(last.1 + zoneward_zone::util::log::millis(last.0.elapsed())) > MINUTE_MS {
                 awake = Instant::now();
             }
@@ -98,7 +98,7 @@ impl Rounds<'_> {
         let node = self.node;
         let me = node.id();
         let Some(shelf) = exchange::shelf(node) else { return Ok(()) };
-        // Whoever has a channel brings it here.
+        // Any node that has a channel sends it here.
         if shelf.read()?.channels.iter().next().is_none() {
             return Ok(());
         }
@@ -112,7 +112,7 @@ impl Rounds<'_> {
         }
 
         let state = node.cluster.view();
-        // Channels that owe a letter about a change, or another try, wait for this too.
+        // Channels with a pending change notification or retry wait for this too.
         if !self.pace.is_due(&state) {
             return Ok(());
         }

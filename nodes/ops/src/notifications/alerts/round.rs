@@ -21,7 +21,7 @@ use crate::notifications::channels::send::send;
 /// Timers start a little sooner or later each night.
 const TIMER_SLACK_MS: u64 = 4 * HOUR_MS;
 
-/// Sends what this device owes. Returns the channels that failed, with the causes.
+/// Sends what is due from this node. Returns the channels that failed, with the causes.
 pub(super) fn deliver(
     shelf: &DeliveryFile,
     sender: AlertSender<'_>,
@@ -41,7 +41,7 @@ fn deliver_by(
 ) -> Result<Vec<(String, Text)>, DeliveryStateError> {
     let mut failed = Vec::new();
     for (id, channel) in shelf.read()?.live() {
-        // The letters of changes come first, up to their daily limit.
+        // Messages about changes come first, up to their daily limit.
         while !stop.load(Ordering::Relaxed) {
             // If the state cannot be written, nothing is sent: it would be sent again in every round.
             let begun = shelf.edit(|book| {
@@ -81,7 +81,7 @@ fn deliver_by(
     Ok(failed)
 }
 
-/// Tells of changes, and of no problems. Returns the channels that failed, with the causes.
+/// Reports changes, but no problems. Returns the channels that failed, with the causes.
 pub fn changes_without_daemon(zone: &Zone, stop: &AtomicBool) -> Result<Vec<(String, Text)>, DeliveryStateError> {
     let clock = AlertClock { early_ms: TIMER_SLACK_MS, ..AlertClock::at(now_ms()) };
     let state = zone.state();
@@ -96,7 +96,7 @@ pub fn changes_without_daemon(zone: &Zone, stop: &AtomicBool) -> Result<Vec<(Str
     )
 }
 
-/// One round for a zone of one device that runs no daemon. Returns the channels that failed, with the causes.
+/// One round for a single-node zone that runs no daemon. Returns the channels that failed, with the causes.
 pub fn without_daemon(
     zone: &Zone,
     troubles: &[HealthIssue],

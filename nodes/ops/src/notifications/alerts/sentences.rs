@@ -1,4 +1,4 @@
-//! The words of notifications around the sentences of their problems.
+//! The text of notifications around the sentences of their problems.
 
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::DAY_MS;
@@ -8,7 +8,7 @@ use super::changes::ChangeKind;
 use crate::i18n::age;
 use crate::text::units::{bytes, plural};
 
-/// Stands for an error's own words, which may name files.
+/// Replaces an error message, which may name files.
 pub const DETAILS: &str = "see zoneward status";
 
 pub fn summary(new: usize, still: usize, resolved: usize) -> Text {
@@ -62,7 +62,7 @@ pub fn resolved(ms: u64, what: &Text) -> Text {
     t!("Resolved after {}: {what}", age(ms))
 }
 
-/// A device in the proof of life. The age is that of its stalest source, and is missing if one has no backup.
+/// A node in the heartbeat message. The age is that of its stalest source, and is missing if one has no backup.
 pub fn device(name: &str, sources: u64, age_ms: Option<u64>) -> Text {
     let sources = plural(sources, "source", "sources");
     match age_ms {
@@ -71,7 +71,7 @@ pub fn device(name: &str, sources: u64, age_ms: Option<u64>) -> Text {
     }
 }
 
-/// An account of a target server in the proof of life.
+/// An account of a target server in the heartbeat message.
 pub fn account(name: &str, age_ms: u64) -> Text {
     t!("account {name}: no new data for {}", age(age_ms))
 }

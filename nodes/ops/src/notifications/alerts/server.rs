@@ -1,5 +1,5 @@
-//! The rounds of a target server. It tells its operator of accounts that have fallen silent: a house that has burnt
-//! down tells nobody itself.
+//! The rounds of a target server. It alerts its operator to accounts that have gone silent: a destroyed site cannot
+//! report itself.
 
 use std::error::Error;
 use std::sync::atomic::AtomicBool;
@@ -31,7 +31,7 @@ impl ServerNotifier {
         Self { shelf, host, silent_ms: u64::from(silent_days) * DAY_MS, day_ms, next: Instant::now() }
     }
 
-    /// Makes a round if one is due.
+    /// Runs a round if one is due.
     pub fn look(&mut self, server: &TargetServer, stop: &AtomicBool) {
         if Instant::now() < self.next {
             return;

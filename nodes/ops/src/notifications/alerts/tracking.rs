@@ -1,4 +1,4 @@
-//! Enters problems into the state, and follows each from its first sight to its end. Pure.
+//! Records problems in the state, and tracks each from detection to resolution. Pure.
 
 use std::collections::BTreeSet;
 
@@ -13,40 +13,40 @@ use crate::notifications::channels::delivery_state::{
     AlertOccurrence, CaseRepeat, CaseStage, CaseSummary, CaseText, DeliveryState,
 };
 
-/// The key of the one problem that a device without a majority tells.
+/// The key of the only problem that a node without a quorum reports.
 pub const NO_MAJORITY: &str = "no-majority";
-/// A warning waits so long for others.
+/// A warning waits this long for others.
 const GATHER_MS: u64 = 10 * MINUTE_MS;
 /// A problem is resolved once it has stayed away for so long.
 const WELL_MS: u64 = HOUR_MS;
-/// Cases that are followed at once; the list has the worst first. The state remembers more closed ones than this, so
-/// all can end together and none is forgotten before the other devices know.
+/// Cases that are tracked at once; the list has the worst first. The state remembers more closed ones than this, so all
+/// can end together and none is forgotten before the other nodes know.
 const OPEN_MAX: usize = 100;
 
-/// The zone as one device sees it in one round.
+/// The zone as one node sees it in one round.
 pub struct RoundView<'a> {
     pub state: &'a State,
     pub troubles: &'a [HealthIssue],
     pub me: NodeId,
     pub heard: &'a [NodeId],
-    /// The devices that can tell now, this one included.
+    /// The nodes that can send now, this one included.
     pub ready: Vec<NodeId>,
 }
 
 impl RoundView<'_> {
-    /// Without a majority this device may be the one that is away, and then all else that it sees is wrong.
+    /// Without a quorum this node may be the one that is offline, and then all else that it sees is wrong.
     pub fn is_cut_off(&self) -> bool {
         self.troubles.iter().any(|t| t.key == NO_MAJORITY)
     }
 
-    /// The devices that can tell, the oldest first.
+    /// The nodes that can send, the oldest first.
     pub fn in_order(&self) -> Vec<NodeId> {
         let mut all = self.ready.clone();
         all.sort_by_key(|id| (self.state.nodes.get(id).map(|n| n.joined_ms), *id));
         all
     }
 
-    /// Whether this device decides about a case. Devices see the zone a little differently, so only one speaks for it.
+    /// Whether this node decides about a case. Nodes see the zone a little differently, so only one does.
     fn judges(&self, key: &str, owner: Option<NodeId>) -> bool {
         let is_first = self.in_order().first() == Some(&self.me);
         match owner.filter(|id| zoneward_model::membership::secrets::keepers(self.state).contains(id) || *id == self.me)
@@ -70,7 +70,7 @@ impl RoundView<'_> {
         self.troubles.iter().any(|t| t.key == key && self.follows(t))
     }
 
-    /// Whether a problem may be missing from the list only because its device is off.
+    /// Whether a problem may be missing from the list only because its node is off.
     fn cannot_see(&self, case: &AlertOccurrence) -> bool {
         let is_off = |name: &str| self.state.nodes.values().any(|n| n.name == name && !self.heard.contains(&n.id));
         matches!(case.line.kind.as_str(), "backup-late" | "backlog" | "moments-stopped" | "moments-unsent")
@@ -132,7 +132,7 @@ fn seen(
     let old = old.filter(|case| !matches!(case.stage, CaseStage::Over(_)));
     let opened_ms = old.map_or(now_ms, |case| case.opened_ms.min(now_ms));
     let since_ms = old.map_or(t.since_ms.unwrap_or(now_ms), |case| case.since_ms).min(now_ms);
-    // A device is silent since its last report, also if nobody looked meanwhile.
+    // A node is silent since its last report, even if nobody checked meanwhile.
     let from_ms =
         if matches!(t.kind, HealthIssueKind::Level(RatingCause::NodeDown { .. })) { since_ms } else { opened_ms };
     let gather_ms = if t.severity == Severity::Error { 0 } else { GATHER_MS };
@@ -158,7 +158,7 @@ fn seen(
 pub(super) fn line(t: &HealthIssue) -> CaseSummary {
     let (what, advice) = crate::health::issues::sentences::parts(&t.without_details(sentences::DETAILS));
     let commands = match t.kind {
-        // Their commands would say where the kit or a socket lies.
+        // Their commands would reveal the path of the kit or a socket.
         HealthIssueKind::KitInHome { .. }
         | HealthIssueKind::DatabaseInFolder { .. }
         | HealthIssueKind::MountUnsaved { .. } => vec![t!("zoneward status")],

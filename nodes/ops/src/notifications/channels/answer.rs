@@ -4,7 +4,7 @@ use reqwest::StatusCode;
 use serde_json::Value;
 use zoneward_base::message::Text;
 
-/// The words of receivers that have taken a message, whatever number they put beside them.
+/// The words by which receivers accept a message, whatever code accompanies them.
 const FINE: [&str; 3] = ["ok", "success", "成功"];
 
 pub(super) struct WebAnswer {
@@ -59,7 +59,7 @@ impl WebAnswer {
         }
     }
 
-    /// The status, with the words of a server that has more to say than "OK". They may be a refusal of its own kind.
+    /// The status, with the body if that says more than "OK". It may be a nonstandard refusal.
     pub fn as_receipt(&self) -> String {
         let is_text = !self.body.is_empty() && !self.body.starts_with(['{', '[', '<']);
         match is_text && !self.body.eq_ignore_ascii_case("ok") {

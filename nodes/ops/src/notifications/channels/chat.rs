@@ -1,4 +1,4 @@
-//! Robots in group chats. Each service has its own form, length, signature and receipt.
+//! Bots in group chats. Each service has its own format, length limit, signature and acknowledgement.
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -31,16 +31,15 @@ pub enum ChatService {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Chat {
     pub service: ChatService,
-    /// The robot's URL and the key of its signatures. For Telegram, the server and the bot's token.
+    /// The bot's URL and signing key. For Telegram, the server and the bot's token.
     pub web: WebEndpoint,
     /// Telegram's id of the chat.
     pub chat: Option<String>,
-    /// A word without which the robot takes no message.
+    /// A word without which the bot accepts no message.
     pub keyword: Option<String>,
 }
 
 impl ChatService {
-    /// The server of Telegram's Bot API.
     pub const TELEGRAM: &str = "https://api.telegram.org";
 
     /// Its word in `notify add`.
@@ -55,7 +54,7 @@ impl ChatService {
         }
     }
 
-    /// The service whose robots have such URLs.
+    /// The service whose bots have such URLs.
     pub fn of(url: &Url) -> Option<Self> {
         let starts = [
             ("/cgi-bin/webhook/send", Self::WeCom),
@@ -87,7 +86,7 @@ impl ChatService {
         }
     }
 
-    /// A line that is shown as it is. A name must not become markup or call everybody.
+    /// A line that is shown literally. A name must not become markup or mention everybody.
     fn literal(self, line: &str) -> String {
         match self {
             Self::Slack => line.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"),
@@ -99,7 +98,7 @@ impl ChatService {
         }
     }
 
-    /// Whether an answer is this service's receipt. Anything else may come from a proxy or a wrong URL.
+    /// Whether an answer is this service's acknowledgement. Anything else may come from a proxy or a wrong URL.
     pub(super) fn confirms(self, answer: &WebAnswer) -> bool {
         let json = answer.json();
         match self {
@@ -117,7 +116,7 @@ fn signature(key: &str, text: &str) -> String {
 }
 
 impl Chat {
-    /// The message in whole lines, so that no command is interrupted.
+    /// The message in whole lines, so that no command is truncated.
     fn text(&self, message: &Message) -> String {
         let service = self.service;
         let title = self.keyword.iter().chain([&message.title]).cloned().collect::<Vec<_>>().join(" ");
@@ -132,7 +131,6 @@ impl Chat {
         [text.as_str(), REST].join("\n")
     }
 
-    /// The URL and the body of a message.
     pub(super) fn request(&self, message: &Message, now_ms: u64) -> Result<(Url, Value), Text> {
         let mut url = self.web.parsed()?;
         let text = self.text(message);

@@ -1,6 +1,6 @@
-//! The delivery state: the zone's channels, the problems that are to be told, and what each channel was told.
+//! The delivery state: the zone's channels, the problems to report, and what each channel was sent.
 //!
-//! Each device changes its own copy. Copies merge entry by entry, in any order, and the later entry wins.
+//! Each node changes its own copy. Copies merge entry by entry, in any order, and the later entry wins.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -76,13 +76,13 @@ pub struct DeliveryState {
     pub channels: Entries<Option<Channel>>,
     /// By the key of the problem.
     pub cases: Entries<AlertOccurrence>,
-    /// The names in each change that waits to be told, by the key of its case.
+    /// The names in each unreported change, by the key of its case.
     pub changed: Entries<Vec<String>>,
     /// By the id of the channel.
     pub posts: Entries<ChannelDeliveries>,
     /// By [`told_key`].
     pub told: Entries<DeliveredCase>,
-    /// Whether each device is often off, as it last said. Reports do not outlive a restart, and this does.
+    /// Whether each node is often off, as it last reported. Unlike reports, this survives a restart.
     pub sleepers: Entries<bool>,
 }
 
@@ -115,14 +115,13 @@ mod chats_apart {
     }
 }
 
-/// One occurrence of a problem.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AlertOccurrence {
-    /// When a device first saw it.
+    /// When a node first saw it.
     pub opened_ms: u64,
     /// When it began, as far as that is known.
     pub since_ms: u64,
-    /// The device that alone can see it.
+    /// The only node that can see it.
     pub owner: Option<NodeId>,
     pub stage: CaseStage,
     pub repeat: CaseRepeat,
@@ -134,18 +133,17 @@ pub struct AlertOccurrence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CaseStage {
-    /// It may still pass by itself.
+    /// It may still resolve itself.
     Waiting,
-    /// Since this moment it goes out with any message, but causes none.
+    /// Since this time it is included in any message, but triggers none.
     Gathering(u64),
     Open,
-    /// It is gone since this moment, and may come back.
+    /// It has been absent since this time, and may come back.
     Well(u64),
-    /// It ended at this moment.
+    /// It ended at this time.
     Over(u64),
 }
 
-/// How often people are reminded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CaseRepeat {
@@ -173,7 +171,6 @@ pub struct CaseSummary {
     zh: (String, Option<String>),
 }
 
-/// What a notification says about a case.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CaseText {
     pub what: Text,
@@ -216,7 +213,6 @@ impl CaseSummary {
     }
 }
 
-/// The messages that one channel got about one case.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeliveredCase {
     pub first_ms: u64,
@@ -225,13 +221,12 @@ pub struct DeliveredCase {
     pub resolved: bool,
 }
 
-/// The deliveries of one channel.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ChannelDeliveries {
     /// The last few messages that arrived, oldest first. Tests do not count.
     pub sent_ms: Vec<u64>,
-    /// The same for the messages that tell of changes.
+    /// The same for the messages that report changes.
     pub changes_ms: Vec<u64>,
     /// The last arrival of any message.
     pub arrived_ms: Option<u64>,
@@ -239,7 +234,7 @@ pub struct ChannelDeliveries {
     pub tries: u32,
     pub tried_ms: u64,
     pub failing_ms: Option<u64>,
-    /// The last proof of life.
+    /// The last heartbeat message.
     pub proof_ms: u64,
     /// The report of the last ping.
     pub well: Option<bool>,
@@ -259,7 +254,7 @@ impl DeliveryState {
         self.posts.get(channel).cloned().unwrap_or_default()
     }
 
-    /// Notes whether a message arrived.
+    /// Records whether a message arrived.
     pub fn note(&mut self, channel: &str, arrived: bool, now_ms: u64) {
         let post = self.post(channel);
         let post = match arrived {
@@ -269,7 +264,7 @@ impl DeliveryState {
         self.posts.put(channel, post, now_ms);
     }
 
-    /// Notes that a message arrived, but not for all readers. The channel has been failing since `failing_ms`.
+    /// Records that a message reached only some recipients. The channel has been failing since `failing_ms`.
     pub fn note_in_part(&mut self, channel: &str, failing_ms: Option<u64>, now_ms: u64) {
         self.note(channel, true, now_ms);
         self.posts.put(
@@ -288,7 +283,7 @@ impl DeliveryState {
         self.sleepers.merge(other.sleepers);
     }
 
-    /// The state of a recovered zone: the channels that any device can use. Returns the others too.
+    /// The state of a recovered zone: the channels that any node can use. Returns the others too.
     pub fn after_loss(&self, now_ms: u64) -> (Self, Vec<Channel>) {
         let mut book = Self::default();
         let mut left = Vec::new();
@@ -334,7 +329,6 @@ impl From<DeliveryStateError> for Failure {
     }
 }
 
-/// The file that holds a state.
 #[derive(Clone, Debug)]
 pub struct DeliveryFile {
     path: PathBuf,
@@ -346,7 +340,6 @@ impl DeliveryFile {
         Self { path: StateDir::guest(home).notices(), home: Some(home.to_owned()) }
     }
 
-    /// The state of the target server with this data folder.
     pub fn of_server(data: &Path) -> Self {
         Self { path: zoneward_targets::server::own_folder(data).join("notices.json"), home: None }
     }
@@ -373,7 +366,7 @@ impl DeliveryFile {
     pub fn read(&self) -> Result<DeliveryState, DeliveryStateError> {
         let cause = |e| match e {
             LoadError::Read(e) => e.into(),
-            // The parser's own words may quote a secret.
+            // The parser's message may quote a secret.
             LoadError::Damaged(_) => {
                 io::Error::new(io::ErrorKind::InvalidData, t!("it is damaged, or a newer release wrote it"))
             }
@@ -381,7 +374,7 @@ impl DeliveryFile {
         self.file().load().map(Option::unwrap_or_default).map_err(cause).map_err(self.failed())
     }
 
-    /// Changes the state. Commands and the daemon take turns by a lock on its folder.
+    /// Changes the state. A lock on its folder serializes commands and the daemon.
     pub fn edit<T>(&self, change: impl FnOnce(&mut DeliveryState) -> T) -> Result<T, DeliveryStateError> {
         let _turn =
             File::open(self.folder()).and_then(|folder| folder.lock().map(|()| folder)).map_err(self.failed())?;

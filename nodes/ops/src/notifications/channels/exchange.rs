@@ -1,4 +1,4 @@
-//! Daemons hand each other their states. That needs no majority. A witness neither makes nor gets the call.
+//! Daemons exchange their states. That needs no quorum. A witness neither makes nor gets the call.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,17 +20,17 @@ use super::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError};
 /// Time for another node to write its state and answer.
 const WAIT: Duration = Duration::from_secs(10);
 
-/// This node's work on notices.
+/// This node's notification work.
 #[derive(Debug, Default)]
 pub struct NotificationService {
     pub ready: AtomicBool,
     pub sending: AtomicBool,
 }
 
-/// Another node's work on notices.
+/// Another node's notification work.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct AlertPeer {
-    /// It has run for long enough to know how the zone is.
+    /// It has run for long enough to know the zone's health.
     pub ready: bool,
     pub sending: bool,
     /// Always true. Release 0.5.0 leaves no work to a node without it.
@@ -75,7 +75,7 @@ pub fn with(node: &RunningNode, others: &[NodeId]) -> Result<BTreeMap<NodeId, Al
     })
 }
 
-/// Answers the other nodes for as long as the desk exists.
+/// Answers the other nodes for as long as the service exists.
 pub fn serve(node: &Arc<RunningNode>, desk: &Arc<NotificationService>) {
     node.cluster.services().serve(kind::NOTICES, Arc::new(DeliveryRecords(Arc::downgrade(node), Arc::downgrade(desk))));
 }

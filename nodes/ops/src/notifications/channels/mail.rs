@@ -49,8 +49,7 @@ fn address(text: &str) -> Result<Address, Text> {
 }
 
 impl Mail {
-    /// A channel that still lacks its user's password. The sender is the user if that is an address, else the first
-    /// reader.
+    /// A channel that still lacks its password. The sender is the user if that is an address, else the first recipient.
     pub fn new(
         to: Vec<String>,
         from: Option<String>,
@@ -93,7 +92,7 @@ impl Mail {
         }
     }
 
-    /// Hands a message to all readers that the server takes. One address that is gone must not cost the others theirs.
+    /// Sends a message to all recipients that the server accepts. One dead address must not block the others.
     pub(super) fn send(&self, message: &Message) -> Result<String, Undelivered> {
         self.check()?;
         let from = address(&self.from)?;
@@ -105,14 +104,14 @@ impl Mail {
             .message_id(Some(id))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN)
-            // Keeps holiday replies away.
+            // Suppresses out-of-office replies.
             .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".into()));
         let mail = to.iter().fold(mail, |mail, to| mail.to(to.clone().into()));
         let mail = mail.body(message.text.clone()).map_err(|e| chain(&e))?.formatted();
 
         let mut server = self.connect().map_err(|e| self.cause(&e))?;
         let handed = self.hand_over(&mut server, from, to, &mail);
-        // The server has said all that counts. One that is silent now must not undo its receipt.
+        // The server has accepted the message. A timeout now must not undo that.
         let _ = server.set_timeout(Some(FAREWELL)).map(|()| server.quit());
         match handed.map_err(|e| self.cause(&e))? {
             (Some(answer), refused) if refused.is_empty() => {
@@ -155,7 +154,7 @@ impl Mail {
         Ok(server)
     }
 
-    /// Returns the server's receipt, unless it takes no reader, and its refusals of readers.
+    /// Returns the server's reply, unless it accepts no recipient, and its refusals of recipients.
     fn hand_over(
         &self,
         server: &mut SmtpConnection,

@@ -72,7 +72,7 @@ fn without(secrets: &[String], text: &str) -> String {
     text.chars().take(SAID_MAX).collect()
 }
 
-/// Waits for work on another thread. Neither a name server nor a server that drips its answer can hold this one.
+/// Waits for work on another thread, so that neither DNS nor a slowly responding server can block this one.
 fn within_limit(
     stop: &AtomicBool,
     work: impl FnOnce() -> Result<String, Undelivered> + Send + 'static,

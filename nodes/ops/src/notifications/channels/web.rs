@@ -14,7 +14,7 @@ use super::answer::WebAnswer;
 use super::send::{LIMIT, Message, MessageUrgency};
 use super::{ChannelKind, is_loopback};
 
-/// Bytes of an answer that are read. The receipt of a chat repeats the message.
+/// Bytes of an answer that are read. A chat's acknowledgement repeats the message.
 const ANSWER_LEN_MAX: usize = 64 << 10;
 /// A shorter part of a URL is no secret, and would be found in any text.
 const SECRET_LEN_MIN: usize = 6;
@@ -159,7 +159,7 @@ pub(super) fn send(way: &ChannelKind, message: &Message) -> Result<String, Text>
         runtime.block_on(async { Ok::<_, Text>(read(request(way, message)?.send().await.map_err(failed)?).await) })?;
     let is_taken = match way {
         ChannelKind::Chat(chat) => chat.service.confirms(&answer),
-        // A page comes from a login in front of them, or from a wrong URL.
+        // An HTML page comes from a login in front of them, or from a wrong URL.
         ChannelKind::Ntfy(_) | ChannelKind::Gotify(_) => !answer.is_page(),
         _ => true,
     };

@@ -1,5 +1,5 @@
-//! Resolves typed patterns against the links of a source and the current folder. A pattern that fits nothing gets a
-//! warning with a form that would fit.
+//! Resolves typed patterns against the links of a source and the current folder. A pattern that matches nothing gets a
+//! warning with a form that would match.
 
 use std::env::current_dir;
 use std::ffi::OsStr;
@@ -16,28 +16,26 @@ use zoneward_zone::errors::ZoneError;
 use super::{LinkResolver, PatternRefusal};
 use crate::text::escape::one_line;
 
-/// Characters that mean more than themselves.
+/// Glob metacharacters.
 const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
 
-/// Takes patterns for one source.
 pub struct PatternResolver {
-    /// Its own path, and what leads there.
+    /// Its own path, and the resolver for it.
     top: PathBuf,
     links: LinkResolver,
-    /// Where it lies, and what leads there. Nothing if another device reads it.
+    /// Its real path, and its resolver. Nothing if another node reads it.
     place: Option<(PathBuf, LinkResolver)>,
-    /// Patterns as they were typed, and as they are kept.
+    /// Patterns as they were typed, and as they are stored.
     taken: Vec<(String, String)>,
-    /// The folder that the person is in.
+    /// The user's current directory.
     here: Option<PathBuf>,
 }
 
-/// Notes for the user about their patterns.
 #[derive(Debug, Default)]
 pub struct PatternNotes {
     /// How they are understood, or have to be written.
     pub meant: Vec<Text>,
-    /// Those that fit nothing now.
+    /// Those that match nothing now.
     pub unfit: Vec<String>,
 }
 
@@ -51,22 +49,22 @@ impl PatternResolver {
         Self { top, links: LinkResolver::of(path, nodes, me), place, taken: Vec::new(), here: current_dir().ok() }
     }
 
-    /// The same for somebody who is in no folder of this machine.
+    /// The same for a caller without a current directory on this machine.
     pub fn elsewhere(self) -> Self {
         Self { here: None, ..self }
     }
 
-    /// Checks patterns, and leads them to the source.
+    /// Checks patterns, and resolves them against the source.
     pub fn take(&mut self, given: &[String]) -> Result<Vec<String>, PatternRefusal> {
         Excludes::new(given, false)?;
         let led = given.iter().map(|p| self.led(p)).collect::<Result<Vec<_>, _>>()?;
-        // Names of folders came in, which may be anything.
+        // Folder names were inserted, which may contain anything.
         Excludes::new(&led, false)?;
         self.taken.extend(given.iter().cloned().zip(led.iter().cloned()));
         Ok(led)
     }
 
-    /// A pattern as the source keeps it: by its own path, wherever a link leads.
+    /// A pattern as the source stores it: by its own path, wherever a link leads.
     pub fn led(&mut self, pattern: &str) -> Result<String, ZoneError> {
         let led = self.links.led(pattern)?;
         match &mut self.place {
@@ -78,7 +76,7 @@ impl PatternResolver {
         }
     }
 
-    /// A relative pattern that leads into the source through a link, from the folder that the person is in.
+    /// A relative pattern that leads from the current directory into the source through a link.
     #[allow(clippy::wrong_self_convention, reason = "no conversion: the pattern is read from the current folder")]
     pub fn from_here(&mut self, pattern: &str) -> Option<String> {
         if pattern.starts_with('/') || !pattern.trim_end_matches('/').contains('/') {
@@ -89,8 +87,8 @@ impl PatternResolver {
         moved(&led, &self.top, &self.top)
     }
 
-    /// Looks whether what was taken fits anything, but for patterns that the source had before. Those that do so only
-    /// from here are put right.
+    /// Checks whether the new patterns match anything, except those that the source had before. Corrects those that
+    /// match only from the current directory.
     pub fn look(&mut self, all: &mut [String], before: &[String]) -> PatternNotes {
         let mut notes = PatternNotes::default();
         let Some((place, _)) = &self.place else { return notes };
@@ -99,7 +97,7 @@ impl PatternResolver {
         let mut taken = std::mem::take(&mut self.taken);
         taken.retain(|(typed, led)| {
             let here = self.from_here(typed).filter(|here| before.contains(here));
-            // It was put right before.
+            // It was corrected before.
             if let Some(here) = &here {
                 put(all, led, here);
             }
@@ -126,7 +124,7 @@ impl PatternResolver {
     fn right(&self, typed: &str, led: &str, place: &Path) -> Option<String> {
         let top = escaped(&self.top)?;
         let plain = !typed.contains(SPECIAL);
-        // The thing itself, if it is there and is in the source: what was typed led to it through a link in there.
+        // The entry itself, if it exists in the source: the typed pattern reached it through a link inside.
         let itself = || {
             let at = self.here.clone().unwrap_or_default().join(typed.trim_end_matches('/'));
             if !at.is_absolute() {
@@ -151,7 +149,7 @@ impl PatternNotes {
     }
 }
 
-/// Puts one pattern in another's place.
+/// Replaces one pattern with another.
 fn put(all: &mut [String], old: &str, new: &str) {
     for pattern in all {
         if pattern == old {
@@ -160,7 +158,7 @@ fn put(all: &mut [String], old: &str, new: &str) {
     }
 }
 
-/// A path as a pattern that means it alone.
+/// A path as a pattern that matches only it.
 fn escaped(path: &Path) -> Option<String> {
     let text = path.to_str()?.trim_end_matches('/');
     Some(text.chars().flat_map(|c| SPECIAL.contains(&c).then_some('\\').into_iter().chain([c])).collect())

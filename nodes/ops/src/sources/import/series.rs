@@ -1,7 +1,7 @@
 //! One repository often holds several series, such as the documents and the pictures of each night, or two computers.
-//! If the rules counted them together, each day's last backup would push out all others (decision 0459).
+//! If retention counted them together, each day's last backup would push out all others (decision 0459).
 //!
-//! A folder does not say which command made it, so the series is told from its path and from its top entries. In doubt
+//! A folder does not say which command made it, so the series is inferred from its path and its top entries. In doubt
 //! they are split: that only keeps more.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::first_date;
 
-/// A folder with more entries tells nothing of its series. That bounds the memory.
+/// A folder with more entries says nothing about its series. That bounds the memory.
 const ENTRIES_MAX: usize = 1000;
 
 /// The features by which an old backup is assigned to a series.

@@ -47,7 +47,7 @@ pub(super) fn readings(text: &str, now: &Zoned) -> Result<(Vec<String>, TimeZone
     Ok((dates.iter().map(|date| format!("{date} {clock}")).collect(), zone))
 }
 
-/// The day that lies whole days, weeks, months or years back.
+/// The day that is whole days, weeks, months or years back.
 fn days_back(span: &str, today: Date) -> Option<Date> {
     let (_, unit) = span.split_once(' ')?;
     if !["day", "week", "month", "year"].contains(&unit.trim_end_matches('s')) {
@@ -71,7 +71,7 @@ fn span_in_digits(span: &str) -> String {
     }
 }
 
-/// The week in which a weekday lies.
+/// The week that a weekday is in.
 #[derive(Clone, Copy)]
 enum Week {
     /// The seven days before today.
@@ -211,7 +211,7 @@ fn dates_of(word: &str, today: Date) -> Option<Vec<Date>> {
     (!dates.is_empty()).then_some(dates)
 }
 
-/// A name such as CST stands for several zones. So it counts only if the clocks `here` bore it on that day.
+/// A name such as CST stands for several time zones. So it counts only if it was in use `here` on that day.
 fn named_zone(name: &str, date: Date, here: &TimeZone) -> Result<TimeZone, Text> {
     if ["utc", "gmt"].contains(&name) {
         return Ok(TimeZone::UTC);

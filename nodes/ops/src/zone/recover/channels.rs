@@ -1,5 +1,5 @@
-//! A recovered zone should go on sending notifications. Its channels come back with its system data, except those that
-//! ran a command on a lost device. Those are named, so that a person can add them again.
+//! A recovered zone should keep sending notifications. Its channels are restored with the zone metadata, except those
+//! that ran a command on a lost node. Those are named, so that a user can add them again.
 
 use zeroize::Zeroizing;
 use zoneward_base::message::Text;
@@ -9,7 +9,7 @@ use zoneward_zone::util::clock::now_ms;
 use crate::notifications::channels::delivery_state::DeliveryState;
 use crate::text::escape::on_one_line;
 
-/// Leaves in `found` the channels that a new device can use. Returns what to say once they are in its state directory.
+/// Leaves in `found` the channels that a new node can use. Returns what to say once they are in its state directory.
 pub fn inherit(found: &mut FoundState) -> Vec<Text> {
     let Some(stored) = found.notices.take() else { return Vec::new() };
     let Ok(old) = serde_json::from_slice::<DeliveryState>(&stored) else {

@@ -1,6 +1,6 @@
-//! A zone may have lost several devices, and the new machine is only one. Two of them may have had a source at the same
-//! path, and their files must not be mixed. So this file decides whose place the machine takes, and at the end tells
-//! the person which steps are left.
+//! A zone may have lost several nodes, and the new machine is only one. Two of them may have had a source at the same
+//! path, and their files must not be mixed. So this file decides which node the machine replaces, and at the end
+//! reports the remaining steps.
 
 use zoneward_base::message::Text;
 use zoneward_model::records::State;
@@ -16,8 +16,8 @@ use crate::text::escape::one_line;
 pub const STOP_OLD_NODES: &str =
     "do not use any node of the old zone that still runs: it would go on writing to the same targets";
 
-/// The lost device whose place this one takes. `None` means all of them, which works only if no sources clash.
-/// A person is asked if several devices had sources, unless the files only go into a folder and none clash.
+/// The lost node that this one replaces. `None` means all of them, which works only if no sources clash. The user is
+/// asked if several nodes had sources, unless the files only go into a folder and none clash.
 pub fn replaced(
     state: &State,
     named: Option<&str>,
@@ -47,7 +47,7 @@ pub fn replaced(
     Err(Failure::new(table::DEVICE_NEEDED, "several nodes had the same path").why(listed(&names)).help(help))
 }
 
-/// The devices that read a source, sorted by name.
+/// The nodes that read a source, sorted by name.
 pub fn readers(state: &State) -> Vec<NodeId> {
     let mut all: Vec<_> =
         state.devices().into_iter().filter(|id| state.sources.values().any(|s| s.is_on(*id))).collect();
@@ -55,7 +55,7 @@ pub fn readers(state: &State) -> Vec<NodeId> {
     all
 }
 
-/// Tells the steps that are left once the files are back, in their order.
+/// Reports the steps that remain once the files are restored, in order.
 pub fn report_steps(person: &dyn RecoveryUi, zone: &Zone) {
     let list = pending::list(zone);
     if list.is_empty() && zone.state().sources.keys().all(|id| zone.state().alarm_of(*id).is_none()) {

@@ -1,7 +1,7 @@
-//! The second step of a recovery: the files come back, the most important source first.
+//! The second step of a recovery: the files are restored, the most important source first.
 //!
 //! This step ends the recovery only if all of the newest backup was restored in place without a failure. After any
-//! other run the zone stays read-only, and the person is told what to type next. The restore may take a night, so the
+//! other run the zone stays read-only, and the user is shown the next command. The restore may take a night, so the
 //! questions about the [pending items](mod@pending) and about corrupted files are asked before it.
 
 use std::cell::OnceCell;
@@ -33,7 +33,7 @@ pub struct FileRecovery<'a> {
     pub checkpoint: &'a str,
     /// Typed paths; everything if there are none.
     pub only: &'a [PathBuf],
-    /// `None` puts them back in their old places.
+    /// `None` restores them in place.
     pub to: Option<&'a Path>,
     pub options: RestoreOptions,
 }
@@ -48,7 +48,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
         _ => Vec::new(),
     };
     state_trust::report_fallbacks(person, own.state(), &fallbacks);
-    // A source that is left out holds up neither the end of the recovery nor the rest.
+    // A skipped source blocks neither the end of the recovery nor the pending items.
     let lacks_sources = request.only.is_empty() && fallbacks.iter().any(|fallback| fallback.taken.is_none());
     let least_code = if lacks_sources { exit::INCOMPLETE } else { exit::OK };
     state_trust::report_gap(person, own.state(), &checkpoint, &own.targets().keys().copied().collect());
@@ -82,7 +82,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
             rest = Some(offered);
         }
     }
-    // The files of lost devices come back too, so every source gets its newest moment.
+    // The files of lost nodes are restored too, so every source gets its newest recovery point.
     let when = moments::when(own.state(), request.checkpoint, None)?;
     let view = view_of(&own, checkpoint.id, when, request.only, DeviceScope::One, person)?;
     if let Some(view) = &view {
@@ -171,7 +171,7 @@ pub fn files(recovered: RecoveredHome, request: &FileRecovery<'_>, person: &dyn 
     Ok(finish_in_place(own, to_undo, rest, person)?.max(least_code))
 }
 
-/// Ends the recovery, undoes the corruption, brings the rest back, and starts the service. Returns the exit code.
+/// Ends the recovery, undoes the corruption, restores the pending items, and starts the service. Returns the exit code.
 fn finish_in_place(
     mut own: Zone,
     to_undo: Vec<Source>,
@@ -179,7 +179,8 @@ fn finish_in_place(
     person: &dyn RecoveryUi,
 ) -> Result<i32, Failure> {
     finish(own.home.dir())?;
-    // Applications start on the good files. But a folder with commands may be read only once the rest has allowed them.
+    // Applications start on the good files. But a folder with commands may be read only once the pending step has
+    // allowed them.
     let (first, last): (Vec<_>, Vec<_>) =
         to_undo.into_iter().partition(|it| admit(ReadingDevice::of(&own), it).is_ok());
     let mut code = ransomware::undo(person, &mut own, &first)?;
@@ -200,7 +201,7 @@ fn finish_in_place(
     Ok(code)
 }
 
-/// Drops the remarks of a plan. All that a restore in place leaves out is on the list of what is not back yet.
+/// Drops the remarks of a plan. All that a restore in place skips is on the pending recovery list.
 pub(super) struct SilentReporter;
 
 impl Reporter for SilentReporter {

@@ -39,7 +39,6 @@ const SHOWN_MAX: usize = 4;
 const WORDS_ONLY: &str = "enter the 24 recovery words from the recovery kit. To use the passphrase, you need owner-key.json from a node: \
      --key FILE";
 
-/// The owner's zone, and its keys.
 pub struct ChosenZone {
     pub alias: ZoneAlias,
     pub file: OwnerKeyFile,

@@ -1,8 +1,8 @@
-//! `recover --finish`: the person says that they have put the files in their places themselves.
+//! `recover --finish`: the user declares that they have put the files in place themselves.
 //!
 //! They may have put an older copy there, and its first backup would hide the newer files. So each folder is compared
-//! with its newest stored state. A difference is always named. Unless the recovery explains it, the folder does not
-//! count as back, and its first backup must pass the checks for a new device.
+//! with its newest stored state. A difference is always reported. Unless the recovery explains it, the folder does not
+//! count as restored, and its first backup must pass the checks for a new node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -69,7 +69,7 @@ pub fn end(home: &Path, successor: &dyn ReplacementUi) -> Result<(), Failure> {
     Ok(finish(home)?)
 }
 
-/// Compares a folder with its newest stored state, warns of differences, and returns whether it counts as back.
+/// Compares a folder with its newest stored state, warns of differences, and returns whether it counts as restored.
 fn is_back(zone: &Zone, source: &Source, recovery: &PendingRecovery, reporter: &dyn Reporter) -> Result<bool, Failure> {
     let Some(newest) = zone.state().newest_version_or_part(source.id) else { return Ok(true) };
     if !zone.state().is_folder(source) {

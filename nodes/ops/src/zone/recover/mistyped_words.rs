@@ -1,5 +1,5 @@
-//! One prompt takes either the 24 words or a passphrase, so words with a typing mistake are tried as a passphrase, and
-//! fail. These functions tell whether a text was meant as the words, so that the message can name the mistake.
+//! One prompt takes either the 24 words or a passphrase, so words with a typo are tried as a passphrase, and fail.
+//! These functions detect whether a text was meant as the words, so that the message can name the mistake.
 
 use zoneward_sectors::keys::keyfile::{WORD_COUNT, Words, WordsError};
 

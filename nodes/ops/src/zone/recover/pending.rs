@@ -1,9 +1,9 @@
-//! Files are not all that a lost device had. Its databases, containers, machines, mirrors, buckets and the people of
-//! its console must come back too, and its consent to read sources and run their commands.
+//! Files are not all that a lost node had. Its databases, containers, machines, mirrors, buckets and console users must
+//! be restored too, and its consent to read sources and run their commands.
 //!
-//! Each such thing is a [`PendingItem`] on the list of what is not back yet. [`RemainingRows::of`] picks the rows of
-//! this device and describes them, the person answers one question, and [`run`] takes the steps. This is the third step
-//! of a recovery, and all of it for a further device.
+//! Each is a [`PendingItem`] on the pending recovery list. [`RemainingRows::of`] picks the rows of this node and
+//! describes them, the user answers one question, and [`run`] takes the steps. This is the third step of a recovery,
+//! and all of it for a further node.
 //!
 //! The rows may run code from a backup. So a source is allowed only as it was shown in that question.
 
@@ -37,29 +37,29 @@ use crate::text::units::show_path;
 use crate::workloads::WorkloadProgress;
 use crate::{OpContext, Reporter};
 
-/// The user interface of the device that takes a lost one's place.
+/// The user interface of the node that replaces a lost one.
 pub trait ReplacementUi: Reporter {
     fn open(&self) -> Result<Zone, Failure>;
     fn owner_keys(&self, zone: &Zone) -> Result<OwnerKeys, Failure>;
-    /// Shows the wishes, and asks the one question.
+    /// Shows the requests, and asks the one question.
     fn agrees_to(&self, wishes: &[ConsentRequest]) -> bool;
     /// Runs the restore of a folder or a bucket, with its progress and its result shown.
     fn restore(&self, zone: &Zone, plan: &CheckedRestore) -> Result<RestoreReport, Failure>;
     /// Runs work that loads `name`, with its progress shown.
     fn watch(&self, name: &str, work: &mut dyn FnMut(&WorkloadProgress));
-    /// Adds the people of another console to this device's. Returns the names of those who are new.
+    /// Adds the people of another console to this node's. Returns the names of those who are new.
     fn take_people(&self, console: &serde_json::Value) -> Result<Vec<String>, Failure>;
     /// The answer of the state directory's daemon, if one runs.
     fn daemon(&self) -> Option<NodeStatus>;
     /// Reports why a row stays on the list. The other rows are still tried.
     fn report_failure(&self, failure: &Failure);
 
-    /// Whether the corrupted files of a folder get their good versions as soon as it is back.
+    /// Whether the corrupted files of a folder get their good versions as soon as it is restored.
     fn agrees_to_undo(&self, _folder: &str) -> bool {
         false
     }
 
-    /// Gives those files back in place. Returns the exit code.
+    /// Restores those files in place. Returns the exit code.
     fn undo(&self, zone: &mut Zone, found: &Undo) -> Result<i32, Failure> {
         let progress = RestoreProgress { stop: crate::process::interrupt::stop(), ..RestoreProgress::default() };
         let mut report = RestoreReport::default();
@@ -70,19 +70,18 @@ pub trait ReplacementUi: Reporter {
     }
 }
 
-/// Rows that this device is to bring back.
+/// Rows that this node is to restore.
 pub struct RemainingRows {
     rows: Vec<PendingItem>,
-    /// The sealed settings of the lost devices.
+    /// The sealed settings of the lost nodes.
     opened: BTreeMap<NodeId, PrivateSettings>,
     owner: Option<Arc<OwnerKeys>>,
-    /// The sources as they were shown. The state may change while the person reads, or the files come back.
+    /// The sources as they were shown. The state may change while the user reads, or the files are restored.
     shown: BTreeSet<Digest>,
     /// All that a person agrees to.
     pub wishes: Vec<ConsentRequest>,
 }
 
-/// The list, as `status` shows it.
 pub fn list(zone: &Zone) -> Vec<HealthIssue> {
     not_back_rows(zone).iter().map(|row| of_row(zone.state(), row)).collect()
 }
@@ -121,14 +120,14 @@ fn named(zone: &Zone, names: &[String]) -> Result<Vec<PendingItem>, Failure> {
     Ok(all)
 }
 
-/// Whether a typed name means a row. The device's label and a closing slash may be left out.
+/// Whether a typed name means a row. The node's label and a trailing slash may be omitted.
 fn is_called(row: &PendingItem, typed: &str) -> bool {
     let typed = typed.trim_end_matches('/');
     let names = [&row.name[..], zoneward_model::sources::path_clashes::bare(&row.name)];
     names.iter().any(|name| show_path(name).trim_end_matches('/') == typed)
 }
 
-/// Whether this device brings a row back by itself.
+/// Whether this node restores a row automatically.
 pub fn is_for(zone: &Zone, row: &PendingItem) -> bool {
     let is_for_this_device = match row.device {
         Some(device) => device == zone.node(),
@@ -149,7 +148,7 @@ fn needs_owner(zone: &Zone, records: &DeviceRecords, row: &PendingItem) -> bool 
 }
 
 impl RemainingRows {
-    /// The rows of these names, or all that this device can bring back. `owner` is asked only if a row needs the keys.
+    /// The rows of these names, or all that this node can restore. `owner` is asked only if a row needs the keys.
     pub fn of(
         zone: &mut Zone,
         names: &[String],
@@ -208,9 +207,9 @@ impl RemainingRows {
     }
 }
 
-/// Records that an item of a row is back, or given up.
+/// Records that an item of a row is restored or abandoned.
 fn settle(zone: &Zone, row: &PendingItem, item: &LostItem) -> Result<(), Failure> {
-    // An heir that was lost in turn has left the same source, so that is settled in both losses.
+    // A successor that was lost in turn has left the same source, so that is settled in both losses.
     let is_shared = !matches!(item, LostItem::Device | LostItem::People | LostItem::Disk(_) | LostItem::Mirror(_));
     let edited = DeviceRecords::edit(zone.home.dir(), |all| {
         let heir = all.loss_mut(row.lost).heir;
@@ -223,8 +222,8 @@ fn settle(zone: &Zone, row: &PendingItem, item: &LostItem) -> Result<(), Failure
     Ok(edited.map_err(ZoneError::from)?)
 }
 
-/// Brings back the people of the one device that this one replaces. They need no question, because that device has
-/// signed them. A port for phones does.
+/// Restores the people of the one node that this one replaces. They need no question, because that node has signed
+/// them. A port for phones does.
 pub(super) fn take_own_people(
     home: &std::path::Path,
     owner: &OwnerKeys,

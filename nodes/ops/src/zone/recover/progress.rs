@@ -1,4 +1,4 @@
-//! A recovery may take a night, and its page must show which sources are back. The restore updates a
+//! A recovery may take a night, and its page must show which sources are restored. The restore updates a
 //! [`RecoveryProgress`], and the page takes a snapshot of it, a [`RecoveryStatus`], from another thread.
 
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::restore::CheckedRestore;
 use crate::text::throughput::Throughput;
 use crate::text::units::{show_path, shown};
 
-/// A recovery at one moment.
+/// A snapshot of a recovery.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveryStatus {
     pub zone: String,
-    /// The folder that the files go to; `None`: their old places.
+    /// The folder that the files go to; `None`: in place.
     pub to: Option<String>,
     /// Only some paths were asked for.
     pub is_part: bool,
@@ -32,11 +32,10 @@ pub struct RecoveryStatus {
     pub total_bytes: Option<u64>,
     pub bytes_per_second: u64,
     pub seconds_left: Option<u64>,
-    /// Once it is over: whether everything that was asked for came back.
+    /// Once it is over: whether everything requested was restored.
     pub ended: Option<bool>,
 }
 
-/// One source of a recovery.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveringSource {
     pub id: SourceId,
@@ -57,7 +56,6 @@ struct Known {
     rate: Throughput,
 }
 
-/// The progress of a recovery, shared between the restore and the page.
 pub struct RecoveryProgress {
     pub progress: Arc<RestoreProgress>,
     known: Mutex<Known>,
@@ -76,7 +74,7 @@ impl RecoveryProgress {
         for held in sources_of(zone, request.checkpoint) {
             let is_imported = state.source_ever(held.source).is_some_and(|source| source.taken_ms.is_some());
             let is_whole = if asked.is_empty() {
-                // An import has no old place to go back to.
+                // An import has no original location to restore to.
                 !is_imported || request.to.is_some()
             } else {
                 asked.iter().any(|path| is_within(&held.name, path))

@@ -1,7 +1,7 @@
 //! A computer is often wiped because of ransomware, and its newest backup then has the corrupted files.
 //!
-//! An alarm may be false, so a recovery still brings the newest files. But it warns, puts a row on the list of what is
-//! not back, and offers the undo. It asks before the files come, because they may take a night.
+//! An alarm may be false, so a recovery still restores the newest files. But it warns, adds a row to the pending
+//! recovery list, and offers the undo. It asks before the restore, because that may take a night.
 
 use zoneward_backup::ransomware::has_files;
 use zoneward_base::message::Text;
@@ -27,8 +27,8 @@ use crate::i18n::next_commands;
 use crate::text::escape::one_line;
 use crate::text::units::show_path;
 
-/// Warns of a backup's alarms where there is no state directory yet. Returns the corrupted sources, as words of a
-/// command.
+/// Warns of a backup's alarms where there is no state directory yet. Returns the corrupted sources, as command
+/// arguments.
 pub fn predict(reporter: &dyn Reporter, state: &State, checkpoint: &Checkpoint) -> Vec<String> {
     let mut ruined = Vec::new();
     for alarm in state.alarms_in(checkpoint) {
@@ -47,8 +47,8 @@ pub fn predict(reporter: &dyn Reporter, state: &State, checkpoint: &Checkpoint) 
     ruined
 }
 
-/// Warns of the corruption that only the newest moments hold. Journals are read through a state directory, so this
-/// makes a temporary one.
+/// Warns of corruption that only the newest recovery points hold. Journals are read through a state directory, so this
+/// creates a temporary one.
 pub fn predict_moments(reporter: &dyn Reporter, seen: LostZone) -> Result<(), Failure> {
     let LostZone { target, place, chosen, found } = seen;
     let state = found.state.clone();
@@ -58,7 +58,7 @@ pub fn predict_moments(reporter: &dyn Reporter, seen: LostZone) -> Result<(), Fa
         return Ok(());
     }
     let scratch = temporary_home()?;
-    // In the place of all devices, sources with the same path would clash.
+    // If it replaced all nodes, sources with the same path would clash.
     let replaces = state.devices().into_iter().next();
     take_over(&scratch.folder(), found, &chosen.keys, (&chosen.file, false), (target.id(), &place), "list", replaces)
         .map_err(failed)?;
@@ -85,8 +85,8 @@ pub fn temporary_home() -> Result<Scratch, Failure> {
     Scratch::new(NodeId([0; 16])).map_err(|e| Failure::new(table::WORKLOAD_UNFIT, Text::of(&e)))
 }
 
-/// Warns of the alarms of sources that are about to come back. Returns the corrupted ones, which are on the list from
-/// now on. The warning for corruption in the moments of `view` is left to the caller.
+/// Warns of the alarms of sources that are about to be restored. Returns the corrupted ones, which are on the list from
+/// now on. The warning for corruption in the recovery points of `view` is left to the caller.
 pub(super) fn announce(
     reporter: &dyn Reporter,
     own: &Zone,

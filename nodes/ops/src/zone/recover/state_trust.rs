@@ -1,8 +1,8 @@
-//! The state that a recovery finds may be forged by a stolen device, or rolled back by a target.
+//! The state that a recovery finds may be forged by a stolen node, or rolled back by a target.
 //!
-//! This file decides whether `recover` goes on with it. The evidence is the signatures of the zone's voters, and the
-//! head code that the person may have kept. A state that is older than that code, or contradicts it, is always refused.
-//! The file also warns of sources that the reachable targets do not hold whole.
+//! This file decides whether `recover` proceeds with it. The evidence is the signatures of the zone's voters, and the
+//! head code that the user may have kept. A state that is older than that code, or contradicts it, is always refused.
+//! The file also warns of sources that are incomplete on the reachable targets.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,6 @@ use crate::errors::{Failure, table};
 use crate::i18n::next_commands;
 use crate::text::units::{local_time, plural, show_path};
 
-/// Parses the head code that the person has kept.
 pub(super) fn head_code(typed: Option<&str>) -> Result<Option<HeadCode>, Failure> {
     typed.map(HeadCode::parse).transpose().map_err(|e| {
         Failure::new(table::BAD_HEAD_CODE, Text::of(&e))
@@ -26,8 +25,8 @@ pub(super) fn head_code(typed: Option<&str>) -> Result<Option<HeadCode>, Failure
     })
 }
 
-/// Refuses a state that contradicts the known head, or that neither the voters nor the person vouch for. If the votes
-/// moved in a removal that the owner never signed, a person is asked about it; a script goes on.
+/// Refuses a state that contradicts the known head, or that neither the voters nor the user vouch for. If the voters
+/// changed in a removal that the owner never signed, a user is asked about it; a script proceeds.
 pub(super) fn judge(
     person: &dyn RecoveryUi,
     search: &ZoneSearch<'_>,
@@ -97,7 +96,7 @@ fn compare(known: &HeadCode, found: &FoundState) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Warns of a checkpoint that these targets do not hold whole. Names its incomplete sources, and older backups of them.
+/// Warns of a checkpoint that is incomplete on these targets. Names its incomplete sources, and older backups of them.
 pub(super) fn report_gap(
     reporter: &dyn Reporter,
     state: &State,
@@ -135,7 +134,7 @@ pub(super) fn report_gap(
     }
 }
 
-/// Names the sources that come from an older backup or not at all, and the way to the rest.
+/// Names the sources that come from an older backup or not at all, and how to get the rest.
 pub(super) fn report_fallbacks(reporter: &dyn Reporter, state: &State, fallbacks: &[SourceFallback]) {
     for fallback in fallbacks {
         let Some(source) = state.source_ever(fallback.source) else { continue };

@@ -35,7 +35,6 @@ pub fn existing(reporter: &dyn Reporter, place: TargetAccess) -> Result<TargetAc
     }
 }
 
-/// The advice to give a target the marker with this id.
 pub fn write_marker(id: TargetId) -> Text {
     t!(
         "write this as the only line of zoneward-target.json, next to zones/, and run the command again: {}",

@@ -1,4 +1,4 @@
-//! `user export`: a user's data and settings, to a place, under their own key.
+//! `user export`: a user's data and settings, to a location, under their own key.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ pub fn export(g: &GlobalArgs, out: Out, a: &UserExportArgs) -> Result<i32, Failu
     Ok(moments::exit_code(view.as_ref(), code))
 }
 
-/// The checkpoint of a view, with the time of its newest moment.
+/// The checkpoint of a view, with the time of its newest recovery point.
 fn dated(view: &ZoneAtTime) -> Option<Checkpoint> {
     let checkpoint = view.zone.state().checkpoints.get(&view.checkpoint)?;
     Some(Checkpoint { started_ms: view.moment_ms().unwrap_or(checkpoint.started_ms), ..checkpoint.clone() })
@@ -175,7 +175,6 @@ fn tell(
     if complete { 0 } else { exit::INCOMPLETE }
 }
 
-/// Translates an error of an export or import.
 pub(super) fn failed(e: UserError) -> Failure {
     if e.is_interrupt() {
         return Failure::new(table::INTERRUPTED, "interrupted")

@@ -1,4 +1,4 @@
-//! `user import`: brings an export into this zone. Old and new rights are shown before anything changes.
+//! `user import`: imports an export into this zone. Old and new permissions are shown before anything changes.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -67,7 +67,7 @@ pub fn import(g: &GlobalArgs, out: Out, a: &UserImportArgs) -> Result<i32, Failu
     };
     let started = Instant::now();
     let report = match with_progress(g, &mut zone, &dir, &mut plan, a.as_stored) {
-        // A refusal changes nothing, so nothing is left to go on with.
+        // A refusal changes nothing, so there is nothing to resume.
         Err(e) if fresh && e.is(table::IMPORT_NO_SPACE) => {
             give_up(&dir, &plan).map_err(failed)?;
             return Err(e);
@@ -77,7 +77,7 @@ pub fn import(g: &GlobalArgs, out: Out, a: &UserImportArgs) -> Result<i32, Failu
     Ok(tell(out, &plan, &report, started.elapsed().as_secs_f64()))
 }
 
-/// Refuses other places or another name for a resumed import, which would ignore them.
+/// Refuses other paths or another name for a resumed import, which would ignore them.
 fn as_begun(a: &UserImportArgs, plan: &ImportPlan) -> Result<(), Failure> {
     let places: Vec<_> = a.at.iter().map(|t| at(t)).collect::<Result<_, _>>()?;
     let same = |(was, to): &(Vec<u8>, PathBuf)| plan.sources.iter().any(|s| s.was == *was && s.place() == *to);
@@ -175,7 +175,6 @@ fn at(text: &OsStr) -> Result<(Vec<u8>, PathBuf), Failure> {
     Ok((path_clashes::labelled(label, was.as_os_str().as_bytes()), as_stored(&absolute(&to)?)?))
 }
 
-/// The reason to refuse the import, if there is one.
 fn refusal(plan: &ImportPlan, said: &ImportFindings, fewer: bool) -> Option<Failure> {
     if let Some(first) = said.clashes.first() {
         let more = said.clashes.len() - 1;
@@ -203,7 +202,6 @@ fn rights(r: &zoneward_model::records::users::Rights) -> serde_json::Value {
     serde_json::json!({"priority_max": r.priority_max, "copies_max": r.copies_max, "quota_bytes": r.quota_bytes})
 }
 
-/// The comparison, before anything is done.
 fn show(out: Out, plan: &ImportPlan, said: &ImportFindings) {
     out.json(&serde_json::json!({
         "type": "plan", "schema": "zoneward.user-import/1", "user": plan.name, "new": plan.new,
@@ -271,7 +269,8 @@ fn with_progress(
     done.map_err(failed)
 }
 
-/// The final path for a path of a report. A source is restored beside its place, under a name that ends with its id.
+/// The final path for a path of a report. A source is restored beside its destination, under a name that ends with its
+/// id.
 fn placed(plan: &ImportPlan, path: &[u8]) -> String {
     let mut parts = path.splitn(2, |b| *b == b'/');
     let top = parts.next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Asks the inviting person whether the device that has come shows the same words.
+//! Asks the inviting user whether the joining node shows the same words.
 
 use std::io::IsTerminal;
 
@@ -19,7 +19,7 @@ pub(crate) fn is_watched(out: Out) -> bool {
     has_keyboard(out) && std::io::stdout().is_terminal()
 }
 
-/// Whether a person can type an answer and wants to be talked to, wherever the output goes.
+/// Whether a user can type an answer and wants prompts, wherever the output goes.
 pub(crate) fn has_keyboard(out: Out) -> bool {
     is_at_terminal() && !out.json && !out.quiet
 }
@@ -30,7 +30,7 @@ pub(crate) fn is_at_terminal() -> bool {
     std::io::stdin().is_terminal() && !is_behind
 }
 
-/// The device that has come with an invite.
+/// The node that is joining with an invite.
 struct Visitor {
     node: NodeId,
     from: String,
@@ -43,7 +43,7 @@ pub(super) struct WordComparison {
     out: Out,
     asks: bool,
     minutes: u16,
-    /// The new device takes the place of a lost one.
+    /// The new node replaces a lost one.
     replaces: bool,
     visitor: Option<Visitor>,
 }

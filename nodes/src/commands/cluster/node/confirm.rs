@@ -1,8 +1,8 @@
-//! `node confirm`, and the owner's signature for nodes that come and go.
+//! `node confirm`, and the owner's signature for nodes that join and leave.
 //!
-//! A stolen device can change the zone's state. So the roster, which says who belongs to the zone and who is to be
-//! wiped, is signed with the owner's key. A signature covers the whole list, so the removals and wipes that wait for it
-//! are shown before the passphrase is asked for.
+//! A stolen node can change the zone's state. So the roster, which says who belongs to the zone and who is to be wiped,
+//! is signed with the owner's key. A signature covers the whole list, so the pending removals and wipes are shown
+//! before the passphrase is asked for.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ use crate::daemon::client::DaemonClient;
 use crate::output::Out;
 use crate::passphrase;
 
-/// Shows the zone's devices, and signs that list.
+/// Shows the zone's nodes, and signs that list.
 pub(super) fn confirm(g: &GlobalArgs, out: Out) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let mut voters = BTreeSet::from([zone.node()]);
@@ -93,8 +93,8 @@ pub(crate) fn report_cut_off(out: Out, zone: &Zone) {
     }
 }
 
-/// Makes a signature over the roster count wholly. It names a first voter anew, if those who signed the heads so far
-/// cannot hand over to these voters. And it calls the nodes back that are to be wiped.
+/// Gives a roster signature its full effect. It names a first voter anew, if those who signed the heads so far cannot
+/// hand over to these voters. And it reconnects the nodes that are to be wiped.
 pub(super) fn complete(
     g: &GlobalArgs,
     zone: &mut Zone,
@@ -122,7 +122,7 @@ pub(crate) fn publish(g: &GlobalArgs, zone: &mut Zone) {
     }
 }
 
-/// [`complete`] with the voters of this moment, for a command that signed the roster in passing. Its own change counts
+/// [`complete`] with the current voters, for a command that signed the roster as a side effect. Its own change counts
 /// even if this fails.
 pub(crate) fn signed(g: &GlobalArgs, out: Out, zone: &mut Zone, owner: &dyn Signer) {
     if zone.state().roster().is_none() {
@@ -140,8 +140,8 @@ pub(crate) fn signed(g: &GlobalArgs, out: Out, zone: &mut Zone, owner: &dyn Sign
     }
 }
 
-/// Lets a node in with the owner's signature. A zone of one node gets its roster now, because the owner knows
-/// both devices. Without a roster the daemon lets the node in.
+/// Admits a node with the owner's signature. A zone of one node gets its roster now, because the owner knows both
+/// nodes. Without a roster the daemon admits the node.
 pub(super) fn admit(zone: &mut Zone, owner: &dyn Signer, command: Command) -> Result<(), Failure> {
     zone.refresh();
     let gets_first_roster = zone.state().nodes.len() == 1;

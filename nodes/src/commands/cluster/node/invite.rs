@@ -1,4 +1,4 @@
-//! `node invite`: makes a code, and signs the device that comes with it.
+//! `node invite`: creates a code, and signs the node that joins with it.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -35,14 +35,14 @@ use crate::output::Out;
 /// The inviting person, at a terminal or in a browser. No call waits for them, and an error ends the invite.
 pub trait InviteHost {
     fn offer(&mut self, code: &str);
-    /// Whether the device that has come may be signed now.
+    /// Whether the joining node may be signed now.
     fn is_confirmed(&mut self, node: NodeId, from: &str, words: Option<&str>) -> Result<bool, Failure>;
-    /// No device waits.
+    /// No node is waiting.
     fn withdraw(&mut self) -> Result<(), Failure>;
     fn welcome(&mut self, node: NodeId, name: &str);
 }
 
-/// The addresses that a joiner is told: the invite is open on this node alone.
+/// The addresses that a joiner is given: the invite is open on this node alone.
 fn addresses(status: &NodeStatus) -> Vec<SocketAddr> {
     let places = std::iter::once(&status.address).chain(status.addresses.iter().filter(|a| **a != status.address));
     let mut all = Vec::new();
@@ -55,7 +55,7 @@ fn addresses(status: &NodeStatus) -> Vec<SocketAddr> {
     all
 }
 
-/// Whether a device that is still in the zone is to be removed first: it is marked as broken, or a person says so.
+/// Whether a node that is still in the zone is to be removed first: it is marked as broken, or the user says so.
 fn is_given_up(out: Out, state: &State, status: &NodeStatus, name: &str) -> bool {
     state.nodes.values().find(|n| n.name == name && n.id != status.node).is_some_and(|n| {
         let question = t!(
@@ -139,7 +139,7 @@ pub fn invite(g: &GlobalArgs, out: Out, a: &InviteArgs, host: &mut dyn InviteHos
     }
 }
 
-/// Asks how far an invite is. A daemon that has restarted gets its secret again, because that is never stored.
+/// Polls an invite's progress. A daemon that has restarted gets its secret again, because that is never stored.
 fn look_at_invite(
     client: &DaemonClient,
     new: &NewInvite,

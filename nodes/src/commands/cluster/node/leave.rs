@@ -1,11 +1,11 @@
 //! `node remove` and `replace`.
 //!
-//! First come the reasons to refuse: sources that only this node reads, too few voters left, no majority. A node that
-//! is heard is then drained, loses its vote and its links, and is taken off the roster. If the drain fails, a member
-//! gets its standing back.
+//! First come the reasons to refuse: sources that only this node reads, too few voters left, no quorum. A reachable
+//! node is then drained, loses its vote and its links, and is taken off the roster. If the drain fails, a member gets
+//! its former state back.
 //!
-//! A stolen device must be removable at once, so the owner's signature may follow later. The backups of a removed
-//! node's sources stay.
+//! A stolen node must be removable at once, so the owner's signature may follow later. The backups of a removed node's
+//! sources stay.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -66,7 +66,7 @@ pub(super) fn remove(
     moments: LastMomentsPolicy,
 ) -> Result<i32, Failure> {
     let zone = take_out(g, out, node, yes, moments, |zone| match owner_if_there(g, out, zone) {
-        // A stolen device has to be stopped, whatever is wrong with the passphrase.
+        // A stolen node has to be stopped, whatever is wrong with the passphrase.
         Err(f) if !f.is(table::PROMPT_INTERRUPTED) => {
             out.warn(&f.what);
             Ok(None)
@@ -86,7 +86,7 @@ pub(super) fn take_out<U: Borrow<UnlockedKeys>>(
     owner: impl FnOnce(&Zone) -> Result<Option<U>, Failure>,
 ) -> Result<Zone, Failure> {
     let client = need_daemon(g)?;
-    // If the zone cannot decide now, the checks below say better why.
+    // If the zone has no quorum now, the checks below explain it better.
     let is_searched = adopt_before_removal(g).is_ok();
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
@@ -102,7 +102,7 @@ pub(super) fn take_out<U: Borrow<UnlockedKeys>>(
         adopt_before_removal(g)?;
         zone.refresh();
     }
-    // The removal looks again. This spares a refusal after its vote has gone.
+    // The removal checks again. This avoids a refusal after the node has lost its vote.
     roster::measure_journals(&mut zone, id, moments)?;
     let owner = owner(&zone)?;
     note_loss(ReadingDevice::of(&zone), id, is_reachable(&status, id))?;
@@ -128,7 +128,7 @@ pub(super) fn take_out<U: Borrow<UnlockedKeys>>(
     Ok(zone)
 }
 
-/// Shows the devices that are left.
+/// Shows the remaining nodes.
 pub(super) fn show_rest(g: &GlobalArgs, zone: &Zone) -> i32 {
     show(g.out(), zone, daemon::status_if_answered(g).as_ref());
     0
@@ -196,7 +196,7 @@ pub(super) fn replace(g: &GlobalArgs, out: Out, old: &str, new: &str, keep: bool
     remove(g, out, old, true, LastMomentsPolicy::Keep)
 }
 
-/// Gives a device's sources to another one. Where that has a source of its own, the old one's stay under its name.
+/// Gives a node's sources to another one. Where that has a source of its own, the old one's stay under its name.
 pub(super) fn move_sources(g: &GlobalArgs, zone: &mut Zone, out: Out, old: NodeId, new: NodeId) -> Result<(), Failure> {
     let sources: Vec<Source> = zone.state().sources.values().filter(|s| s.nodes.contains(&old)).cloned().collect();
     let own: Vec<Source> = zone.state().sources.values().filter(|s| s.is_on(new)).cloned().collect();

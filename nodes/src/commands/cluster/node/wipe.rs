@@ -1,9 +1,9 @@
-//! `node wipe`: a device that leaves the zone deletes its keys and the zone's data in its state directory. That cannot
-//! be undone, so the device must be on standby or marked as faulty, and its name must be typed a second time.
+//! `node wipe`: a node that leaves the zone deletes its keys and the zone's data in its state directory. That cannot be
+//! undone, so the node must be on standby or marked as faulty, and its name must be typed a second time.
 //!
-//! In a zone with a roster, a device wipes its state directory only on the owner's signature, or on a command typed on
-//! that device. Without the passphrase the node is only marked, and loses all links. It stays in the state, and its
-//! daemon waits. After the next signature it is called back, hears that signature, and wipes its state directory.
+//! In a zone with a roster, a node wipes its state directory only on the owner's signature, or on a command run on that
+//! node. Without the passphrase the node is only marked, and loses all links. It stays in the state, and its daemon
+//! waits. After the next signature it is reconnected, receives that signature, and wipes its state directory.
 
 use std::time::{Duration, Instant};
 
@@ -30,12 +30,12 @@ use crate::commands::{context, node_by_name, open};
 use crate::daemon::client::DaemonClient;
 use crate::output::Out;
 
-/// How long a node that is heard may take to wipe its state directory.
+/// How long a reachable node may take to wipe its state directory.
 const WIPE: Duration = Duration::from_secs(900);
-/// How long a node may take to answer when it is called back, or to hear of its mark.
+/// How long a node may take to respond when it is reconnected, or to learn of its mark.
 const ANSWER: Duration = Duration::from_secs(15);
 
-/// Has a node on standby wipe its state directory, and takes it out. One that is not heard is only taken out.
+/// Has a node on standby wipe its state directory, and removes it. An unreachable one is only removed.
 pub(super) fn wipe(g: &GlobalArgs, out: Out, node: &str, confirm: Option<&str>) -> Result<i32, Failure> {
     let client = need_daemon(g)?;
     let mut zone = open(g)?;
@@ -59,7 +59,7 @@ pub(super) fn wipe(g: &GlobalArgs, out: Out, node: &str, confirm: Option<&str>) 
         // Without its vote nothing waits for it when it is gone.
         let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
         client.need_majority().map_err(client_failed)?;
-        // One that went off a moment ago is still heard. Its offline backups have to come before its mark.
+        // One that just went off still counts as online. Its offline backups have to come before its mark.
         adopt_before_removal(g)?;
         zone.refresh();
         let may_finish_work = known.standing == MemberState::Standby;
@@ -128,7 +128,8 @@ fn report_end(out: Out, node: &str, done: bool, asked: bool) {
     });
 }
 
-/// Takes all links from a marked node. It has to hear of its mark first, or its daemon would end like a removed one's.
+/// Removes all links of a marked node. It has to learn of its mark first, or its daemon would exit like a removed
+/// one's.
 fn cut_off(g: &GlobalArgs, out: Out, client: &DaemonClient, zone: &mut Zone, known: &Node) -> Result<i32, Failure> {
     let id = known.id;
     let node = &known.name;
@@ -213,7 +214,7 @@ fn is_wiped(zone: &mut Zone, id: NodeId) -> bool {
     }
 }
 
-/// Waits a little for a node that was called back.
+/// Waits briefly for a node that was reconnected.
 fn answers(client: &DaemonClient, zone: &mut Zone, id: NodeId) -> Result<bool, Failure> {
     let called_ms = zoneward_zone::util::clock::now_ms();
     within(ANSWER, || {
@@ -241,7 +242,7 @@ fn pending() -> Failure {
     Failure::new(table::WIPE_PENDING, "the node has not yet reported that the wipe is complete")
 }
 
-/// Waits until something is so. `false` if the time is over first, or the person interrupts.
+/// Waits until a condition holds. `false` on a timeout, or if the user interrupts.
 fn within(time: Duration, mut is_so: impl FnMut() -> Result<bool, Failure>) -> Result<bool, Failure> {
     let until = Instant::now() + time;
     let stop = zoneward_ops::process::interrupt::stop();

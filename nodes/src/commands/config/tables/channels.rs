@@ -42,15 +42,15 @@ const ALLOWED: &str = "allowed-here";
 struct ChannelEntry {
     #[command(subcommand)]
     way: NotifyAdd,
-    /// Device that reads its secrets, sends first, and runs its command
+    /// Node that reads its secrets, sends first, and runs its command
     #[arg(long, global = true)]
     node: Option<String>,
-    /// Language of its notices: en or zh [in a new channel: that of the command]
+    /// Language of its notifications: en or zh [in a new channel: that of the command]
     #[arg(long, global = true, value_parser = Lang::parse)]
     language: Option<Lang>,
 }
 
-/// Has the daemon compare the channels with those of the other devices.
+/// Has the daemon compare the channels with those of the other nodes.
 fn exchange(g: &GlobalArgs) -> Result<(), Failure> {
     daemon::post(g, "/local/notices", &()).map(drop).map_err(client_failed)
 }
@@ -153,7 +153,7 @@ fn known<'s>(session: &'s ConfigSession, entry: &ConfigEntry) -> Option<&'s Chan
     session.channels.live().map(|(_, channel)| channel).find(|channel| channel.name == name)
 }
 
-/// The entry, with the secrets of the old channel in the place of those that it does not name.
+/// The entry, with the old channel's secrets filled in for those that it does not name.
 fn with_secrets(session: &ConfigSession, entry: &ConfigEntry, old: Option<&Channel>) -> Result<ConfigEntry, Failure> {
     let kind = kind(entry);
     let mut whole = entry.clone();
@@ -164,7 +164,7 @@ fn with_secrets(session: &ConfigSession, entry: &ConfigEntry, old: Option<&Chann
                 whole.set(key, vec![session.file.in_memory(text.as_bytes())?.display().to_string()]);
             }
         }
-        // Another device may have chosen the arguments of a command that is not allowed here.
+        // Another node may have chosen the arguments of a command that is not allowed here.
         if let ChannelKind::Command { words } = &old.way
             && !entry.has("args")
             && is_allowed_for_notices(session.zone.home.dir(), words)?
@@ -206,7 +206,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     let settings::ChannelSettings { way, args, .. } = settings::of(session.g.out(), &way)?;
     let name = name(entry);
     let lang = language.or(known(session, entry).map(Channel::lang)).unwrap_or_else(|| Lang::chosen(session.g.lang));
-    // A command can be tested only once it is allowed. Any other channel gets its one test in the online rehearsal.
+    // A command can be tested only once it is allowed. Any other channel gets its one test in the online dry run.
     let is_command = matches!(way, ChannelKind::Command { .. });
     if session.is_real() {
         let added = edit(session, |editor| editor.add(way, Some(&name), lang, is_command && !args.no_test))?;

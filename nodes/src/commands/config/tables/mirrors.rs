@@ -1,4 +1,4 @@
-//! `[[mirror]]`: `mirror add`, `set` and `remove`. Each device keeps the settings of its own folder in its state
+//! `[[mirror]]`: `mirror add`, `set` and `remove`. Each node keeps the settings of its own folder in its state
 //! directory.
 
 use std::ffi::OsStr;
@@ -42,7 +42,7 @@ struct MirrorEntry {
     /// Path or DEVICE:PATH of the source
     #[arg(long)]
     source: String,
-    /// Device with this folder
+    /// Node with this folder
     #[arg(long)]
     node: Option<String>,
     /// Folder of the mirror. Leave it out for the live folder
@@ -107,7 +107,7 @@ fn known<'s>(session: &'s ConfigSession, entry: &ConfigEntry) -> Result<Option<&
     Ok(source(session, entry.required("source")?)?.and_then(|id| session.state().sources.get(&id)))
 }
 
-/// Only this device's own folders are compared, so a source's id is enough for their records.
+/// Only this node's own folders are compared, so a source's id is enough for their records.
 fn find(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<ConfigRecord>, Failure> {
     let me = session.me();
     match known(session, entry)? {
@@ -135,7 +135,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     let old = own_settings(session, source)?;
     let as_stored = entry.has("as-stored").then_some(settings.as_stored);
     let mut settings = SettingsChange { as_stored, ..change(settings) };
-    // An unchanged time needs no third vote now.
+    // An unchanged time needs no third voter now.
     settings.auto_s.take_if(|seconds| Some(*seconds) == old.auto_s);
     let own = source.mirrors.folders.get(&me).map_or(&source.path, |folder| &folder.path);
     let is_own_folder = to.as_deref().is_none_or(|to| real(to) == Path::new(OsStr::from_bytes(own)));

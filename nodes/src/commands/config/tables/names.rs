@@ -1,4 +1,4 @@
-//! `[[dfs]]`: `dfs map` and `dfs unmap`. Here `node` is the device on which the path counts, as in those commands.
+//! `[[dfs]]`: `dfs map` and `dfs unmap`. Here `node` is the node on which the path applies, as in those commands.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ struct NameEntry {
     /// JSON file with the keys of the bucket
     #[arg(long, conflicts_with = "node")]
     credentials_file: Option<PathBuf>,
-    /// Device on which the name has this path [default: all that have no path of their own]
+    /// Node on which the name has this path [default: all that have no path of their own]
     #[arg(long)]
     node: Option<String>,
 }
@@ -122,7 +122,7 @@ fn remove(session: &mut ConfigSession, record: &ConfigRecord) -> Result<(), Fail
     session.operate(|cx| unmap(cx, &place.name, place.node))
 }
 
-/// Whether a folder lies in a path that the file gives to a name. Otherwise another device may have chosen it.
+/// Whether a folder is in a path that the file gives to a name. Otherwise another node may have chosen it.
 pub fn is_in_file(session: &ConfigSession, folder: &Path) -> bool {
     let mut paths = session.file.of(&TABLE).filter_map(|entry| stored_path(session, entry.text("path")?).ok());
     paths.any(|path| folder.starts_with(std::ffi::OsStr::from_bytes(&path)))

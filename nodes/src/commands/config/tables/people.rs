@@ -1,4 +1,4 @@
-//! `[[person]]`: the people of one device's console. The file never has or changes the password of a known person.
+//! `[[person]]`: the people of one node's console. The file never has or changes the password of a known person.
 
 use std::path::PathBuf;
 
@@ -50,10 +50,10 @@ struct PersonEntry {
     /// Name with which they sign in
     #[arg(long)]
     name: String,
-    /// Device whose console they use
+    /// Node whose console they use
     #[arg(long)]
     node: Option<String>,
-    /// An owner may do everything. A member gets back their own files. A viewer sees whether the backups are in order
+    /// An owner may do everything. A member restores their own files. A viewer sees whether the backups are in order
     #[arg(long)]
     role: RoleName,
     /// Paths or DEVICE:PATH of a member's folders
@@ -78,7 +78,7 @@ fn unusable(e: &(dyn std::error::Error + 'static)) -> Failure {
 }
 
 pub fn stored(zone: &Zone) -> Result<Browsers, Failure> {
-    // The parser's own words may quote a hash.
+    // The parser's message may quote a hash.
     console_auth::stored(zone.home.dir()).map_err(|e| unusable(&std::io::Error::from(e.kind())))
 }
 

@@ -1,7 +1,7 @@
 //! `[retention]`: `retention set` and `retention clear`.
 //!
-//! A passphrase that is at hand signs nothing here. Without `--owner`, former rules that keep more still count for 30
-//! days, so that a slip in the file costs no backup.
+//! An available passphrase signs nothing here. Without `--owner`, a former policy that keeps more still applies for 30
+//! days, so that a typo in the file costs no backup.
 
 use clap::Args;
 use zoneward_model::records::policy::Policy;
@@ -33,10 +33,10 @@ pub static TABLE: ConfigTable = ConfigTable {
 struct RetentionEntry {
     #[command(flatten)]
     keep: KeepArgs,
-    /// Time for which every moment of a continuous source is kept [initially: 7d]
+    /// Time for which every recovery point of a continuous source is kept [initially: 7d]
     #[arg(long, value_parser = parse_time)]
     keep_moments: Option<u32>,
-    /// With auto, the zone frees the room of forgotten backups by itself [initially: off]
+    /// With auto, the zone frees the space of forgotten backups automatically [initially: off]
     #[arg(long)]
     prune: Option<PruningArg>,
     /// Time in which `undelete` can bring back forgotten backups. A shorter one needs `--owner` [initially: 7d]
@@ -66,7 +66,7 @@ fn record(session: &ConfigSession) -> ConfigRecord {
         .optional("grace", grace(state.policy.grace_s), grace(Policy::default().grace_s))
 }
 
-/// The zone's rules with those of the entry. `None` if no rule is left, so that every backup is kept.
+/// The zone's retention policy with the entry's rules. `None` if no rule is left, so that every backup is kept.
 fn rules(old: RetentionPolicy, entry: &ConfigEntry, keep: KeepArgs) -> Option<RetentionPolicy> {
     let within_s = if entry.resets.contains(&"keep-within") { 0 } else { old.within_s };
     let new = RetentionPolicy {
@@ -96,7 +96,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     if session.is_real() {
         request.owner = session.owner;
     } else if session.is_offline() || session.owner.is_some() {
-        // The owner is asked only once. Without them, the online rehearsal refuses a shorter grace period.
+        // The owner is asked only once. Without them, the online dry run refuses a shorter grace period.
         request.grace_s.take_if(|grace_s| *grace_s < old.grace_s);
     }
     session.operate(|cx| retention::set(cx, request))?;

@@ -82,7 +82,7 @@ pub fn has_backups(file: &SettingsFile) -> bool {
     file.of(&TABLE).any(|entry| !is_drill(entry))
 }
 
-/// The schedule that each zone begins with waits for idle devices, and a new one does not.
+/// The schedule that each zone begins with waits for idle nodes, and a new one does not.
 fn initial_idle_wait(name: &str) -> u32 {
     Policy::default().schedules.get(name).map_or(0, |schedule| schedule.idle_wait_min)
 }

@@ -1,7 +1,7 @@
 //! `[[source]]`: `source add`, `set`, `allow` and `remove`.
 //!
-//! Any device puts a source into the zone, but only its own device allows it. That device allows nothing that the file
-//! does not say: another device may have added a command to the source.
+//! Any node puts a source into the zone, but only its own node allows it. That node allows nothing that the file does
+//! not say: another node may have added a command to the source.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -47,7 +47,7 @@ pub static TABLE: ConfigTable = ConfigTable {
     remove: Some(remove),
 };
 
-/// The keys that say what a device runs for a source, and where it sends a password.
+/// The keys that say what a node runs for a source, and where it sends a password.
 const NEED_CONSENT: [&str; 7] = ["before", "after", "snapshot-command", "command", "drill", "from", "password-file"];
 const ALLOWED: &str = "allowed-here";
 const KEPT_WRITE_ONLY: &str = "write-only-here";
@@ -70,7 +70,7 @@ fn all(session: &ConfigSession) -> Result<Vec<ConfigRecord>, Failure> {
     all.into_iter().map(|source| record(session, source)).collect()
 }
 
-/// Whether this device lacks no consent to read a source and to run its commands.
+/// Whether this node has all the consent to read a source and to run its commands.
 pub fn is_allowed(session: &ConfigSession, source: &Source) -> Result<bool, Failure> {
     if !source.is_on(session.me()) {
         return Ok(true);
@@ -133,8 +133,8 @@ fn record(session: &ConfigSession, source: &Source) -> Result<ConfigRecord, Fail
         .implied(KEPT_WRITE_ONLY, source.is_on(here.node) && admission::is_kept_write_only(here, source)?))
 }
 
-/// The sources of a path on these devices, or on any if there are none. A source that has moved to a mirror is still
-/// found at its old place.
+/// The sources of a path on these nodes, or on any if there are none. A source that has moved to a mirror is still
+/// found at its old location.
 pub fn at<'s>(session: &'s ConfigSession, path: &[u8], nodes: &[NodeId]) -> Vec<&'s Source> {
     let is_meant = |node: NodeId| nodes.is_empty() || nodes.contains(&node);
     let all = || session.state().sources.values();
@@ -160,7 +160,7 @@ pub fn is_in_file(session: &ConfigSession, path: &[u8]) -> bool {
     paths.any(|named| named == path)
 }
 
-/// The devices that are to read an entry's source; none if it is shared. `None` if one has not joined.
+/// The nodes that are to read an entry's source; none if it is shared. `None` if one has not joined.
 fn readers(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Vec<NodeId>>, Failure> {
     entry.refuse_empty("node")?;
     let is_dfs = SourceName::parse(&stored_path(session, entry.required("path")?)?).dfs_name().is_some();
@@ -183,7 +183,7 @@ fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, F
         return Ok(Some(why));
     }
     let state = session.state();
-    // Another device may have to add the target or the bucket first.
+    // Another node may have to add the target or the bucket first.
     for name in entry.texts("target") {
         let is_in_file = session.file.of(&targets::TABLE).any(|target| target.text("name") == Some(name.as_str()));
         if is_in_file && state.targets.values().all(|target| target.name != *name) {
@@ -296,14 +296,14 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     Ok(after)
 }
 
-/// Whether the file says all that this device would allow with a source.
+/// Whether the file says all that this node would allow with a source.
 fn is_all_in_file(session: &ConfigSession, entry: &ConfigEntry, source: &Source, record: &ConfigRecord) -> bool {
     let is_extra = |key: &&str| !entry.has(key) && record.get(key).is_some_and(|setting| setting.reset().is_some());
     let Ok(path) = stored_path(session, entry.text("path").unwrap_or_default()) else { return false };
     let is_its_folder = match session.state().folder_read_by(session.me(), source) {
         Some(folder) if source.name().has_scheme() => names::is_in_file(session, &folder),
         Some(_) if source.path == path => true,
-        // A source that has moved to a mirror has a folder which that device has allowed by itself.
+        // A source that has moved to a mirror has a folder which that node has allowed itself.
         Some(_) if !source.mirrors.folders.is_empty() => false,
         _ => true,
     };

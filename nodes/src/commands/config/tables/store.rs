@@ -57,7 +57,7 @@ pub static BUCKET: ConfigTable = ConfigTable {
 
 #[derive(Args)]
 struct StoreEntry {
-    /// Copies of each object, each on a device of its own [default: 3]
+    /// Copies of each object, each on a different node [default: 3]
     #[arg(long, value_parser = crate::cli::between::<u8>(1, 3))]
     copies: Option<u8>,
 }
@@ -67,7 +67,7 @@ struct DiskEntry {
     /// Empty folder. Use one per physical disk
     #[arg(long)]
     path: PathBuf,
-    /// Device with that folder
+    /// Node with that folder
     #[arg(long)]
     node: Option<String>,
     /// Space that the store may use, such as 2TiB

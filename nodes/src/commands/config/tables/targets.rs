@@ -36,7 +36,7 @@ pub static TABLE: ConfigTable = ConfigTable {
     remove: Some(remove),
 };
 
-/// The keys that only a target's own device can apply.
+/// The keys that only a target's own node can apply.
 const OF_OWN_DEVICE: [&str; 4] = ["credentials-file", "parity", "in-return", "data"];
 
 #[derive(Args)]
@@ -46,7 +46,7 @@ struct TargetEntry {
     /// Store nothing new on it. Its data stays and is still read
     #[arg(long, value_parser = BoolishValueParser::new())]
     pause: Option<bool>,
-    /// Device that adds it: the one with its disk or its credentials
+    /// Node that adds it: the one with its disk or its credentials
     #[arg(long)]
     node: Option<String>,
 }
@@ -63,7 +63,7 @@ fn all(session: &ConfigSession) -> Result<Vec<ConfigRecord>, Failure> {
     Ok(all)
 }
 
-/// The folder of a target, if this device has it now.
+/// The folder of a target, if this node has it now.
 fn folder(session: &ConfigSession, target: &TargetRecord) -> Option<DirectoryTarget> {
     let is_away = session.zone.unavailable_targets().any(|away| away.target == target.id);
     match target.url.parse() {
@@ -111,7 +111,7 @@ fn url(file: &SettingsFile, entry: &ConfigEntry) -> Result<Url, Failure> {
     Ok(TargetAddress::parse(&url_text(file, entry)?)?.access.url)
 }
 
-/// The place of a new target, with its credentials.
+/// The address of a new target, with its credentials.
 pub fn address(file: &SettingsFile, entry: &ConfigEntry) -> Result<TargetAddress, Failure> {
     let text = url_text(file, entry)?;
     let credentials: Option<PathBuf> = match entry.text("credentials-file") {
@@ -141,7 +141,7 @@ fn add(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<TargetId, Fai
     let name = entry.required("name")?.to_owned();
     let address = address(session.file, entry)?;
     if session.is_real() {
-        // With its place from the start, no copy goes to a place that has one.
+        // With its location set from the start, no copy goes to a location that has one.
         let domain = entry.text("domain").filter(|domain| !domain.eq_ignore_ascii_case("none")).map(str::to_owned);
         target::add(session.g, session.zone, address, Some(name.clone()), domain)?;
         return targets::by_name(session.state(), &name);
@@ -166,7 +166,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         None => add(session, &entry)?,
     };
 
-    // A new address and a new login are tried before they are stored, so an offline rehearsal leaves them out.
+    // A new address and new credentials are tested before they are stored, so an offline dry run skips them.
     let mut access = TargetChange::default();
     if let Some(old) = &old {
         access.url = (old.url != url.to_string()).then(|| url.clone());
@@ -185,7 +185,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
         session.operate(|cx| targets::change(cx, id, access))?;
     }
 
-    // The folder itself remembers its parity. A rehearsal has made no new one, and a disk may be away.
+    // The folder itself stores its parity setting. A dry run has created no new one, and a disk may be offline.
     let parity = settings.parity;
     let is_available = old.as_ref().is_some_and(|old| folder(session, old).is_some());
     if matches!(url, Url::File(_)) && !is_available && (old.is_some() || !session.is_real()) {
@@ -211,7 +211,7 @@ fn put(session: &mut ConfigSession, entry: &ConfigEntry) -> Result<ConfigRecord,
     Ok(after)
 }
 
-/// No copy is given up: a target that holds needed ones is emptied first.
+/// No copy is abandoned: a target that holds needed ones is evacuated first.
 fn remove(session: &mut ConfigSession, record: &ConfigRecord) -> Result<(), Failure> {
     let id = targets::by_name(session.state(), &record.name)?;
     if session.is_real() {

@@ -1,4 +1,4 @@
-//! `[zone]`: the options of `init`, and the zone's first device.
+//! `[zone]`: the options of `init`, and the zone's first node.
 
 use clap::Args;
 use zoneward_base::message::Text;
@@ -16,7 +16,7 @@ pub static TABLE: ConfigTable = ConfigTable {
     name: "zone",
     is_list: false,
     options: ZoneEntry::augment_args,
-    // Targets and rules have tables of their own, and one file serves all nodes.
+    // Targets and retention have tables of their own, and one file serves all nodes.
     left_out: &["target", "credentials-file", "retention", "passphrase-on-targets", "node-name"],
     all: |session| Ok(vec![record(session)]),
     find: |session, _| Ok(Some(record(session))),
@@ -29,7 +29,7 @@ pub static TABLE: ConfigTable = ConfigTable {
 pub struct ZoneEntry {
     #[command(flatten)]
     pub init: InitArgs,
-    /// Device that makes the zone, and that the tables without `node` are for [default: the one that applies the file]
+    /// Node that creates the zone, and that the tables without `node` are for [default: the one that applies the file]
     #[arg(long)]
     pub node: Option<String>,
 }
@@ -55,7 +55,7 @@ fn record(session: &ConfigSession) -> ConfigRecord {
 
 fn waits(session: &ConfigSession, entry: &ConfigEntry) -> Result<Option<Text>, Failure> {
     let state = session.state();
-    // Otherwise a file for a device of another name would be skipped as a whole.
+    // Otherwise a file for a node of another name would be skipped as a whole.
     if let Some(name) = entry.text("node").filter(|name| device(state, name).is_none()) {
         let rename = t!("zoneward node rename {} {}", typed(&state.label(session.me())), typed(name));
         let failure = Failure::new(table::NO_SUCH_NODE, t!("there is no node named {name:?}"));

@@ -10,7 +10,7 @@ use zoneward_zone::mounts::{mount_of, mounts};
 
 const FREE_MIN: u64 = 1 << 30;
 const FREE_PERCENT_MIN: u64 = 5;
-/// How many entries of a full home are named.
+/// How many entries of a full state directory are named.
 const LARGEST: usize = 3;
 /// How deep folders are counted.
 const DEPTH_MAX: usize = 8;
@@ -69,7 +69,7 @@ fn size(path: &Path, device: u64, depth: usize) -> u64 {
     }
 }
 
-/// A closed home protects everything in it, so only its own mode counts.
+/// A private state directory protects all it holds, so only its own mode counts.
 fn permissions(dir: &Path) -> io::Result<Option<HealthIssueKind>> {
     Ok((fs::metadata(dir)?.mode() & 0o077 != 0).then(|| HealthIssueKind::HomeOpen { path: dir.display().to_string() }))
 }

@@ -1,4 +1,4 @@
-//! Checks whether the other devices can find this one. It sends nothing to them.
+//! Checks whether the other nodes can find this one. It sends nothing to them.
 
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 
@@ -44,7 +44,7 @@ fn is_own(mut address: SocketAddr) -> bool {
     UdpSocket::bind(address).is_ok()
 }
 
-/// Whether one of the addresses is this device's. Loopback counts only if all other nodes run on this machine too.
+/// Whether one of the addresses is this node's. Loopback counts only if all other nodes run on this machine too.
 fn leads_here(told: impl IntoIterator<Item = SocketAddr>, all_local: bool, is_own: fn(SocketAddr) -> bool) -> bool {
     told.into_iter().any(|a| if a.ip().is_loopback() || a.ip().is_unspecified() { all_local } else { is_own(a) })
 }

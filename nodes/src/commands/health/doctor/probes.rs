@@ -1,4 +1,4 @@
-//! Tries each target, and each source of this device. All are tried at once, and none can hold up the answer.
+//! Probes each target, and each source of this node. All are probed at once, and none can delay the answer.
 
 use std::path::Path;
 use std::sync::mpsc;
@@ -62,7 +62,7 @@ fn target(zone: &Zone, t: &records::TargetRecord) -> Option<Probe> {
     let fails =
         move |code, why| HealthIssue::new(HealthIssueKind::TargetFails { code, why, has_credentials }, subject.clone());
     let stored = zone.state().copies.values().filter(|c| c.target == t.id && c.is_stored());
-    // Old system data may be deleted at any moment.
+    // Old zone metadata may be deleted at any time.
     let mut data = stored.filter(|c| zone.state().sectors.get(&c.sector).is_some_and(|s| !s.system));
     let copy = data.next().map(|c| (c.alias, c.id, c.stored_len.min(LEN as u64) as usize));
     let takes_writes = !t.paused && !t.leaving;
@@ -79,7 +79,7 @@ fn target(zone: &Zone, t: &records::TargetRecord) -> Option<Probe> {
     }))
 }
 
-/// `None` if this device does not read the source.
+/// `None` if this node does not read the source.
 fn source(zone: &Zone, s: &Source) -> Option<Probe> {
     let state = zone.state();
     let me = zone.node();
@@ -137,7 +137,7 @@ fn file_system(path: &Path) -> std::io::Result<String> {
     Ok(mount_of(&mounts()?, &path.canonicalize()?).map(|m| m.fs_type).unwrap_or_default())
 }
 
-/// Finds the tool or right that is missing for the snapshot that a backup would try.
+/// Finds the tool or permission that is missing for the snapshot that a backup would try.
 fn snapshot_lack(
     asked: SnapshotKind,
     fs: &str,

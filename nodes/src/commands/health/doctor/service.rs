@@ -13,7 +13,6 @@ use zoneward_zone::home::real;
 use super::units::{self, Unit};
 use crate::daemon::client::DaemonClient;
 
-/// The services found on this device.
 #[derive(Default)]
 struct Services<'a> {
     units: Vec<Unit>,
@@ -66,7 +65,7 @@ impl Services<'_> {
         let timer = own().find(|u| u.port.is_none());
         let user = service.map_or_else(|| home.metadata().is_ok_and(|m| m.uid() != 0), |u| u.user);
         let mut all = Vec::new();
-        // Several devices decide together, so each needs a daemon.
+        // Several nodes decide together, so each needs a daemon.
         let runner = if state.nodes.len() <= 1 { service.or(timer) } else { service };
         match runner {
             None => all.push(HealthIssueKind::NoService { user, elsewhere: elsewhere(home, user) }),

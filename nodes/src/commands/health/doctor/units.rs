@@ -31,7 +31,7 @@ pub struct Unit {
 impl Unit {
     /// Whether it has a zone to run. The package's unit is enabled before that, and takes no port meanwhile.
     pub fn has_zone(&self) -> bool {
-        // Only root can look into the service's home, but anybody can ask whether systemd found a zone there.
+        // Only root can read the service's state directory, but anybody can ask whether systemd found a zone there.
         holds_zone(&self.home).unwrap_or_else(|| {
             let mut show = Command::new("systemctl");
             show.args(["show", "--property=ConditionResult", "--", &self.name]);
@@ -66,7 +66,6 @@ pub fn enabled() -> Vec<Unit> {
     all
 }
 
-/// The entries of a folder whose names end so.
 fn entries(dir: &Path, ending: &str) -> Vec<(String, PathBuf)> {
     let all = fs::read_dir(dir).into_iter().flatten().flatten();
     all.filter_map(|e| Some((e.file_name().into_string().ok().filter(|n| n.ends_with(ending))?, e.path()))).collect()

@@ -1,4 +1,4 @@
-//! `status` on a terminal: the verdict, what to do, and the last backup of each device.
+//! `status` on a terminal: the verdict, what to do, and the last backup of each node.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub(super) fn lines(zone: &Zone, served: Option<&NodeStatus>, look: &StatusLook)
     out
 }
 
-/// A computer is as far as its source with the oldest backup.
+/// A computer is only as current as its source with the oldest backup.
 fn last_backups(state: &State) -> Vec<Text> {
     let mut computers = BTreeMap::<String, Vec<Option<u64>>>::new();
     for source in state.sources.values() {

@@ -1,4 +1,4 @@
-//! `status --without`: the levels after a loss that has not happened.
+//! `status --without`: the ratings after a hypothetical loss.
 
 use serde_json::json;
 use zoneward_base::message::Text;
@@ -49,7 +49,7 @@ pub fn without(g: &GlobalArgs, out: Out, names: &[String]) -> Result<i32, Failur
     Ok(0)
 }
 
-/// A name of both a device and a target means both.
+/// A name of both a node and a target means both.
 fn named(state: &State, names: &[String]) -> Result<AssumedLoss, Failure> {
     let mut lost = AssumedLoss::default();
     for name in names {

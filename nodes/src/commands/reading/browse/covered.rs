@@ -1,4 +1,4 @@
-//! The parts of `versions` and `find` for continuous sources: covered times, gaps, and the files in moments.
+//! The parts of `versions` and `find` for continuous sources: covered times, gaps, and the files in recovery points.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,10 @@ use super::{entry_json, long_line};
 use crate::commands::reading::stored_names::report_doubts;
 use crate::output::Out;
 
-/// The versions or names in moments that a person is shown.
+/// The most versions or names in recovery points that are shown.
 const SHOWN_MAX: usize = 20;
 
-/// The innermost sources around a name that may have moments. A path that was added again has several.
+/// The innermost sources around a name that may have recovery points. A path that was added again has several.
 pub(super) fn sources_around<'z>(zone: &'z Zone, name: &[u8]) -> Vec<&'z Source> {
     let state = zone.state();
     let is_around = |s: &&Source| is_within(name, &state.name_on(zone.node(), s)) && has_moments(state, s);
@@ -35,7 +35,7 @@ pub(super) fn sources_around<'z>(zone: &'z Zone, name: &[u8]) -> Vec<&'z Source>
     around
 }
 
-/// The times of the moments that wrote a name, with its size unless it is a folder.
+/// The times of the recovery points that wrote a name, with its size unless it is a folder.
 pub(super) type SaveTimes = BTreeMap<u64, Option<u64>>;
 
 pub(super) fn saves(zone: &Zone, history: &History, name: &[u8]) -> Result<SaveTimes, Failure> {
@@ -94,7 +94,7 @@ pub(super) fn tell(
             );
         }
     }
-    // A path inside a source may be gone at its newest moment.
+    // A path inside a source may be gone at its newest recovery point.
     let is_whole = source.is_database() || bare(name) == source.path;
     let end_of_whole = if is_whole { end } else { None };
     match saves.keys().next_back().copied().or(end_of_whole).map(exact) {
@@ -115,8 +115,8 @@ pub(super) fn tell(
     summary["doubts"] = json!(history.doubts());
 }
 
-/// The rows of `find --moments`: for each backup, the last save of each match in the moments after it. Returns their
-/// number.
+/// The rows of `find --moments`: for each backup, the last save of each match in the recovery points after it. Returns
+/// their number.
 pub(super) fn by_base(out: Out, history: &History, rules: Excludes) -> Result<u64, Failure> {
     let sought = SearchTerms::from(rules);
     let mut rows = BTreeMap::<Vec<u8>, (SavedChange, u64)>::new();
@@ -149,7 +149,7 @@ fn print_rows(out: Out, rows: BTreeMap<Vec<u8>, (SavedChange, u64)>) -> u64 {
     rows.len() as u64
 }
 
-/// Names the first matches of a pattern in the moments of these sources. Returns whether there are any.
+/// Names the first matches of a pattern in the recovery points of these sources. Returns whether there are any.
 pub(super) fn report_matches(out: Out, zone: &Zone, sources: &[SourceId], rules: Excludes) -> Result<bool, Failure> {
     let history = History::new(zone).with_moments(zone, sources)?;
     let saves = history.last_saves(NameFilter::Fitting(&SearchTerms::from(rules)), SHOWN_MAX + 1)?;

@@ -1,4 +1,4 @@
-//! `diff`: the differences between two checkpoints or moments, or between two folders in them.
+//! `diff`: the differences between two checkpoints or recovery points, or between two folders in them.
 
 use std::cmp::Ordering;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ fn difference(a: &HistoryItem, b: &HistoryItem) -> Option<&'static str> {
     if a.meta.kind != b.meta.kind {
         return Some("type");
     }
-    // A further name has no fingerprints, so its time has to tell.
+    // A further hard link has no fingerprints, so its time decides.
     if !a.has_content_of(b) || (a.meta.kind == EntryKind::HardLink && a.meta.mtime != b.meta.mtime) {
         return Some("content");
     }
@@ -38,7 +38,6 @@ fn difference(a: &HistoryItem, b: &HistoryItem) -> Option<&'static str> {
     (meta(a) != meta(b) || a.xattrs != b.xattrs).then_some("metadata")
 }
 
-/// One side of a comparison.
 #[derive(Clone)]
 struct Side {
     listed: ListedPath,
@@ -78,7 +77,7 @@ impl Side {
     }
 }
 
-/// `then` are the zones that have the two spots.
+/// `then` are the zones that have the two checkpoints.
 fn sides(zone: &Zone, then: [&Zone; 2], from: &CheckpointPath, to: &CheckpointPath) -> Result<[Side; 2], Failure> {
     let both = [from.checkpoint, to.checkpoint];
     let listed = match (&from.path, &to.path) {

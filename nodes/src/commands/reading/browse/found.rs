@@ -18,13 +18,13 @@ const ROWS_MAX: usize = 1000;
 
 /// The last version of a name.
 struct Row {
-    /// The number of its backup; `None` if a later moment has it.
+    /// The number of its backup; `None` if a later recovery point has it.
     seq: Option<u64>,
     item: HistoryItem,
 }
 
-/// Shows each name that fits, as the last of these backups or of the history's moments has it. `lead` stands before the
-/// rows. Returns their number.
+/// Shows each matching name, as the last of these backups or of the history's recovery points has it. `lead` is printed
+/// before the rows. Returns their number.
 pub fn by_file(
     out: Out,
     history: &History,

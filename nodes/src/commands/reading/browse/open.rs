@@ -11,8 +11,8 @@ use crate::commands::cluster::node;
 use crate::commands::daemon::serving;
 use crate::commands::{ZoneUse, home, open_for};
 
-/// Takes no lock and opens no target. So a look keeps no backup out, and waits for no target that is away.
-/// It also deletes the indexes that the state directory must not keep any more.
+/// Takes no lock and opens no target. So browsing blocks no backup, and waits for no offline target. It also deletes
+/// the indexes that the state directory must not keep any more.
 pub(super) fn to_look(g: &GlobalArgs) -> Result<Zone, Failure> {
     let zone = without_targets(g)?;
     zoneward_zone::cache::sweep_indexes(&zone.home, zone.state(), zone.node());
@@ -38,7 +38,7 @@ fn without_targets(g: &GlobalArgs) -> Result<Zone, Failure> {
     }
 }
 
-/// Like [`to_look`], with the targets: only they may have the newest moments.
+/// Like [`to_look`], with the targets: only they may have the newest recovery points.
 pub(super) fn with_journals(g: &GlobalArgs, zone: Zone) -> Result<Zone, Failure> {
     if !zone.targets().is_empty() || !zone.unreachable().is_empty() {
         return Ok(zone);

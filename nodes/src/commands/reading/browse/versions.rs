@@ -34,7 +34,7 @@ use crate::output::Out;
 /// The saves that `--moments` lists one by one. Older ones are grouped.
 const SINGLES_MAX: usize = 100_000;
 
-/// The name under which moments may have a path that no backup has. It may be typed through a link.
+/// The name under which recovery points may have a path that no backup has. It may be typed through a link.
 fn name_in_moments(zone: &Zone, typed: &[u8]) -> Vec<u8> {
     let linked = other_names(zone.state(), Path::new(OsStr::from_bytes(typed)));
     let linked = linked.into_iter().map(|name| name.into_os_string().into_vec());
@@ -134,7 +134,7 @@ fn as_json(name: &[u8], v: &PathVersion) -> Value {
     all
 }
 
-/// Like a version of the backup that the moment builds on.
+/// Like a version of the backup that the recovery point builds on.
 fn saved_json(name: &[u8], SavedVersion { save, earlier, .. }: &SavedVersion) -> Value {
     let version = PathVersion { item: save.item.clone(), first: save.base, last: save.base, kept: Expiry::NoEnd };
     let mut all = as_json(name, &version);

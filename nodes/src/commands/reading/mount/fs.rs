@@ -1,5 +1,5 @@
-//! Answers the kernel's FUSE requests. The receiving thread answers for the made-up folders. Other threads read
-//! catalogs and content, so that a slow target holds up no other request.
+//! Answers the kernel's FUSE requests. The receiving thread answers for the virtual folders. Other threads read
+//! catalogs and content, so that a slow target blocks no other request.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -33,7 +33,6 @@ const REPORTED_MAX: usize = 1000;
 /// The block size for `statfs`.
 const BLOCK: u64 = 4096;
 
-/// Work for another thread.
 type Job = Box<dyn FnOnce() + Send>;
 
 /// Threads that take jobs in order. They end when the pool is dropped and its jobs are done.
@@ -85,7 +84,6 @@ impl ErrorPrinter {
     }
 }
 
-/// A mounted view.
 pub struct Fs {
     view: Arc<MountView>,
     teller: Arc<ErrorPrinter>,
@@ -156,7 +154,7 @@ fn attr(n: &MountAttributes) -> FileAttr {
         ino: INodeNo(n.ino),
         size: n.size,
         blocks: n.stored.div_ceil(512),
-        // When it was last read is not stored.
+        // The access time is not stored.
         atime: moment(n.mtime),
         mtime: moment(n.mtime),
         ctime: moment(n.ctime),

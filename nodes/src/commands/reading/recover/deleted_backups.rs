@@ -1,6 +1,7 @@
-//! `recover --kept`: lists and restores the backups that a target server or a bucket with versions still keeps.
+//! `recover --kept`: lists and restores the backups that a target server or a versioned bucket still keeps.
 //!
-//! The target is only read, and the zone's earlier state lives in a temporary home. So a living zone notices nothing.
+//! The target is only read, and the zone's earlier state is in a temporary state directory. So a live zone notices
+//! nothing.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ use crate::output::Out;
 /// The target, and how the zone on it is found.
 struct Way {
     place: TargetAccess,
-    /// The beginning of the zone's alias.
+    /// A prefix of the zone's alias.
     zone: String,
     key: Option<PathBuf>,
 }
@@ -96,7 +97,7 @@ fn open_with(dir: &Path, target: Arc<dyn Target>) -> Result<Zone, ZoneError> {
     Zone::unfinished(Arc::new(home), store, Targets::from([(target.id(), target)]))
 }
 
-/// A living home knows its targets, their logins, and the key file that the passphrase opens.
+/// A live state directory knows its targets, their credentials, and the key file that the passphrase opens.
 fn way(person: &TerminalRecovery<'_>, a: &RecoverArgs) -> Result<Way, Failure> {
     let as_typed = || -> Result<Way, Failure> {
         let zone = a.zone.as_deref().unwrap_or_default().to_lowercase();

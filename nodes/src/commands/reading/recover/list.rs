@@ -1,4 +1,4 @@
-//! `recover --list`: what a recovery would bring back, and how long it would take.
+//! `recover --list`: what a recovery would restore, and how long it would take.
 
 use std::time::{Duration, Instant};
 

@@ -50,14 +50,14 @@ fn serve(
     let url = format!("http://{}/", listener.address);
     let out = g.out();
     let invite = move |code: &str| {
-        // The line of progress may stand there.
+        // The progress line may be there.
         output::put("\r\x1b[K");
         out.say(t!("watch the progress in a browser: {} (this link works once)", link(&url, code)));
     };
     RecoveryServer::start(listener, zone, course.clone(), Box::new(invite)).map(Some).map_err(|e| Text::of(&e))
 }
 
-/// Takes the console's place, or any free port if another program has that.
+/// Takes the console's address, or any free port if another program has that.
 fn listen(place: Option<&str>) -> Result<Option<Listener>, Failure> {
     match api::bind(place)? {
         (listener, None) => Ok(listener),

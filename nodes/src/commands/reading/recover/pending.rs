@@ -1,8 +1,9 @@
-//! `recover --rest`, `recover --give-up` and `join --restore`: the list of what a lost device had and is not back yet.
+//! `recover --rest`, `recover --give-up` and `join --restore`: the list of what a lost node had and is not yet
+//! restored.
 //!
-//! Bringing that back writes files here and allows commands that the zone's state names. So all steps are shown first,
-//! and a person at a terminal must agree, unless `--yes` is given. Corrupted files are replaced only after a question
-//! of their own. Giving an entry up deletes no backup.
+//! Restoring that writes files here and allows commands that the zone's state names. So all steps are shown first, and
+//! a user at a terminal must agree, unless `--yes` is given. Corrupted files are replaced only after a separate
+//! question. Abandoning an entry deletes no backup.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ use crate::daemon::restart_wait::blink;
 use crate::daemon::{Daemon, DaemonSettings};
 use crate::output::{Out, show_failure};
 
-/// The inviting device gets so long to hand over the part of the lost one.
+/// The time that the inviting node gets to hand over the role of the lost one.
 const HANDOVER: Duration = Duration::from_secs(60);
 
 impl ReplacementUi for TerminalRecovery<'_> {
@@ -172,7 +173,7 @@ fn report_list(out: Out, zone: &mut Zone) {
     pending::tell(&out, zone, &list);
 }
 
-/// Waits until the records that this device has are as `wanted`. `false` if they are not in time.
+/// Waits until the records that this node has are as `wanted`. `false` on a timeout.
 pub(crate) fn await_records(
     dir: &Path,
     limit: Duration,

@@ -1,4 +1,4 @@
-//! Asks whose place the new device takes.
+//! Asks which node the new one replaces.
 
 use zoneward_model::records::State;
 use zoneward_ops::i18n::local;
@@ -9,7 +9,7 @@ use zoneward_sectors::ids::NodeId;
 
 use crate::commands::question::{reply_to, show_at_keyboard};
 
-/// Sources of a device that the question shows.
+/// Sources of a node that the question shows.
 const SHOWN_MAX: usize = 3;
 
 /// Asks until the answer is one of the list. `None` at the end of the input.

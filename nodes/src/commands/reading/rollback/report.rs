@@ -85,7 +85,6 @@ fn left_line(state: &State, seq: u64, name: &str, why: &SkipCause) -> Text {
     }
 }
 
-/// Prints the preview of a rollback.
 pub fn outlook(out: Out, zone: &Zone, seen: &RollbackPreview) {
     let swaps: Vec<&Swap> = seen.planned.iter().map(|p| &p.swap).collect();
     let mut json = document(None, Some(seen.seq), false, &swaps);
@@ -127,7 +126,7 @@ pub fn outlook(out: Out, zone: &Zone, seen: &RollbackPreview) {
     out.say("stop the programs that use these files, then add --apply to roll back");
 }
 
-/// How a rollback stands.
+/// Prints the status of a rollback.
 pub fn status(out: Out, zone: &Zone, intent_log: Option<&RollbackLog>) {
     let swaps: Vec<&Swap> = intent_log.map(|j| j.swaps.iter().collect()).unwrap_or_default();
     let mut json = document(intent_log.map(|j| j.phase), intent_log.map(|j| j.seq), false, &swaps);

@@ -11,14 +11,13 @@ use zoneward_ops::text::time_input::{self, exact};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_zone::Zone;
 
-/// A checkpoint, and perhaps a path in it.
 pub(crate) struct CheckpointPath {
     pub checkpoint: CheckpointId,
     /// The checkpoint as it was typed.
     pub text: String,
-    /// The path as it was typed, with its device if it has one.
+    /// The path as it was typed, with its node if it has one.
     pub path: Option<PathBuf>,
-    /// The time, if the checkpoint stands for a moment of a continuous source.
+    /// The time, if the checkpoint stands for a recovery point of a continuous source.
     pub moment_ms: Option<u64>,
 }
 

@@ -43,7 +43,7 @@ fn last_holder(zone: &Zone, name: &[u8]) -> Result<Option<(CheckpointRef, Vec<u8
     Ok(versions_of(zone, name)?.all.into_iter().rev().find_map(|v| Some((v.last, v.item?.name))))
 }
 
-/// The last moment at which a name was saved, if that is after its source was read for `holder`.
+/// The last recovery point at which a name was saved, if that is after its source was read for `holder`.
 fn later_save(zone: &Zone, name: &[u8], holder: Option<CheckpointRef>) -> Result<Option<u64>, Failure> {
     let state = zone.state();
     let near: Vec<_> = state.sources_ever().filter(|s| meet(name, &state.name_on(zone.node(), s))).collect();
@@ -93,7 +93,8 @@ fn options(a: &RestoreArgs) -> Vec<String> {
 }
 
 impl CheckpointPath {
-    /// The newest backup that has a path. If a later moment has it, or `at_ms` is given, that time comes with `latest`.
+    /// The newest backup that has a path. If a later recovery point has it, or `at_ms` is given, that time comes with
+    /// `latest`.
     pub fn of_file(out: Out, zone: &Zone, path: &Path, at_ms: Option<u64>) -> Result<(Self, Option<u64>), Failure> {
         let latest = CheckpointPath::new(zone, OsStr::new("latest"))?.with(&Some(path.to_owned()))?;
         if at_ms.is_some() {
@@ -150,7 +151,7 @@ impl CheckpointPath {
             .help(t!("to restore it from there: {command}"))
     }
 
-    /// The error that leads to the newest version of a name, in a moment or a backup; `None` if there is none.
+    /// The error that leads to the newest version of a name, in a recovery point or a backup; `None` if there is none.
     /// `words` gives the command for a checkpoint.
     fn lacks_then(
         &self,
@@ -193,7 +194,7 @@ impl CheckpointPath {
         Ok(self.lacks(shown).help(FIND))
     }
 
-    /// The error of a restore of `names`, of which `gone` is missing. Its help brings back all of them.
+    /// The error of a restore of `names`, of which `gone` is missing. Its help restores all of them.
     pub fn lacks_to_restore(
         &self,
         g: &GlobalArgs,
@@ -223,7 +224,7 @@ impl CheckpointPath {
             reported = reported.or((name == gone).then_some(last));
             by_seq.entry(last.seq).or_default().push(next_commands::path(&stored));
         }
-        // The oldest first: where paths are in each other, the newer files stay.
+        // The oldest first: where paths are nested, the newer files stay.
         let lines = by_seq.into_iter().map(|(seq, paths)| command(g, words(&seq.to_string(), &paths.join(" "))));
         let shown = show_path(gone);
         let lines = Text::join(lines, " && ");

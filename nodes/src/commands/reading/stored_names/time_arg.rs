@@ -18,11 +18,11 @@ use zoneward_zone::util::paths::is_within;
 use super::CheckpointPath;
 use crate::output::{Out, tell};
 
-/// The moment that a command reads, unless that is one of the zone's own checkpoints.
+/// The recovery point that a command reads, unless that is one of the zone's own checkpoints.
 #[derive(Default)]
 pub(crate) struct ChosenMoment(Option<ZoneAtTime>);
 
-/// A person gets moments among the backups. A script gets them only if it asks.
+/// A user gets recovery points among the backups. A script gets them only if it asks.
 pub fn is_for_person(out: Out) -> bool {
     !out.json && std::io::stdout().is_terminal()
 }
@@ -37,13 +37,12 @@ pub fn warn_of_moments(out: Out, zone: &Zone) {
     }
 }
 
-/// Warns of the moments and backups that a history could not read.
+/// Warns of the recovery points and backups that a history could not read.
 pub fn report_doubts(out: Out, history: &History) {
     let doubts = history.doubts();
     out.warn_some(doubts.iter().map(doubt_text), doubts.len() as u64);
 }
 
-/// Warns if these typed paths may have suspect files in a checkpoint.
 pub fn warn_of_alarms(
     out: Out,
     zone: &Zone,
@@ -61,7 +60,7 @@ pub fn warn_of_alarms(
     Ok(())
 }
 
-/// Warns of corruption in a history's newest moments, which has no alarm yet.
+/// Warns of corruption in a history's newest recovery points, which has no alarm yet.
 pub fn warn_of_corrupted_moments(out: Out, zone: &Zone, history: &History) -> Result<(), Failure> {
     for ruin in history.corrupted_moments(zone)? {
         let Some(source) = zone.state().source_ever(ruin.source) else { continue };
@@ -76,7 +75,8 @@ pub fn warn_of_corrupted_moments(out: Out, zone: &Zone, history: &History) -> Re
 }
 
 impl CheckpointPath {
-    /// Moves to a time, or from `latest` to the newest moment, and says so. `more` are the paths besides its own.
+    /// Moves to a time, or from `latest` to the newest recovery point, and says so. `more` are the paths besides its
+    /// own.
     pub fn go_to(
         &mut self,
         out: Out,
@@ -127,13 +127,13 @@ impl ChosenMoment {
         }
     }
 
-    /// The exit code of a command that would end with this one. Damage may have cost it a newer moment.
+    /// The exit code of a command that would end with this one. Damage may have cost it a newer recovery point.
     pub fn exit(&self, code: i32) -> i32 {
         moments::exit_code(self.0.as_ref(), code)
     }
 }
 
-/// Says which moment is taken of each source, and warns of what it lacks.
+/// Says which recovery point is used for each source, and warns of what it lacks.
 pub fn report_taken(out: Out, zone: &Zone, view: &ZoneAtTime, when: RestoreTime) {
     let all = TakenView::all(zone.state(), zone.node(), &view.taken);
     for taken in &all {

@@ -1,4 +1,4 @@
-//! `retention`: the zone's own rules, their grace period, and whether it prunes by itself.
+//! `retention`: the zone's retention policy, grace period and automatic pruning.
 
 use zoneward_backup::retention::{due, kept_by_former, unkept};
 use zoneward_base::message::Text;
@@ -39,7 +39,7 @@ fn text(r: &RetentionPolicy) -> Text {
     Text::join(all.iter(), ", ")
 }
 
-/// The old rules that a command line does not name.
+/// Old policy options that a command line omits.
 fn unnamed(old: &RetentionPolicy, a: &KeepArgs) -> RetentionPolicy {
     let n = |old, typed: Option<u32>| if typed.is_none() { old } else { 0 };
     RetentionPolicy {
@@ -66,7 +66,7 @@ pub fn retention(g: &GlobalArgs, out: Out, command: RetentionCommand) -> Result<
             }
         }
         RetentionCommand::Set { keep, keep_moments, prune, grace, owner } => {
-            // Beside another setting, a command line without rules leaves them as they are.
+            // With another setting but no policy options, the policy stays unchanged.
             let rules = Some(of(&keep))
                 .filter(|rules| rules.keep_something() || (grace.or(keep_moments).is_none() && prune.is_none()));
             let keys = owner_keys(g);
@@ -101,7 +101,7 @@ fn names_a_count(a: &KeepArgs) -> bool {
     [a.keep_last, a.keep_hourly, a.keep_daily, a.keep_weekly, a.keep_monthly, a.keep_yearly].iter().any(Option::is_some)
 }
 
-/// Names the old rules that have ended because the command line left them out.
+/// Warns of old policy options that ended because the command line omits them.
 fn warn_of_dropped(out: Out, dropped: &RetentionPolicy, new: &RetentionPolicy) {
     if dropped.keep_something() {
         let dropped = options(dropped);

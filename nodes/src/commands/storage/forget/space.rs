@@ -1,4 +1,4 @@
-//! Tells how much space forgetting frees.
+//! Shows the space that forgetting frees.
 
 use zoneward_ops::retention::freed::{EstimateGap, SpaceEstimate, freed_by};
 use zoneward_ops::text::units::bytes;
@@ -7,7 +7,7 @@ use zoneward_zone::Zone;
 
 use crate::output::Out;
 
-/// Says what forgetting these checkpoints frees. `None` if only a lower bound is known.
+/// Shows what forgetting these checkpoints frees. `None` if only a lower bound is known.
 pub fn tell(out: Out, zone: &Zone, ids: &[CheckpointId]) -> Option<SpaceEstimate> {
     let (space, unknown) = freed_by(zone, ids);
     if let Some(unknown) = unknown {

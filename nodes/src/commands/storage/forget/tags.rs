@@ -31,7 +31,7 @@ pub fn tag(g: &GlobalArgs, out: Out, a: &TagArgs) -> Result<i32, Failure> {
     Ok(0)
 }
 
-/// Gives new checkpoints their tags. A daemon's rules may have forgotten one of them already.
+/// Tags new checkpoints. A daemon's retention policy may have forgotten one of them already.
 pub fn add_tags(g: &GlobalArgs, zone: &mut Zone, made: &[CheckpointId], tags: &[String]) -> Result<(), Failure> {
     if tags.is_empty() {
         return Ok(());

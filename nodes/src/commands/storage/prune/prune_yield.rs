@@ -9,8 +9,8 @@ use crate::cli::GlobalArgs;
 use crate::commands::{ZoneUse, home, open, open_home, with_owner};
 use crate::daemon::restart_wait::blink;
 
-/// Opens the zone for a backup. A command that prunes there is asked to give way. So is one that copies, if this one
-/// `makes_copies` in its place.
+/// Opens the zone for a backup. A running prune is asked to yield. So is a command that copies, if this one
+/// `makes_copies` instead.
 pub fn open_for_backup(g: &GlobalArgs, makes_copies: bool) -> Result<Zone, Failure> {
     let dir = home(g)?;
     let reason = match open(g) {

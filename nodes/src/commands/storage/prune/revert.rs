@@ -13,7 +13,7 @@ use crate::commands::operate;
 const ADVICE: &str = "some checkpoints have lost data that a target still has in older sectors. To repair them: \
      zoneward check --with-owner-key";
 
-/// Does that if it is due, and the passphrase was given. Otherwise it tells the user. A failure is only a warning.
+/// Reverts if due and the passphrase was given. Otherwise it informs the user. A failure is only a warning.
 pub fn revert_if_due(g: &GlobalArgs, zone: &mut Zone) {
     if !targets_to_revert_to(zone.state()).iter().any(|target| zone.target(*target).is_some()) {
         return;

@@ -1,4 +1,4 @@
-//! `target qr`, and what `target add` takes in: a URL, or the text of another device's `target qr`.
+//! `target qr`, and the input of `target add`: a URL, or the text of another node's `target qr`.
 
 use std::io::Read;
 use std::path::Path;
@@ -19,10 +19,8 @@ use crate::cli::GlobalArgs;
 use crate::commands::storage::target_place::place;
 use crate::commands::{context, question};
 
-/// The argument that means standard input.
 const STDIN: &str = "-";
 
-/// Shows a target's code.
 pub fn show(g: &GlobalArgs, zone: &mut Zone, name: &str, with_credentials: bool) -> Result<i32, Failure> {
     let out = g.out();
     let id = targets::by_name(zone.state(), name)?;
@@ -42,7 +40,7 @@ pub fn show(g: &GlobalArgs, zone: &mut Zone, name: &str, with_credentials: bool)
         }
         out.say(t!("It points to {}", code.url));
     }
-    // Above the picture, a warning would scroll away.
+    // Above the QR code, a warning would scroll away.
     for warning in &warnings {
         out.warn(warning);
     }
@@ -62,7 +60,7 @@ pub fn show(g: &GlobalArgs, zone: &mut Zone, name: &str, with_credentials: bool)
     Ok(0)
 }
 
-/// The place that `target add` was given: a path, a URL, a code, or `-` for one of them on standard input.
+/// The location given to `target add`: a path, a URL, a code, or `-` for one of them on standard input.
 pub fn given(text: &str, file: Option<&Path>) -> Result<TargetAddress, Failure> {
     let read = if text == STDIN { Some(read_stdin()?) } else { None };
     let text = read.as_ref().map_or(text, |t| t.trim());
@@ -77,7 +75,7 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<TargetAddress, Failure> 
             "zoneward target add - reads it from standard input; create new credentials if others use this machine",
         ));
     }
-    // Only a code with a login needs no file.
+    // Only a code with credentials needs no file.
     if (!address.is_secret || file.is_some())
         && let Some(own) = place(address.access.url.clone(), file)?.credentials
     {
@@ -86,7 +84,7 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<TargetAddress, Failure> 
     Ok(address)
 }
 
-/// The place that `recover` was given. If it needs credentials and a person watches, they type its login from the kit.
+/// The location given to `recover`. If it needs credentials, an interactive user types them from the recovery kit.
 pub fn way_in(text: &str, file: Option<&Path>, asks: bool) -> Result<TargetAccess, Failure> {
     const ON_KIT: &str = "the last sheet of the recovery kit has a credentials code for this target: put it in a \
          file that only you can read, and add --credentials-file FILE. The file may also contain the credentials as \
@@ -128,7 +126,7 @@ fn read_stdin() -> Result<Zeroizing<String>, Failure> {
             .why(why)
             .help("zoneward target add - < FILE, or paste the text and press Ctrl-D")
     };
-    // Space for all of it at once: a text that grows leaves copies behind.
+    // Preallocate: a string that grows leaves copies in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(CODE_TEXT_MAX + 1));
     let input = std::io::stdin().lock().take(CODE_TEXT_MAX as u64 + 1).read_to_end(&mut bytes);
     if input.map_err(|e| fail(&Text::of(&e)))? > CODE_TEXT_MAX {

@@ -96,7 +96,7 @@ pub fn list(g: &GlobalArgs, out: Out, zone: &Zone) {
     out.json(&serde_json::json!({"schema": "zoneward.targets/1", "targets": rows}));
 }
 
-/// How a target protects deleted data, from the newest report or by asking it. `None` if it does not answer.
+/// How a target protects deleted data, from the newest report or by asking it. `None` if it is unreachable.
 fn protection_of(zone: &Zone, status: Option<&NodeStatus>, id: TargetId) -> Option<ProtectionStatus> {
     let reported = status.into_iter().flat_map(|s| s.reports.values());
     let newest = reported.filter_map(|r| Some((r.at_ms, r.guards.get(&id)?))).max_by_key(|(at, _)| *at);

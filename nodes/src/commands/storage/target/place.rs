@@ -1,4 +1,4 @@
-//! The place of a target in words, for `target ls`, `target add` and `target set`.
+//! Describes a target's location, for `target ls`, `target add` and `target set`.
 
 use zoneward_base::message::Text;
 use zoneward_model::health::safety_rating::{AllFindings, KnownLocation, PlaceDistance};
@@ -11,7 +11,7 @@ use zoneward_zone::locations::Locations;
 
 use crate::output::Out;
 
-/// Looks where a new or changed target lies, and says so.
+/// Detects and prints a new or changed target's location.
 pub(super) fn tell(out: Out, zone: &Zone, id: TargetId) {
     let known = Locations::load(zone.home.dir());
     known.look(zone.state(), zone.node(), |t| t == id);
@@ -20,7 +20,7 @@ pub(super) fn tell(out: Out, zone: &Zone, id: TargetId) {
     }
 }
 
-/// Says where a target counts as being, and how to correct that where it is in doubt.
+/// Describes a target's assumed location, and how to correct it if in doubt.
 pub(super) fn text(state: &State, all: &AllFindings, t: &TargetRecord) -> Text {
     let place = KnownLocation::of_target(state, all, t);
     let found = KnownLocation::found(state, all, t);

@@ -16,7 +16,7 @@ use crate::cli::GlobalArgs;
 use crate::columns::{left, listed, word};
 use crate::commands::context;
 
-/// The steps, with their names in the answer. `Range` is left out, because it stores a sector on an empty target.
+/// The steps, with their names in the output. `Range` is omitted, because it stores a sector on an empty target.
 const STEPS: [(ProbeStep, &str); 5] = [
     (ProbeStep::Room, "can"),
     (ProbeStep::List, "answers"),
@@ -25,7 +25,6 @@ const STEPS: [(ProbeStep, &str); 5] = [
     (ProbeStep::Read, "reads"),
 ];
 
-/// One thing that was tried.
 struct Tried {
     what: &'static str,
     result: Result<Text, TargetError>,

@@ -23,7 +23,6 @@ use crate::version::COMMIT;
 /// How often the stop flag is checked.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// An event as text for the operator.
 fn told(event: &ServerEvent) -> Text {
     match event {
         ServerEvent::ClockJumped(jump) => {
@@ -41,7 +40,7 @@ fn told(event: &ServerEvent) -> Text {
     }
 }
 
-/// Tells an operator of an event: in the log, if there is one.
+/// Shows an event to the operator: in the log, if there is one.
 fn tell(event: &ServerEvent) {
     static SAID: LogThrottle = LogThrottle::new();
     let text = told(event);
@@ -64,7 +63,7 @@ fn tell(event: &ServerEvent) {
     }
 }
 
-/// An address at which others reach this device: they may not know its name. Without a network there is only the name.
+/// An address at which others reach this host: they may not know its name. Without a network there is only the name.
 fn own_host(listen: IpAddr) -> String {
     if !listen.is_unspecified() {
         return listen.to_string();

@@ -10,7 +10,6 @@ use super::{Object, Objects, PendingRequest, described, text, unclear};
 use crate::errors::Op;
 use crate::transfer::net::WireError;
 
-/// Bytes of one request.
 pub const PIECE_LEN: u64 = 4 << 20;
 const PIECES_AHEAD: usize = 4;
 

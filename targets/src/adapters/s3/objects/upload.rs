@@ -1,4 +1,4 @@
-//! Writes an object. It appears whole, or not at all.
+//! Writes an object atomically.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -14,7 +14,7 @@ use crate::transfer::net::HttpAnswer;
 const PART_LEN_MIN: u64 = 8 << 20;
 /// S3's limit.
 const PARTS_MAX: u64 = 10_000;
-/// Bytes that are under way, unless one part is longer.
+/// Bytes in flight, unless one part is longer.
 const SENDING_LEN: u64 = 32 << 20;
 
 impl Objects {
@@ -47,7 +47,7 @@ impl Objects {
             .ok_or_else(|| unclear("its response cannot be parsed"))?;
         let upload = format!("uploadId={}", encode(&id, false));
         self.put_parts(object, &upload, content).inspect_err(|_| {
-            // Also after Ctrl-C. The first failure tells more than this one would.
+            // Also after Ctrl-C. The first error is more useful than this one.
             let anyway = Self { stop: Default::default(), ..self.clone() };
             drop(anyway.send(Method::DELETE, object, format!("?{upload}"), HeaderMap::new(), Bytes::new()).wait());
         })

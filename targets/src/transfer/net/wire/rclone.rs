@@ -1,5 +1,5 @@
-//! The answers of rclone's WebDAV server. It tells a failure of its drive as a missing file, as a refusal, or as a
-//! listing that ends early. None of them may count as the drive's word.
+//! The responses of rclone's WebDAV server. It reports a failure of its drive as a missing file, as a refusal, or as a
+//! truncated listing. None of them is authoritative.
 //!
 //! A drive may also list a new file only after some seconds, and rclone finds files by listings alone. So a read waits
 //! until the drive lists what this process has written there (decision 0457).
@@ -75,7 +75,7 @@ struct Drive<'a> {
 }
 
 impl Drive<'_> {
-    /// As a proxy tells that its server is away, so that the request is tried again.
+    /// Mimics a proxy whose server is unreachable, so that the request is retried.
     fn failed(&self) -> WireError {
         refusal(StatusCode::BAD_GATEWAY, self.rclone.last_error())
     }
@@ -116,7 +116,7 @@ impl Drive<'_> {
         Err(if is_passing { self.failed() } else { e })
     }
 
-    /// Waits until the drive lists what we have written around a path, or has had its time. Returns whether there was
+    /// Waits until the drive lists what we have written around a path, or the time is up. Returns whether there was
     /// any.
     async fn await_listing(&self, path: &Path) -> Result<bool, WireError> {
         let unlisted = &self.rclone.unlisted;

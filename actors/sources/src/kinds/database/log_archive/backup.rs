@@ -33,7 +33,7 @@ use crate::ready::{ReadySource, SourceChanges, SourceShape, SourceVerdict};
 use crate::survey::{CompareMode, ScanFindings, Survey, SurveyBase};
 use crate::{Pass, PassPurpose, ReadingDevice, source_path};
 
-/// A new base is due at this age, or once the log outweighs both the base and so many bytes.
+/// A new base is due at this age, or once the log exceeds both the base and this many bytes.
 const BASE_AGE_MS: u64 = 7 * 24 * 3600 * 1000;
 const LOG_LEN_MIN: u64 = 4 << 20;
 
@@ -47,7 +47,6 @@ struct Backup {
     /// The last backup's entries, and the base among them that stays.
     old: Vec<Entry>,
     kept: Option<BaseName>,
-    /// The bytes of the last base.
     base_len: u64,
     facts: Option<SourceFacts>,
     counts: Arc<Mutex<DiffCounts>>,
@@ -139,7 +138,7 @@ pub(in crate::kinds::database) fn prepare(
 }
 
 impl Reading {
-    /// Decides whether a stored history goes on, and whether it gets a new base. Returns the bytes of its new log.
+    /// Decides whether a stored history continues, and whether it gets a new base. Returns the bytes of its new log.
     fn build_on(&mut self, stored: &LogLayout) -> Result<u64> {
         self.joint = self.buffer.joint(stored).filter(|joint| joint.whole.seen_ms <= self.mark.sure_ms);
         let Some(StoredLogEnd { base, whole, end }) = &self.joint else { return Ok(0) };
@@ -148,7 +147,7 @@ impl Reading {
         self.needs_base = log_len > stored.bases[base].max(LOG_LEN_MIN)
             || self.mark.sure_ms - whole.seen_ms >= BASE_AGE_MS
             || self.disproven_ms.is_some_and(|at_ms| at_ms > whole.seen_ms)
-            // A log that cannot be judged is no reason to stop the backup.
+            // A log that cannot be checked is no reason to stop the backup.
             || self.access.log.may_replay_otherwise(&self.buffer, end..&self.mark.end).unwrap_or(true);
         Ok(new_len)
     }

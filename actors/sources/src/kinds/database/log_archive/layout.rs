@@ -63,7 +63,6 @@ pub struct LogLayout {
     /// With their bytes.
     pub bases: BTreeMap<BaseName, u64>,
     pub pieces: BTreeMap<LogPosition, LogPiece>,
-    /// The position of the last mark.
     pub end: Option<LogPosition>,
 }
 

@@ -161,7 +161,7 @@ impl LogBuffer {
         fsx::write_durably(&path, whole.line().as_bytes(), 0o600).map_err(WorkloadError::at(&path))
     }
 
-    /// `None` unless this buffer goes on where a stored history ends.
+    /// `None` unless this buffer continues where a stored history ends.
     pub fn joint(&self, stored: &LogLayout) -> Option<StoredLogEnd> {
         let base = stored.bases.last_key_value()?.0.clone();
         let end = stored.end.clone()?;
@@ -229,7 +229,7 @@ impl LogBuffer {
             .collect()
     }
 
-    /// The same files, for a moment.
+    /// The same files, for a recovery point.
     pub fn changes(&self, source: &Source, pieces: &[LogPiece], marks: &[LogMark]) -> (PackTask, SourceChanges) {
         let made =
             self.contents(pieces, marks).into_iter().map(|(path, content)| Ok(workload::made(&path, Some(content))));

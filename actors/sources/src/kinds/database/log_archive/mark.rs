@@ -1,4 +1,4 @@
-//! Places in a log, and the times at which the log ended there.
+//! Positions in a log, and the times at which the log ended there.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ impl FileName {
     }
 }
 
-/// The place after so many bytes of a file.
+/// A byte offset in a file of the log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     pub file: FileName,
@@ -43,13 +43,13 @@ impl fmt::Display for LogPosition {
     }
 }
 
-/// Ties a position to this device's clock.
+/// Ties a position to this node's clock.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogMark {
     pub end: LogPosition,
     /// All commits before the position were made by this time.
     pub seen_ms: u64,
-    /// All commits up to this time lie before the position.
+    /// All commits up to this time are before the position.
     pub sure_ms: u64,
     /// The server's clock was ahead by so much.
     pub ahead_ms: i64,

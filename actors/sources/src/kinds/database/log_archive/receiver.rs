@@ -26,7 +26,7 @@ use crate::kinds::shared::tool::{Tool, WaitLimits};
 
 /// Bytes of one source's log in the state directory. It also takes no more than it leaves free.
 const KEPT_LEN_MAX: u64 = 16 << 30;
-/// A receiver that ends so often at the same place has met a part that the server cannot send.
+/// A receiver that exits this often at the same position has hit a part that the server cannot send.
 const TRIES: u32 = 3;
 const BETWEEN_TRIES: Duration = Duration::from_millis(100);
 
@@ -36,7 +36,6 @@ const DELETED: &str = "the server deleted part of its log before it was read";
 const UNSENT: &str = "the server cannot send part of its log";
 pub const FULL: &str = "the state directory has no space for more of its log";
 
-/// All that is needed to open a log receiver.
 #[derive(Clone)]
 pub struct ReceiverAccess {
     pub(super) log: &'static dyn EngineLog,
@@ -79,7 +78,7 @@ struct Process {
     has_joined: bool,
 }
 
-/// The answer to a buffer that is full.
+/// What to do when the buffer is full.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfFull {
     Stop,
@@ -101,7 +100,7 @@ impl LogReceiver {
         let asked_ms = now_ms();
         let status = self.access.log.status(&mut self.session, &self.access.slot.name)?;
         let seen_ms = now_ms().max(asked_ms) + 1;
-        // Only a difference that the question's own time cannot explain counts.
+        // Only a difference that the query's own duration cannot explain counts.
         let ahead_ms = status.clock_ms as i64 - status.clock_ms.clamp(asked_ms, seen_ms) as i64;
         Ok((
             LogMark { end: status.end, seen_ms, sure_ms: asked_ms.saturating_sub(status.lag_ms), ahead_ms },
@@ -256,7 +255,7 @@ impl LogReceiver {
                 Ok(None)
             }
             Err(e) if !has_joined => Err(e),
-            // A proxy may cut a quiet line again and again. That loses nothing.
+            // A proxy may drop an idle connection repeatedly. That loses nothing.
             _ => Ok((has_joined && self.mark()?.0.end.file > end.file).then_some(UNSENT)),
         }
     }
@@ -267,7 +266,7 @@ impl Drop for LogReceiver {
         self.receiver = None;
         if let Some(lock) = &self.lock {
             dropped("delete a stored log", remove(&self.inbox()));
-            // A child that is being started shares the lock, so closing would not end it.
+            // A child that is being started shares the lock, so closing would not release it.
             dropped("release a lock", lock.unlock());
         }
     }

@@ -1,6 +1,6 @@
-//! Chooses the base and the stretch of the log that give a time.
+//! Chooses the base and the log range for a point in time.
 //!
-//! The marks around that time bound the stop. Only between those do the server's own times of commits decide.
+//! The marks around that time bound the stop. Only between those do the server's own commit times decide.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -26,7 +26,6 @@ pub(in crate::kinds::database) struct Replay<'a> {
     marks: Vec<LogMark>,
 }
 
-/// The result of a replay that has reached its stop.
 #[derive(Default)]
 pub(in crate::kinds::database) struct ReplayReport {
     pub flaws: Vec<ReplayFlaw>,
@@ -34,7 +33,7 @@ pub(in crate::kinds::database) struct ReplayReport {
     pub doubts: Vec<Text>,
 }
 
-/// The reason why some databases are not whole.
+/// The reason why some databases are incomplete.
 pub(in crate::kinds::database) struct ReplayFlaw {
     /// Empty if it may be any.
     pub databases: BTreeSet<String>,

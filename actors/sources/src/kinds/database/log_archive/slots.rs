@@ -1,5 +1,5 @@
-//! The state directory's record of each server that keeps its log for us. It is written before the slot is made, and
-//! goes after it.
+//! The state directory's record of each server that keeps its log for us. It is written before the slot is created, and
+//! removed after it.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -44,7 +44,7 @@ pub(super) fn try_lock(top: &Path) -> Result<Option<File>> {
 }
 
 impl ReplicationSlot {
-    /// The name has no device in it, so a recovered state directory takes the lost one's slot over.
+    /// The name has no node in it, so a recovered state directory takes the lost one's slot over.
     pub fn of(here: ReadingDevice<'_>, source: &Source) -> Self {
         let zone = here.state.zone.as_ref().map(|zone| zone.id.to_string()).unwrap_or_default();
         let name = format!("zoneward_{zone:.12}_{:.12}", source.id.to_string());
@@ -96,7 +96,7 @@ fn all_folders(home: &Path) -> impl Iterator<Item = PathBuf> {
 
 fn is_wanted(here: ReadingDevice<'_>, top: &Path) -> bool {
     let mut ours = here.state.sources.values().filter(|source| source.continuous && source.is_on(here.node));
-    // A device that is fetching the state knows no sources yet.
+    // A node that is fetching the state knows no sources yet.
     here.state.zone.is_none() || ours.any(|source| folder_of(here.home, source) == top)
 }
 
@@ -105,7 +105,7 @@ fn release_each(folders: impl Iterator<Item = PathBuf>) -> Result<(), ZoneError>
         Some(slot) => slot.release(&top).map_err(|e| slot.stays(&e)),
         None => remove(&top).map_err(|e| e.of(top.as_os_str().as_encoded_bytes())),
     };
-    // A server that is away must not keep the slots of the others.
+    // An unreachable server must not block releasing the other slots.
     Vec::from_iter(folders.map(one)).into_iter().collect()
 }
 

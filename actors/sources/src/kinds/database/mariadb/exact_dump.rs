@@ -14,7 +14,6 @@ use crate::kinds::shapes::dump::CheckedStream;
 use crate::kinds::shared::tool::unexpected;
 use crate::kinds::shared::workload::ContentStream;
 
-/// The most bytes of all definitions.
 const DEFINITIONS_LEN_MAX: u64 = 1 << 30;
 /// The tables that surely store their rows themselves.
 const LOCAL_TABLES: &str = r"select json_array(table_schema, table_name) from information_schema.tables
@@ -47,7 +46,8 @@ pub(super) fn start(server: &DatabaseServer, dump: ToolCall, databases: &[String
     Ok(Box::new(session.script(parts, columns).chain(Cursor::new(rest))))
 }
 
-/// Cuts a dump without rows at each place for the rows of a table. Returns the text before each place, and the rest.
+/// Splits a dump without rows at each point where a table's rows belong. Returns the text before each point, and the
+/// rest.
 fn split(dump: &[u8]) -> (Vec<(Vec<u8>, Table)>, Vec<u8>) {
     let mut parts = Vec::new();
     let mut text = Vec::new();

@@ -13,11 +13,11 @@ use crate::kinds::shared::joined::JoinedReader;
 
 /// These errors are the client's own: it has lost its server.
 const CLIENT_ERRORS: std::ops::Range<u32> = 2000..3000;
-/// A copy gets the server's loadable functions first, and the log may create one again.
+/// A test instance gets the server's loadable functions first, and the log may create one again.
 const FUNCTION_EXISTS: u32 = 1125;
 /// Names that are kept of one transaction.
 const NAMES_MAX: usize = 1000;
-/// The beginnings of the lines that every transaction has.
+/// The prefixes of the lines that every transaction has.
 const FRAME: [&str; 8] = [r"SET @@", "/*!*/", "/*!1", "/*M!1", r"/*!\C", r"START TRANSACTION", "COMMIT", "\n"];
 
 /// Comes before each `use` of the log, on its line. If that fails, the next statements must not run in the database
@@ -61,7 +61,7 @@ fn next_line(text: &mut impl BufRead) -> Result<Option<Vec<u8>>> {
     Ok(Some(line).filter(|line| !line.is_empty()))
 }
 
-/// The line and the text of the next error in the client's complaints.
+/// The line and the text of the next error in the client's error output.
 pub(super) fn next_error(complaints: &mut impl BufRead) -> Result<Option<(u64, String)>> {
     while let Some(line) = next_line(complaints)? {
         let line = String::from_utf8_lossy(&line);
@@ -149,17 +149,17 @@ impl Group {
     }
 }
 
-/// Reads the script of a replay once more, beside the client's complaints. Returns the first flaw of each of the
-/// `known` databases that has one.
+/// Reads the script of a replay again, along with the client's errors. Returns the first flaw of each of the `known`
+/// databases that has one.
 pub(super) fn flaws(
     mut script: impl BufRead,
     mut complaints: impl BufRead,
     known: &BTreeSet<String>,
 ) -> Result<Vec<ReplayFlaw>> {
     let mut all: Vec<ReplayFlaw> = Vec::new();
-    // The error that has spoiled each database.
+    // The error that has damaged each database.
     let mut causes: BTreeMap<String, String> = BTreeMap::new();
-    // Returns whether any is spoiled.
+    // Returns whether any is damaged.
     let mut end = |mut group: Group| {
         if group.moves && group.error.is_none() {
             group.error = group.names.iter().find_map(|name| causes.get(name)).cloned();

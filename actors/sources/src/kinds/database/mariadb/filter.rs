@@ -1,10 +1,10 @@
-//! Makes a dump fit another server. Its tables lose their places: a folder that they name belongs to the live server.
+//! Adapts a dump to another server. Its tables lose their storage locations: a folder that they name belongs to the
+//! live server.
 
 use std::io::{self, BufRead, Read};
 
 use super::rename::{PIECE_LEN, is_blank, tokens};
 
-/// A dump on its way to a client.
 pub(super) struct DumpFilter<R> {
     dump: R,
     /// Statements for before and after each routine, trigger and event.

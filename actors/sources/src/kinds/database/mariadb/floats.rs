@@ -2,7 +2,7 @@
 //! as `DOUBLE` instead.
 //!
 //! For the base of a continuous source, that session and the dump see the same rows if their snapshots have the same
-//! place in the log. `exact_dump` does without a log.
+//! log position. `exact_dump` does without a log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Cursor, Read};
@@ -59,7 +59,7 @@ enum Literal {
     Bytes,
 }
 
-/// The way in which a column is asked for, and written.
+/// How a column is queried and written.
 #[derive(Clone, PartialEq)]
 pub(super) struct Column {
     name: String,
@@ -87,7 +87,6 @@ impl Column {
         Self { name, expressions: vec![expression], literal }
     }
 
-    /// Appends a value as the client has printed it.
     fn write(&self, value: &str, out: &mut String) {
         if value == "NULL" || self.literal == Literal::Number {
             out.push_str(value);
@@ -125,7 +124,6 @@ fn hex_pieces(name: &str, kind: &str) -> Vec<String> {
     ranges.map(|range| guarded(&format!(r"substr(cast({name} as binary), {range})"))).into()
 }
 
-/// The stored columns of each table.
 pub(super) type Columns = BTreeMap<Table, Vec<Column>>;
 
 pub(super) struct SnapshotSession {
@@ -139,7 +137,7 @@ impl SnapshotSession {
         session.ask(SESSION).map(|_| Self { session })
     }
 
-    /// Moves on to the present, and returns its place in the log.
+    /// Takes a new snapshot, and returns its log position.
     pub fn renew(&mut self) -> Result<LogPosition> {
         let answer =
             self.session.ask(r"start transaction with consistent snapshot; show status like 'binlog_snapshot_%'")?;
@@ -155,7 +153,6 @@ impl SnapshotSession {
         self.session.ask(r"start transaction with consistent snapshot").map(drop)
     }
 
-    /// The columns of all tables in these databases.
     pub fn columns<'a>(&mut self, databases: impl Iterator<Item = &'a String>) -> Result<Columns> {
         let mut all = Columns::new();
         for database in databases {

@@ -9,7 +9,7 @@ use super::{DumpFilter, failures, quoted, users};
 use crate::fuzz::file_of;
 use crate::kinds::database::log_archive::mark::FileName;
 
-/// A file of the log. An event that is found is in it, and is found again from its own place.
+/// A file of the log. An event that is found is in it, and is found again from its own position.
 pub fn binlog(data: &[u8]) {
     let len = data.len() as u64;
     let (_file, path) = file_of(data, len);
@@ -23,8 +23,8 @@ fn all(mut from: impl Read) -> Option<Vec<u8>> {
     from.read_to_end(&mut bytes).ok().map(|_| bytes)
 }
 
-/// A dump, the text of a log, a client's complaints, the script of the users, and a name. No splitter loses a byte, and
-/// no name becomes a statement.
+/// A dump, the text of a log, a client's errors, the script of the users, and a name. No splitter loses a byte, and no
+/// name becomes a statement.
 pub fn mariadb_sql(data: &[u8]) {
     assert_eq!(tokens(data).concat(), data);
     assert!(all(DumpFilter::new(data, ["", ""])).unwrap().len() <= data.len());

@@ -1,4 +1,4 @@
-//! The history of MariaDB: a dump that names its place in the binary log, and that log by `mariadb-binlog`.
+//! The history of MariaDB: a dump that names its binary log position, and that log by `mariadb-binlog`.
 //!
 //! The dump has the database `mysql` too, because the log changes users as the live server had them.
 
@@ -45,20 +45,20 @@ set sql_mode = ''; create or replace user root@localhost; grant all on *.* to ro
 select 'replayed';";
 /// How often a dump is begun, until no commit falls between its snapshot and that of the floats.
 const TRIES: usize = 100;
-/// Bytes of a dump within which it names its place in the log.
+/// Bytes of a dump within which it names its log position.
 const START_LEN: u64 = 2 << 10;
 
-/// Bytes before a file's first event, and of an event's head.
+/// Bytes before a file's first event, and of an event's header.
 const MAGIC_LEN: u64 = 4;
 const HEAD_LEN: usize = 19;
-/// The event that begins a transaction, and the place of its flags after its head.
+/// The event that begins a transaction, and the offset of its flags after its header.
 const GTID: u8 = 162;
 const FLAGS_AT: usize = 12;
 /// The flags of a statement that stands alone or defines something, and of changes that can be rolled back.
 const DEFINES: u8 = 1 | 32;
 const TRANSACTIONAL: u8 = 4;
 
-/// The event of a statement. Its lengths of the database's name and of the variables are in a head of its own.
+/// The event of a statement. The lengths of the database name and of the variables are in its own header.
 const QUERY: u8 = 2;
 const QUERY_HEAD_LEN: usize = 13;
 /// Bytes of such an event that are looked at.
@@ -72,7 +72,6 @@ pub(super) enum Event<'a> {
     Statement(&'a [u8]),
 }
 
-/// The text in the body of a [`QUERY`].
 fn statement_in(body: &[u8]) -> Option<&[u8]> {
     let head = body.first_chunk::<QUERY_HEAD_LEN>()?;
     body.get(QUERY_HEAD_LEN + usize::from(u16::from_le_bytes([head[11], head[12]])) + usize::from(head[8]) + 1..)
@@ -134,7 +133,6 @@ fn has_event(
     Ok(false)
 }
 
-/// The position that the first lines of a dump name.
 pub(super) fn start_of(dump: impl Read) -> Result<LogPosition> {
     let parse = |line: &[u8]| {
         let named = str::from_utf8(line).ok()?.strip_prefix(r"-- CHANGE MASTER TO MASTER_LOG_FILE='")?;

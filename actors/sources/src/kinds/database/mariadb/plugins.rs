@@ -13,16 +13,16 @@ const PLUGINS: &str = "plugins";
 const FUNCTIONS: &str = "loadable-functions";
 /// The fact that is `yes` or `no`. Release 0.4.0 and older wrote none.
 const NAMED_ZONES: &str = "named-time-zones";
-/// The log does not tell when a plugin was installed, so a replay gets these ways to log in unasked.
+/// The log does not show when a plugin was installed, so a replay always gets these authentication plugins.
 const USUAL: [(&str, &str); 2] = [("ed25519", "auth_ed25519.so"), ("parsec", "auth_parsec.so")];
 const ZONE_FILES: &str = "/usr/share/zoneinfo";
 
-/// The plugins that data or users can need. Others would open ports, call servers or refuse the copy's own root.
+/// The plugins that data or users can need. Others would open ports, call servers or refuse the test instance's root.
 const PLUGINS_QUERY: &str = r"select json_array(plugin_name, plugin_library) from information_schema.plugins
     where plugin_status = 'ACTIVE' and plugin_library is not null
     and (plugin_type in ('AUTHENTICATION', 'STORAGE ENGINE', 'DATA TYPE', 'FUNCTION', 'FTPARSER') or plugin_name like 'provider\_%')
     order by plugin_name";
-/// It needs no right on the tables of zones.
+/// It needs no right on the time zone tables.
 const ZONES_QUERY: &str = r"select convert_tz('2020-01-01', '+00:00', 'UTC') is not null
     or @@global.time_zone not regexp '^(SYSTEM|[-+])'
     or exists (select 1 from information_schema.events where time_zone not regexp '^(SYSTEM|[-+])')";
@@ -57,7 +57,7 @@ fn if_permitted<T: Default>(answer: Result<T>) -> Result<T> {
     }
 }
 
-/// Returns a warning for each thing that this device lacks. A statement that needs it fails later, with its own error.
+/// Returns a warning for each thing that this node lacks. A statement that needs it fails later, with its own error.
 pub(super) fn give(copy: &DatabaseServer, stored: &StoredDump) -> Result<Vec<Text>> {
     let facts = &stored.about.facts;
     let is_replay = !stored.layout.bases.is_empty();
@@ -81,7 +81,7 @@ pub(super) fn give(copy: &DatabaseServer, stored: &StoredDump) -> Result<Vec<Tex
             warnings.push(t!("the server had the function {name}, but the test instance does not: {why}"));
         }
     }
-    // The base of a replay has the server's own tables of zones.
+    // The base of a replay has the server's own time zone tables.
     let named_zones = facts.get(NAMED_ZONES).map(String::as_str);
     if !is_replay
         && named_zones != Some("no")
@@ -93,7 +93,7 @@ pub(super) fn give(copy: &DatabaseServer, stored: &StoredDump) -> Result<Vec<Tex
     Ok(warnings)
 }
 
-/// Why a step has failed, unless that ends the copy.
+/// Why a step has failed, unless that ends the test instance.
 fn failure(done: Result<()>) -> Result<Option<Text>> {
     match done {
         Err(WorkloadError::Failed(why) | WorkloadError::Missing(why)) => Ok(Some(why)),

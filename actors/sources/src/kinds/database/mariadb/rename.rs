@@ -103,12 +103,10 @@ impl Rename<'_> {
     }
 }
 
-/// Whether a text begins with a comment that the server runs.
 fn holds_statements(text: &[u8]) -> bool {
     text.starts_with(b"/*!") || text.starts_with(b"/*M!")
 }
 
-/// The length of the comment that a text begins with.
 fn comment_len(text: &[u8]) -> Option<usize> {
     let line_len = || text.iter().take_while(|b| **b != b'\n').count();
     match text {
@@ -124,11 +122,11 @@ pub(super) fn is_blank(token: &[u8]) -> bool {
     token.trim_ascii().is_empty() || comment_len(token).is_some()
 }
 
-/// Splits lines into words, quoted texts, comments and single signs. A quotation mark without its partner is a sign.
+/// Splits lines into words, quoted strings, comments and single symbols. An unmatched quote is a symbol.
 pub(super) fn tokens(mut line: &[u8]) -> Vec<&[u8]> {
     let is_of_word = |b: &&u8| b.is_ascii_alphanumeric() || !b.is_ascii() || b"_$".contains(b);
     let mut all = Vec::new();
-    // The marks that have found no end. None is searched for again.
+    // The quotes found unclosed. None is searched for again.
     let mut unclosed = Vec::new();
     while let [first, ..] = line {
         let is_hopeless = unclosed.contains(first);

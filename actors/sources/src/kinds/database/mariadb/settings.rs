@@ -1,10 +1,10 @@
-//! The stored settings of a server, and those that a private copy takes.
+//! The stored settings of a server, and those that a test instance takes.
 
 use super::{Result, SETTINGS, StoredDump, is_mariadb};
 
 /// These change the result of a statement, and the log does not name them.
 pub(super) const DECISIVE: [&str; 3] = ["default_week_format", "div_precision_increment", "group_concat_max_len"];
-/// These refuse a dump, or let it in.
+/// These decide whether a dump is accepted.
 const OF_LOADS: [&str; 8] = [
     "explicit_defaults_for_timestamp",
     "innodb_default_row_format",
@@ -15,7 +15,7 @@ const OF_LOADS: [&str; 8] = [
     "max_heap_table_size",
     "sql_require_primary_key",
 ];
-/// A binary log with all its rules, which takes no space because it is for a database that no dump has.
+/// A binary log with all its restrictions, which takes no space because it is for a database that no dump has.
 const EMPTY_LOG: [&str; 3] = ["--log-bin=bin", "--server-id=1", "--binlog-do-db=performance_schema"];
 
 fn value_in<'a>(all: &'a str, name: &str) -> Option<&'a str> {

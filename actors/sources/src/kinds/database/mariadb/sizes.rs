@@ -16,7 +16,7 @@ const TABLES: &str = r"/*!80003 set information_schema_stats_expiry = 0 */;
     from information_schema.tables where table_type <> 'VIEW'
     and table_schema not in ('information_schema', 'mysql', 'performance_schema', 'sys')";
 
-/// Its database, name, engine, estimated rows, and birth.
+/// Its database, name, engine, estimated rows, and creation id.
 type Table = (String, String, Option<String>, Option<u64>, Value);
 
 fn is_counted((_, _, engine, estimate, _): &Table) -> bool {

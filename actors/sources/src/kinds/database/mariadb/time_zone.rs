@@ -1,7 +1,7 @@
 //! The time zone of a server's operating system. A logged statement names it only as `SYSTEM`, so a replay needs its
 //! rules.
 //!
-//! The server tells no name, and may run in a container. So it is asked for each change of its offset from UTC.
+//! The server reports no name, and may run in a container. So it is queried for each change of its offset from UTC.
 
 use super::{DatabaseServer, Result, rows};
 

@@ -156,13 +156,13 @@ pub(super) fn around(
         needed.insert(member.clone());
     }
     if load.stored.is_of_copy() {
-        // A private copy has taken this user's password away.
+        // A test instance has removed this user's password.
         needed.remove(&["root", "localhost"].map(String::from));
     }
     for statements in [&mut users, &mut rights] {
         statements.retain(|(user, _)| needed.contains(user) && !there.contains(user));
     }
-    // A user's way of logging in may not be installed, and a right may name a table that is gone.
+    // A user's authentication plugin may not be installed, and a grant may name a table that is gone.
     let client = client(server)?;
     let mut made = Vec::new();
     let mut warnings = Vec::new();
@@ -183,7 +183,7 @@ pub(super) fn around(
         })
         .and_then(|()| load_data(load))
         .and_then(|()| {
-            // A right could make its user anew, without a password.
+            // A grant could recreate its user, without a password.
             let mut rights = rights.iter().filter(|(user, _)| made.contains(user) || user[1].is_empty());
             rights.try_for_each(|(user, line)| attempt(user, line).map(drop))
         });

@@ -35,7 +35,7 @@ impl ArchiveEdits {
     }
 }
 
-/// Replaces the first statement that begins so. Without one, the load fails as it would have.
+/// Replaces the first statement with this prefix. Without one, the load fails as it would have.
 fn replace(head: &mut Vec<u8>, beginning: &str, new: &str) {
     let statement = |at: usize| {
         let [0, len @ ..]: [u8; PREFIX_LEN] = *head[at..].first_chunk()? else { return None };

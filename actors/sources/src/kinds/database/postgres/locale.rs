@@ -1,5 +1,4 @@
-//! The locale of a database, which says how it sorts and which letters are capitals. It belongs to the operating
-//! system.
+//! The locale of a database, which defines its collation and letter case. It belongs to the operating system.
 
 use zoneward_base::message::Text;
 use zoneward_zone::errors::WorkloadError;
@@ -12,7 +11,7 @@ use super::{
 /// In the options of a database, these begin the encoding and the locale.
 const ENCODING: &str = r" encoding '";
 const LOCALE: &str = r" lc_collate '";
-/// The first knows the capitals of all scripts. The second fits any encoding.
+/// The first knows letter case in all scripts. The second fits any encoding.
 const STAND_INS: [&str; 2] = ["C.UTF-8", "C"];
 
 /// The names that the operating system must know.
@@ -54,7 +53,7 @@ pub(super) fn create(load: &mut DatabaseLoad<'_>, beside: &str, name: &str, opti
     Ok(taken)
 }
 
-/// The warning about a database that exists, and treats letters otherwise than the stored one.
+/// The warning about an existing database whose locale differs from the stored one's.
 pub(super) fn difference(server: &DatabaseServer, name: &str, stored: &str) -> Result<Option<Text>> {
     let there: DatabaseInfo = ask(server, name, include_str!("database.sql"))?;
     let [old, new] = [stored, &there.options].map(|options| options.rsplit_once(ENCODING).map(|(_, rest)| rest));
@@ -64,7 +63,7 @@ pub(super) fn difference(server: &DatabaseServer, name: &str, stored: &str) -> R
     }))
 }
 
-/// The databases whose locale this device lacks, each with that locale.
+/// The databases whose locale this node lacks, each with that locale.
 pub(super) fn missing<'a>(site: &ToolSite, about: &'a DatabaseAbout) -> Result<Vec<(&'a String, &'a str)>> {
     // With musl there is no such program, and any name is taken.
     let Ok(program) = site.find(&["locale"]) else { return Ok(Vec::new()) };
@@ -76,7 +75,8 @@ pub(super) fn missing<'a>(site: &ToolSite, about: &'a DatabaseAbout) -> Result<V
     Ok(all.filter_map(|(name, database)| Some((name, names(&database.options).find(is_missing)?))).collect())
 }
 
-/// The databases of a copy whose indexes were sorted by another version of their locale. Servers before 15 cannot tell.
+/// The databases of a test instance whose indexes were sorted by another version of their locale. Unknown on servers
+/// before 15.
 pub(super) fn outdated(copy: &DatabaseServer, skipped: &[(&String, &str)]) -> Result<Vec<String>> {
     let query = r"select coalesce(json_agg(datname), '[]') from pg_database where case when datname in
         (select json_array_elements_text(:'name')) then false

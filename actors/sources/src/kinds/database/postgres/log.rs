@@ -41,7 +41,7 @@ const RECOVERY: [&str; 6] = [
     "--max_worker_processes=0",
     "template1",
 ];
-/// A copy has space for at least so many prepared transactions. The setting may have changed since the backup.
+/// A test instance allows at least this many prepared transactions. The setting may have changed since the backup.
 const PREPARED_MIN: u64 = 100;
 const ORIGINS_MAX: u64 = 1000;
 
@@ -211,7 +211,7 @@ impl EngineLog for Postgres {
             "--checkpoint=fast",
             "--label=zoneward",
         ]);
-        // Without its log, a base waits until the server's own archive has that, and looks once a second. With it, the
+        // Without its log, a base waits until the server's own archive has that, and polls once a second. With it, the
         // server must keep that log to the end. It does so anyway for an archive that is stuck, and else for a slot.
         if about.facts.contains_key(STUCK_ARCHIVE) {
             return Ok(Box::new(tool.arg("--wal-method=fetch").output()?));

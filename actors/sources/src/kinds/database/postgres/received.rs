@@ -16,7 +16,7 @@ use crate::kinds::database::log_archive::receiver::open_received;
 
 /// Bytes that are read on each side of the position. It is a multiple of every size of a page.
 const REACH: u64 = 64 << 10;
-/// In the head of a page: the bytes left of a record that began earlier. In the head of a file: the size of a page.
+/// In a page header: the bytes left of a record that began earlier. In a file header: the page size.
 const REST_AT: usize = 16;
 const PAGE_LEN_AT: usize = 36;
 
@@ -29,7 +29,7 @@ pub(super) fn has_arrived(inbox: &Path, wanted: &LogPosition) -> Result<bool> {
     has_record_at(&file, wanted.offset).map_err(WorkloadError::at(&path))
 }
 
-/// Whether the first record that ends at or after `offset` is whole.
+/// Whether the first record that ends at or after `offset` is intact.
 fn has_record_at(mut file: impl Read + Seek, offset: u64) -> io::Result<bool> {
     let page_len = number(&read(&mut file, 0, FILE_HEAD_LEN)?, PAGE_LEN_AT);
     if !page_len.is_power_of_two() || !(1 << 10..=REACH as usize).contains(&page_len) {
@@ -38,12 +38,12 @@ fn has_record_at(mut file: impl Read + Seek, offset: u64) -> io::Result<bool> {
     let start = offset.saturating_sub(REACH) / REACH * REACH;
     let pages = read(&mut file, start, offset - start + REACH)?;
 
-    // The records without the heads of their pages, and how many of those bytes are before the offset.
+    // The records without their page headers, and how many of those bytes are before the offset.
     let mut records = Vec::new();
     let mut wanted_len = 0;
     let mut page_start = start;
     for page in pages.chunks_exact(page_len) {
-        // The head of a page is written in one piece, and begins with a magic number.
+        // A page header is written in one piece, and begins with a magic number.
         if page.starts_with(&[0, 0]) {
             break;
         }

@@ -1,4 +1,4 @@
-//! Walks the heads of the records in a write-ahead log, to find the last one that a time needs.
+//! Walks the record headers in a write-ahead log, to find the last one that a point in time needs.
 //!
 //! The server's own `recovery_target_time` fails if no later commit exists. It also replays all up to that commit, and
 //! `DROP DATABASE` deletes its files before it commits. Checksums are left to the server.
@@ -17,15 +17,15 @@ use crate::kinds::database::log_archive::mark::{FileName, LogPosition};
 use crate::kinds::database::log_archive::replay::ReplayStop;
 use crate::kinds::shared::tool::{WaitLimits, unexpected};
 
-/// Bytes of the head of a file's first page, of another page, and of a record.
+/// Header bytes of a file's first page, of another page, and of a record.
 pub(super) const FILE_HEAD_LEN: u64 = 40;
 pub(super) const PAGE_HEAD_LEN: u64 = 24;
 pub(super) const RECORD_HEAD_LEN: usize = 24;
-/// The checksum is the last field of a record's head.
+/// The checksum is the last field of a record header.
 pub(super) const CHECKSUM_AT: usize = 20;
 /// Bytes that are read of a record. One that makes a tablespace is shorter.
 const KEPT_LEN: usize = 2048;
-/// The flag of a page that replaces the rest of a record which a crash has cut.
+/// The flag of a page that replaces the rest of a record truncated by a crash.
 const OVERWRITES: u16 = 8;
 /// Resource managers, and kinds of their records.
 const XLOG: u8 = 0;
@@ -37,7 +37,7 @@ const CREATE: u8 = 0x00;
 /// The start of the year 2000, from which the server counts.
 const EPOCH_MS: i64 = 946_684_800_000;
 
-/// The position of a log sequence number, on the timeline of the file `like`. A border belongs to the file before it.
+/// The position of a log sequence number, on the timeline of the file `like`. A boundary belongs to the file before it.
 pub(super) fn position(like: &str, file_len: u64, lsn: u64) -> Option<LogPosition> {
     if !file_len.is_power_of_two() {
         return None;
@@ -91,7 +91,7 @@ pub(super) fn is_whole(record: &[u8]) -> bool {
     bytes(record, CHECKSUM_AT) == Some(checksum_of(record))
 }
 
-/// The start of the data in a record that names no blocks. It follows the heads of an origin, a parent and the data.
+/// The start of the data in a record that names no blocks. It follows the headers of an origin, a parent and the data.
 fn data_at(record: &[u8]) -> Option<usize> {
     let mut at = RECORD_HEAD_LEN;
     loop {
@@ -119,7 +119,7 @@ pub(super) struct Wal {
     file: Option<(u64, File)>,
     page: (Option<u64>, Vec<u8>),
     at: u64,
-    /// The start and the length of each stretch that was read of the last record.
+    /// The start and the length of each range that was read of the last record.
     stretches: Vec<(u64, usize)>,
     /// The base's end, and the two bounds of the stop.
     whole: u64,
@@ -169,7 +169,7 @@ impl Wal {
         hole(&self.position())
     }
 
-    /// Loads the present page, and passes its head. Returns the offset in it.
+    /// Loads the current page, and skips its header. Returns the offset in it.
     fn enter_page(&mut self) -> Result<usize> {
         let start = self.at - self.at % self.page.1.len() as u64;
         let first = self.at - self.at % self.file_len;

@@ -1,5 +1,5 @@
 //! A server refuses a dump that has data of a module which it has not loaded. Redis 8 comes with modules for JSON,
-//! search, time series and probabilistic types, so a private copy loads those that the stored server had.
+//! search, time series and probabilistic types, so a test instance loads those that the stored server had.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -18,7 +18,6 @@ const BUNDLED: [&str; 4] = ["redisbloom.so", "redisearch.so", "redistimeseries.s
 /// Prints the first of its arguments that is a file.
 const FIRST_FILE: &str = r#"for path; do if [ -f "$path" ]; then printf %s "$path"; break; fi; done"#;
 
-/// Records the server's modules, if it lets this user list them.
 pub(super) fn describe(server: &DatabaseServer, about: &mut DatabaseAbout) -> Result<()> {
     if let Some(list) = if_permitted(server, &["module", "list"])? {
         let lines = Vec::from_iter(list.lines());

@@ -22,7 +22,7 @@ const LINE_LEN_MAX: u64 = 4096;
 const RELAY: &str = r#"if command -v nc >/dev/null; then exec nc 127.0.0.1 6379; fi
 exec bash -c 'exec 3<>/dev/tcp/127.0.0.1/6379 || exit; cat <&3 & cat >&3; kill $! 2>/dev/null; wait'"#;
 
-/// The version of a server that needs this way. `stored` is as in `about.json`.
+/// The version of a server that needs this method. `stored` is as in `about.json`.
 pub(super) fn version_to_announce(stored: &str) -> Option<String> {
     let version = stored.strip_prefix("valkey ")?;
     let major: u32 = version.split('.').next()?.parse().ok()?;

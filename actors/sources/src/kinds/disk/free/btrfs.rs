@@ -115,7 +115,6 @@ fn chunks(sandbox: &Sandbox, timeouts: &WaitLimits) -> Result<Vec<Chunk>> {
     require_clean(all.is_sorted_by(|a, b| a.addresses.end <= b.addresses.start)).map(|()| all)
 }
 
-/// Gives `take` the words of each line of a tree.
 fn each_line(
     sandbox: &Sandbox,
     tree: &str,

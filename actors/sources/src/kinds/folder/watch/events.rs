@@ -36,7 +36,7 @@ use crate::lookup::place_of;
 
 /// The events by which a name comes or goes.
 const NAMES: WatchFlags = WatchFlags::CREATE.union(WatchFlags::DELETE).union(WatchFlags::MOVE);
-/// The end of a memory map closes its file, so writes through the map are heard then.
+/// The end of a memory map closes its file, so writes through the map are noticed then.
 const CONTENT: WatchFlags = WatchFlags::MODIFY.union(WatchFlags::CLOSE_WRITE).union(WatchFlags::ATTRIB);
 const ITSELF: WatchFlags = WatchFlags::MOVE_SELF.union(WatchFlags::DELETE_SELF);
 /// Bytes of the shortest event.
@@ -111,7 +111,7 @@ pub(super) struct ChangedPaths {
 #[derive(Clone, Copy, PartialEq)]
 enum Role {
     Folder,
-    /// A folder whose content a scan leaves out.
+    /// A folder whose content a scan skips.
     HeldBack(SkipReason),
     /// A file that raises no event in its folder: the source itself, or a mounted one.
     File,
@@ -306,7 +306,7 @@ impl FileEvents {
         self.watched.get(path)?.map(|(_, role)| role)
     }
 
-    /// Whether a scan leaves out a folder.
+    /// Whether a scan skips a folder.
     fn is_out(&self, path: &[u8]) -> bool {
         self.aim.stores.contains(split(path).1)
             || ((self.left_out)(path, true) && !own::only_looks_so(&self.root, path))
@@ -317,7 +317,7 @@ impl FileEvents {
         alike.filter(move |(path, _)| is_at_or_below(path, top))
     }
 
-    /// Whether other rights of a folder may open a folder in it.
+    /// Whether changed permissions of a folder may open a folder in it.
     fn is_denied_below(&self, dir: &[u8]) -> bool {
         self.below(dir).any(|(path, watch)| watch.is_none() && self.at(path).read_dir().is_ok())
     }
@@ -364,7 +364,7 @@ impl FileEvents {
             match self.watch_one(&path, &mounted, &mut todo, &mut lacking) {
                 Ok(()) => {}
                 Err(Errno::ACCESS | Errno::PERM) => drop(self.watched.entry(path).or_insert(None)),
-                // It has gone or moved. An event tells of that, unless the whole source has moved.
+                // It is gone or moved. An event reports that, unless the whole source has moved.
                 Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) if identity_of(&self.root) == Some(self.identity) => {}
                 Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Err(NoEventsReason::Lost),
                 Err(e) => return Err(self.failure(e, lacking)),

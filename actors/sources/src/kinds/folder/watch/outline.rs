@@ -42,7 +42,6 @@ pub(super) fn link_keys(e: &Entry) -> Option<[u64; 2]> {
     Some([named, if e.meta.ino == UNSURE { named } else { e.meta.ino }])
 }
 
-/// All keys by which an entry can be found.
 pub(super) fn keys(e: &Entry) -> impl Iterator<Item = u64> + use<> {
     let named = link_keys(e).map(|[named, _]| named);
     let is_file = matches!(e.meta.kind, EntryKind::File | EntryKind::HardLink);
@@ -108,7 +107,7 @@ struct Outline {
 
 impl Outline {
     fn read(catalogs: Catalogs<'_>, layer: &Layer, stop: &AtomicBool) -> Result<Self, ZoneError> {
-        // A look must not depend on a target.
+        // A lookup must not depend on a target.
         catalogs.keep(&[layer.id]).map_err(of_catalog)?;
         let entries = layer.parts.iter().fold(1, |sum: u64, part| sum.saturating_add(part.entries));
         let bits = BITS_EACH.min(BITS_MAX / entries);
@@ -173,7 +172,6 @@ impl Outlines {
     }
 }
 
-/// A catalog with its outlines.
 pub struct OutlinedChain<'z> {
     zone: &'z Zone,
     opener: SectorOpener,

@@ -21,10 +21,10 @@ use crate::survey::{CompareMode, Survey, SurveyBase};
 const ROUNDS_MAX: usize = 6;
 /// Keys of files with several names in one scope.
 const KEYS_MAX: usize = 100_000;
-/// Paths that a source may leave out if its backups are to rely on events. They are held in memory.
+/// Paths that a source may skip if its backups are to rely on events. They are held in memory.
 pub(super) const SKIPPED_MAX: usize = 200_000;
 
-/// The paths that a scan has left out. The list is incomplete if it is longer than [`SKIPPED_MAX`].
+/// The paths that a scan has skipped. The list is incomplete if it is longer than [`SKIPPED_MAX`].
 pub(super) type SkippedPaths = Vec<(Vec<u8>, SkipReason)>;
 
 pub(super) fn note_skipped(all: &Mutex<SkippedPaths>, found: &WalkItem) {
@@ -36,13 +36,12 @@ pub(super) fn note_skipped(all: &Mutex<SkippedPaths>, found: &WalkItem) {
     }
 }
 
-/// A catalog, and sorted lines that lie over it.
+/// A catalog, and sorted lines that overlay it.
 pub(crate) struct StoredCatalog<'z> {
     pub chain: OutlinedChain<'z>,
     pub changed: Arc<Vec<CatalogLine>>,
 }
 
-/// The survey of a scope.
 pub(crate) struct PartialSurvey {
     pub survey: Survey,
     pub(super) only: Arc<PathSelection>,

@@ -42,7 +42,7 @@ pub(super) struct WatchLedger {
     /// Whether the live folder was read. In a snapshot, databases are stored with their logs.
     is_live: bool,
     begun_ms: u64,
-    /// When the last whole scan began, by the steady clock.
+    /// When the last full scan began, by the monotonic clock.
     scanned_ms: u64,
     /// The catalog that the backup has left, and its sums.
     layers: Vec<LayerId>,
@@ -60,7 +60,7 @@ pub struct WatchRound {
     /// The paths that raised events before the source was prepared.
     heard: ScanScope,
     writers: Option<writers::Writers>,
-    /// Whether the daemon makes this backup by itself. A person who asks for one gets a scan.
+    /// Whether the daemon makes this backup automatically. A manual backup gets a scan.
     is_routine: bool,
     stop: Arc<AtomicBool>,
 }
@@ -87,7 +87,7 @@ impl WatchRound {
         let settings = Some(Source { grounds, last_entries, drill, mirrors, ..source.clone() });
         let last = watch.ledger.lock().take().filter(|last| last.settings == settings);
         let next = WatchLedger { settings, begun_ms: now_ms(), scanned_ms: steady_ms(), ..WatchLedger::default() };
-        // The first backup after a schedule's moment is the one of that schedule.
+        // The first backup after a schedule's due time is the one of that schedule.
         let is_scheduled = last.as_ref().is_some_and(|last| {
             scheduled_ms(zone.state(), source).is_some_and(|ms| (last.begun_ms + 1..=next.begun_ms).contains(&ms))
         });
@@ -193,7 +193,7 @@ impl WatchRound {
         (survey, server)
     }
 
-    /// Names the changes of a whole scan that a backup by events would not have found.
+    /// Reports the changes of a full scan that a backup by events would not have found.
     fn report_missed(
         &mut self,
         zone: &Zone,

@@ -1,6 +1,6 @@
 //! The files that running programs may change without an event: through a memory map, or by asynchronous writes.
 //!
-//! Closing such a file raises an event. Until then only `/proc` tells of it, as far as this user may look.
+//! Closing such a file raises an event. Until then only `/proc` shows it, as far as this user has access.
 
 use std::cell::LazyCell;
 use std::collections::HashSet;
@@ -70,7 +70,7 @@ fn ask(root: &Path) -> Option<Writers> {
             all.filter(|m| devices.contains(&m.number)).map(|m| m.id).collect::<HashSet<_>>()
         });
         for file in std::fs::read_dir(process.join("fd")).into_iter().flatten().flatten() {
-            // The mode of the link is that of the opening. The file itself is not touched: its share may hang.
+            // The link's mode is the file's open mode. The file itself is not touched: its share may hang.
             if file.metadata().is_ok_and(|link| link.mode() & 0o200 != 0)
                 && let Ok(path) = std::fs::read_link(file.path())
             {

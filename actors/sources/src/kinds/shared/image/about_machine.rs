@@ -70,7 +70,8 @@ impl MachineDrive {
         format!("{}{RAW}", self.name)
     }
 
-    /// The bytes of its sectors, if a new machine must be told. With others, the guest would not find its partitions.
+    /// Its sector size, if a new machine must be configured with it. With another, the guest would not find its
+    /// partitions.
     pub(crate) fn odd_sector_size(&self) -> Option<u32> {
         self.sector_size.filter(|len| *len != 512)
     }
@@ -107,7 +108,7 @@ impl Machine {
         ["q35", "pc"].into_iter().find(|family| self.board.contains(family)).unwrap_or("virt")
     }
 
-    /// The place of a disk in the order of booting, from 1.
+    /// The position of a disk in the boot order, from 1.
     pub(crate) fn boot_rank(&self, disk: usize) -> usize {
         let key = |i: usize| (self.disks[i].boot_order.unwrap_or(u64::MAX), i);
         (0..self.disks.len()).filter(|other| key(*other) <= key(disk)).count()

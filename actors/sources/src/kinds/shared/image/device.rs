@@ -76,7 +76,7 @@ impl BlockDevice {
         all().any(|file| is_locked_at(file, lock_byte)) || entries("/sys/block".as_ref()).any(is_busy)
     }
 
-    /// Other ways to the same bytes: a disk's partitions, a partition's disk, and the file of a loop device.
+    /// Other paths to the same bytes: a disk's partitions, a partition's disk, and the file of a loop device.
     fn other_names(&self) -> Vec<PathBuf> {
         if self.is_file() {
             return Vec::new();

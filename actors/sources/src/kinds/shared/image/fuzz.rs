@@ -11,7 +11,7 @@ use super::nbd::{NbdClient, TimedSocket};
 use super::server::{greet, request};
 use crate::kinds::shared::tool::WaitLimits;
 
-/// A socket that brings these bytes, and its other end. That has space for all that is sent back.
+/// A socket that yields these bytes, and its other end. That has space for all that is sent back.
 fn bringing(data: &[u8]) -> (UnixStream, UnixStream) {
     let (ours, mut theirs) = UnixStream::pair().unwrap();
     theirs.write_all(&data[..data.len().min(32 << 10)]).and_then(|()| theirs.shutdown(Shutdown::Write)).unwrap();

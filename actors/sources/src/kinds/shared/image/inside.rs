@@ -37,7 +37,7 @@ use crate::kinds::shared::scratch::Scratch;
 use crate::kinds::shared::tool::{WaitLimits, which};
 use crate::kinds::shared::workload;
 
-/// The longest silence of a program. Without KVM, libguestfs needs minutes to start.
+/// The idle timeout of a program. Without KVM, libguestfs needs minutes to start.
 const SILENCE: Duration = Duration::from_secs(1200);
 /// Links that are followed on the way to a file.
 const LINKS_MAX: usize = 40;
@@ -72,7 +72,7 @@ impl<'a> InnerPath<'a> {
     }
 }
 
-/// The way to an entry within its file system.
+/// Identifies an entry within its file system.
 #[derive(Clone, Debug, Default)]
 struct ImageEntryHandle {
     inode: u64,
@@ -93,7 +93,6 @@ trait FileSystem: Send {
 /// The index of a partition, and the name of a logical volume in it.
 type Volume = (usize, Option<String>);
 
-/// A name in a folder.
 #[derive(Clone, Debug, Default)]
 pub struct Child {
     pub name: Vec<u8>,
@@ -260,7 +259,7 @@ impl ImageBrowser {
     }
 
     /// Like [`Self::describe`], for a listing. An entry that only its own system can read appears as an empty file, and
-    /// reading it tells why.
+    /// reading it reports why.
     pub fn listed(&mut self, child: Child) -> Result<Option<ImageEntry>, ZoneError> {
         match self.describe(child.clone()) {
             Err(ZoneError::Workload { source: WorkloadError::Unfit(_), .. }) => {
@@ -301,7 +300,6 @@ impl ImageBrowser {
         Ok(way.pop())
     }
 
-    /// Writes the content of a file.
     pub fn read(&mut self, file: &ImageEntry, to: &mut dyn Write) -> Result<(), ZoneError> {
         let place = if file.meta.kind == EntryKind::File {
             file.child.volume.as_ref().zip(file.child.handle.as_ref())

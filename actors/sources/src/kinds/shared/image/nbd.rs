@@ -35,14 +35,13 @@ const CHUNK_DATA: u64 = 1;
 const CHUNK_STATUS: u64 = 5;
 const STATE_DIRTY: u64 = 1;
 const STATE_ZERO: u64 = 2;
-/// Bytes of the disk that one question about its status covers.
+/// Bytes of the disk that one status request covers.
 const STATUS_SPAN: u64 = 1 << 30;
 /// Bytes of a message that holds no content. QEMU sends 1 MiB at most.
 const MESSAGE_LEN_MAX: u64 = 2 << 20;
 /// Chunks of one reply. QEMU sends one for each kind of status, and an error.
 const CHUNKS_MAX: usize = 16;
 
-/// Reads a number of `len` bytes.
 pub fn number(from: &mut impl Read, len: usize) -> io::Result<u64> {
     let mut bytes = [0; 8];
     from.read_exact(&mut bytes[8 - len..])?;
@@ -65,7 +64,7 @@ pub fn require(holds: bool) -> io::Result<()> {
     if holds { Ok(()) } else { Err(unexpected("QEMU").into()) }
 }
 
-/// A connection to QEMU whose silence is limited.
+/// A connection to QEMU with an idle timeout.
 pub struct TimedSocket {
     pub socket: UnixStream,
     pub timeouts: WaitLimits,
@@ -114,7 +113,7 @@ pub struct NbdClient {
     /// The server's numbers for the two kinds of status.
     zeros_id: u64,
     changes_id: Option<u64>,
-    /// Two answers to the same question. A guest may discard a block just while QEMU looks it up, but only once.
+    /// Two answers to the same request. A guest may discard a block just while QEMU looks it up, but only once.
     zeros: [Map; 2],
     changes: Map,
 }
@@ -176,7 +175,7 @@ impl NbdClient {
                 _ if kind == wanted => take(line)?,
                 _ => {
                     let cause = io::Error::from_raw_os_error(number(&mut &*counted(line)?, 4)? as i32);
-                    // The reply is read to its end, so that the next request finds the line clear.
+                    // The reply is read to its end, so that the connection is clear for the next request.
                     failure = Some(unreadable(range.start, cause));
                 }
             }

@@ -17,7 +17,7 @@ use super::server::NbdServer;
 use super::stored::StoredImage;
 use crate::kinds::shared::tool::{Tool, WaitLimits, program, unexpected};
 
-/// How long a guest's read waits for a target that is away.
+/// How long a guest's read waits for an unreachable target.
 pub const GUEST_WAIT: Duration = Duration::from_secs(120);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
 /// Bytes of a qcow2 cluster, of the shortest hole that is worth a mark, and of the longest mark.
@@ -65,7 +65,7 @@ impl ImageOverlay {
         made.map(drop).inspect_err(|_| dropped("remove a test instance", std::fs::remove_file(&self.path)))
     }
 
-    /// Whether the existing file still reads from the backup. Fails if it lies over anything else.
+    /// Whether the existing file still reads from the backup. Fails if it has any other backing file.
     pub fn needs_backup(&self, timeouts: &WaitLimits) -> Result<bool> {
         let mut info = program("qemu-img")?;
         info.args(["info", "-U", "-f", "qcow2", "--output=json"]).arg(&self.path);

@@ -11,7 +11,7 @@ use super::Result;
 use crate::kinds::shared::sandbox::Sandbox;
 use crate::kinds::shared::tool::{Tool, WaitLimits, unexpected};
 
-/// `blkid` ends with 2 if it knows nothing, and with 8 if several signatures compete.
+/// `blkid` exits with 2 if it finds nothing, and with 8 if several signatures compete.
 const NOTHING_KNOWN: &str = "2|8";
 /// Linux takes no more. Each costs a run of `blkid`.
 pub(super) const PARTITIONS_MAX: usize = 256;

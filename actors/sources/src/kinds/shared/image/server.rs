@@ -38,7 +38,7 @@ pub struct NbdServer {
 }
 
 impl NbdServer {
-    /// A read waits for an absent target as long as `patience`.
+    /// A read waits for an unreachable target for up to `timeout`.
     pub fn start(image: Arc<StoredImage>, socket: &Path, timeout: Duration) -> Result<Self> {
         let is_socket = socket.symlink_metadata().is_ok_and(|m| m.file_type().is_socket());
         if is_socket && UnixStream::connect(socket).is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused) {

@@ -53,7 +53,6 @@ impl Drop for Slice {
     }
 }
 
-/// A file system whose root is a file.
 struct OneFile {
     disk: File,
     range: Range<u64>,

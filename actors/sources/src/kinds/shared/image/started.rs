@@ -36,7 +36,6 @@ pub struct StartedImages {
 }
 
 impl StartedImages {
-    /// Serves the image of this name.
     pub fn disk(stored: StoredImages, name: &str, dir: &Path, stop: &Arc<AtomicBool>) -> Result<Self> {
         // A backup that cannot be read fails here, and not at a client's first read.
         stored.about::<serde_json::Value>()?;
@@ -95,7 +94,7 @@ e => e,
         self.programs.first_mut().map_or(Ok(false), Tool::runs)
     }
 
-    /// Waits for the stop flag, or until the guest is off. `warn` hears of reads that fail.
+    /// Waits for the stop flag, or until the guest is off. `warn` is called for reads that fail.
     pub fn serve(mut self, stop: &AtomicBool, warn: impl Fn(&Text)) -> Result<()> {
         let mut reported = None;
         while !stop.load(Ordering::Relaxed) && self.runs()? {

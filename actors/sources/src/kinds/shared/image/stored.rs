@@ -40,7 +40,6 @@ pub struct StoredImages {
     reading: Arc<Reading>,
 }
 
-/// The part that the images of one backup share.
 struct Reading {
     content: ContentReader,
     failure: Mutex<Option<NoReadableCopy>>,
@@ -79,7 +78,6 @@ impl StoredImages {
         InOrder::new(Arc::new(self.still.opener()), *self.still.fingerprint_key(), extents, AHEAD_LEN)
     }
 
-    /// The content of a small file.
     pub(crate) fn bytes(&self, name: &str) -> Result<Vec<u8>> {
         let extents = self.extents(name)?;
         let mut all = Vec::new();
@@ -94,7 +92,6 @@ impl StoredImages {
         serde_json::from_slice(&self.bytes(ABOUT)?).map_err(|e| WorkloadError::Failed(t!("{ABOUT:t}: {e}")))
     }
 
-    /// The description of a stored machine.
     pub(crate) fn machine(&self) -> Result<Machine> {
         let machine: Machine = self.about()?;
         machine.check_names()?;
@@ -152,7 +149,7 @@ pub(crate) struct StoredImage {
     /// The offset of every [`STRIDE`]th extent.
     starts: Vec<u64>,
     pub len: u64,
-    /// Tells this content from any other.
+    /// Distinguishes this content from any other.
     pub mark: u64,
     reading: Arc<Reading>,
 }
@@ -167,7 +164,6 @@ impl StoredImage {
         )
     }
 
-    /// The holes of at least so many bytes.
     pub fn holes(&self, len_min: u64) -> io::Result<Vec<Range<u64>>> {
         let long = |s: PlacedExtent| {
             matches!(s.extent, Extent::Hole(len) if len >= len_min).then(|| s.start..s.start + s.extent.len())

@@ -1,11 +1,10 @@
-//! The error of a read that a disk has refused. A salvage tells it from other failures.
+//! The error of a read that a disk has refused. A salvage distinguishes it from other failures.
 
 use std::io;
 
 use rustix::io::Errno;
 use zoneward_base::message::messages;
 
-/// A read that a disk has refused.
 #[messages]
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read the disk at byte {at}: {cause}")]

@@ -63,7 +63,6 @@ impl FuseWindow {
     }
 }
 
-/// Takes a FUSE mount of this user away.
 pub fn unmount(path: &Path) -> Result<()> {
     if rustix::process::geteuid().is_root() {
         let flags = UnmountFlags::DETACH | UnmountFlags::NOFOLLOW;

@@ -1,5 +1,5 @@
 //! Databases that SQLite cannot read in place. Database and log are copied as files. If nobody wrote meanwhile, the
-//! copy equals the remains of a crash, and SQLite recovers it.
+//! copy is crash-consistent, and SQLite recovers it.
 
 use std::fs::File;
 use std::io;
@@ -17,14 +17,14 @@ use zoneward_sectors::tree::entry::Meta;
 
 use super::{SqliteCopier, SqliteCopyError, copy_while, io_at, read};
 
-/// How often files are copied that change meanwhile.
+/// Attempts to copy files that change meanwhile.
 const TRIES: u32 = 4;
 /// Two changes that are this far apart get different times from the file system.
 const TICK: Duration = Duration::from_millis(50);
-/// A log that ends like this names another one, which says whether the change counts.
+/// A journal with this ending names a super-journal, which decides the commit.
 const NAMES_ANOTHER: [u8; 8] = [0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7];
 
-/// A copy that SQLite can find by its name, with what belongs to it. Dropping it removes them all.
+/// A copy that SQLite can open by name, with its companion files. Dropping it removes them all.
 struct Named(PathBuf);
 
 impl Named {
@@ -103,7 +103,7 @@ fn names_another(journal: &File) -> io::Result<bool> {
     Ok(end == NAMES_ANOTHER)
 }
 
-/// Undoes a change that was interrupted, or takes over what the log holds.
+/// Rolls back an interrupted transaction, or applies the log.
 fn recover(path: &Path) -> Result<File, SqliteCopyError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Connection::open_with_flags(path, flags | OpenFlags::SQLITE_OPEN_EXRESCODE)?;

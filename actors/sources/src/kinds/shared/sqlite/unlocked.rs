@@ -1,5 +1,5 @@
-//! Copies a database that keeps no write-ahead log, in a pause of its program. A lock would make the program's writes
-//! wait or fail, so none is taken. The copy counts only if nothing was written meanwhile.
+//! Copies a database without a write-ahead log while its program is idle. A lock would make the program's writes wait
+//! or fail, so none is taken. The copy is valid only if nothing was written meanwhile.
 
 use std::fs::File;
 use std::io;
@@ -14,12 +14,12 @@ use zoneward_sectors::tree::entry::Meta;
 
 use super::{SqliteCopier, SqliteCopyError, copy_while, io_at};
 
-/// A pause is looked for at least so long, and with so many copies.
+/// The minimum time and number of copies spent looking for a pause.
 const SEARCH: Duration = Duration::from_secs(1);
 const TRIES: u32 = 3;
-/// Between two looks whether a change has ended.
+/// The poll interval for the end of a transaction.
 const LOOK: Duration = Duration::from_millis(1);
-/// The bytes that a program locks from the beginning of a change, and those that it locks to write to the database.
+/// The bytes that a program locks from the start of a transaction, and those that it locks to write to the database.
 const RESERVED: (u64, u64) = (0x4000_0001, 1);
 const EXCLUSIVE: (u64, u64) = (0x4000_0002, 510);
 
@@ -28,7 +28,7 @@ type Mark = (Meta, [u8; 4]);
 
 /// Whether a program has locked these bytes for writing. Asking takes no lock.
 fn is_locked(file: &File, (start, length): (u64, u64)) -> bool {
-    // Where a file system knows no locks, nobody holds any.
+    // On a file system without locks, nobody holds any.
     fcntl_getlk(file, &Flock { start, length, ..Flock::from(FlockType::ReadLock) }).is_ok_and(|held| held.is_some())
 }
 
@@ -43,7 +43,7 @@ fn mark(file: &File) -> io::Result<Mark> {
     Ok((attrs::meta_of(file)?, counter))
 }
 
-/// Whether a change was interrupted: its journal is there, and its program is not.
+/// Whether a transaction was interrupted: its journal exists, but its program is gone.
 fn is_cut(seen: &ScannedEntry, file: &File) -> bool {
     !is_locked(file, RESERVED) && seen.log_written().is_some() && !is_locked(file, RESERVED)
 }
@@ -76,7 +76,7 @@ impl SqliteCopier {
             {
                 return Ok(Some(clone));
             }
-            // Writing over the last try is quicker than a new file.
+            // Overwriting the last attempt is quicker than a new file.
             let to = copy.take().map_or_else(|| self.nameless_file(), Ok)?;
             if copy_while(file, &to, stop, is_same)? {
                 return Ok(Some(to));

@@ -20,7 +20,6 @@ pub(crate) fn expire(change: &mut StateChange<'_>) {
     }
 }
 
-/// The abandoned checkpoints whose records can go.
 fn unneeded(state: &State, now_ms: u64) -> Vec<CheckpointId> {
     let is_abandoned = |checkpoint: &&Checkpoint| checkpoint.state == CheckpointState::Abandoned;
     let mut newest_first = Vec::from_iter(state.checkpoints.values().filter(is_abandoned));

@@ -58,7 +58,7 @@ pub(crate) fn judge(change: &mut StateChange<'_>, stored: CheckpointId) {
     follow_tag(change, stored);
 }
 
-/// Opens an alarm, or merges it into the source's open one. The graver cause wins.
+/// Opens an alarm, or merges it into the source's open one. The worse cause wins.
 fn raise(change: &mut StateChange<'_>, mut new: Alarm) {
     let Some(zone) = &mut change.state.zone else { return };
     let held = new.held.clone();
@@ -74,11 +74,11 @@ fn raise(change: &mut StateChange<'_>, mut new: Alarm) {
             open.held.append(&mut new.held);
         }
         Some(open) if new.evidence.cause == AlarmCause::Unrestored => open.held.append(&mut new.held),
-        // A source that changes all over each hour would otherwise keep every backup.
+        // A source with a mass change each hour would otherwise keep every backup.
         Some(_) => return,
     }
     change.rows.insert(StateRow::Zone);
-    // Slow corruption shows only after days. By then the rules may have forgotten the last good backup.
+    // Slow corruption shows only after days. By then retention may have forgotten the last good backup.
     for id in held {
         if let Some(checkpoint) = change.state.checkpoints.get_mut(&id)
             && let Some(mark) = checkpoint.forgotten
@@ -118,7 +118,7 @@ pub(crate) fn follow_tag(change: &mut StateChange<'_>, id: CheckpointId) {
         let may_reopen = alarm.seq == checkpoint.seq && !with_open.contains(&alarm.source);
         match alarm.answer.map(|answer| answer.verdict) {
             None if is_tagged => {
-                // Each mass change is a problem of its own. Ruin is one problem, however long it went on.
+                // Each mass change is a separate problem. Ransomware damage is one, however long it lasted.
                 let until_seq = if alarm.is_of_corruption() { newest_seq } else { checkpoint.seq };
                 alarm.answer = Some(AlarmAnswer {
                     verdict: AlarmVerdict::Tagged,
@@ -136,14 +136,14 @@ pub(crate) fn follow_tag(change: &mut StateChange<'_>, id: CheckpointId) {
 
 /// True if the tag on this checkpoint would be an answer to this alarm.
 fn is_tag_meant_for(state: &State, checkpoint: &Checkpoint, alarm: &Alarm) -> bool {
-    // A person who has sorted their photos says nothing of the corruption in another source.
+    // Confirming a reorganised photo folder says nothing about corruption in another source.
     if alarm.is_of_corruption() && is_suspect_without_corruption(state, checkpoint.seq) {
         return false;
     }
     if alarm.seq_to_tag(state) == checkpoint.seq {
         return true;
     }
-    // The mass changes in the hourly folds of one day are one problem.
+    // The mass changes in one day's hourly compactions are one problem.
     let is_later_compaction = checkpoint.tags.contains(FOLD) && checkpoint.seq > alarm.seq;
     let is_same_day = checkpoint.started_ms / DAY_MS == alarm.since_ms / DAY_MS;
     is_later_compaction && is_same_day && !alarm.is_of_corruption()

@@ -191,7 +191,7 @@ pub(crate) fn collect_systems(change: &mut StateChange<'_>, published: Checkpoin
     release(change, replaced, seq);
 }
 
-/// Gives up sectors. Each file stays until its target shows the head of checkpoint `seq`, or a later one.
+/// Releases sectors. Each file stays until its target shows the head of checkpoint `seq`, or a later one.
 pub(crate) fn release(change: &mut StateChange<'_>, unneeded: BTreeSet<SectorId>, seq: u64) {
     let is_checked = change.state.feature_level() >= redundancy::LEVEL;
     for sector in unneeded {

@@ -1,5 +1,5 @@
-//! An intruder could delete backups by setting rules that keep fewer. So the settings from before such a change stay in
-//! force for a waiting period ([`crate::retention::previous_policy`]).
+//! An intruder could delete backups by shortening the retention policy. So the settings from before such a change stay
+//! in force for a waiting period ([`crate::retention::previous_policy`]).
 //!
 //! This module begins and ends these waits. Each `before_` function reads the old setting, so it must run before the
 //! new one is written. Only the owner's signature ends a wait early.
@@ -26,7 +26,7 @@ pub(crate) fn before_rules(change: &mut StateChange<'_>, new: Option<&RetentionP
     let policy = &mut change.state.policy;
     let all = &mut policy.former.rules;
     all.push(PreviousSetting { value: policy.retention.clone(), until_ms });
-    // Former rules that keep no more than the new ones need no wait. The new ones get their own when they are replaced.
+    // Former policies that keep no more than the new one need no wait. The new one gets its own when it is replaced.
     all.retain(|former| is_shorter(new, former.value.as_ref()));
     if all.len() > RULES_MAX {
         // Too many to evaluate. `None` takes the place of the latest ones, and keeps every backup.

@@ -86,7 +86,7 @@ fn is_whole_chain(state: &State, source: SourceId, chain: &[LayerId]) -> bool {
     first.full && chain.iter().all(is_of_source)
 }
 
-/// Puts the new chains of a synthetic checkpoint in the place of the old ones, while that checkpoint is being stored.
+/// Replaces the old chains with a synthetic checkpoint's new ones, while that checkpoint is being stored.
 pub(crate) fn replace_chains(change: &mut StateChange<'_>, id: CheckpointId) {
     let Some(stored) = change.state.checkpoints.get_mut(&id) else { return };
     let Some(rewrite) = &mut stored.rewrite else { return };
@@ -98,7 +98,7 @@ pub(crate) fn replace_chains(change: &mut StateChange<'_>, id: CheckpointId) {
     }
 }
 
-/// Brings back chains that a prune has replaced, and whose replacements are lost. Their sectors are adopted before.
+/// Restores chains that a prune has replaced, and whose replacements are lost. Their sectors are imported first.
 pub fn revert(change: &mut StateChange<'_>, command: &Command) -> ApplyResult {
     let Command::RevertPrune { layers, chains, targets, is_last } = command else {
         return Err(Refusal::Unknown("the command"));

@@ -43,7 +43,7 @@ pub fn change_marks(
         MarkChange::Release(files) => {
             for file in files {
                 record.unreferenced.remove(&file.copy);
-                // An adoption may have brought the file or its sector since the proposer checked.
+                // An import may have added the file or its sector since the proposer checked.
                 if change.state.copies.contains_key(&file.copy) || change.state.sectors.contains_key(&file.sector) {
                     continue;
                 }

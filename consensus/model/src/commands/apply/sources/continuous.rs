@@ -1,8 +1,8 @@
-//! A continuous source records moments between its backups ([`crate::sources::continuous`]). This module keeps their
-//! records.
+//! A continuous source saves recovery points between its backups ([`crate::sources::continuous`]). This module keeps
+//! their records.
 //!
-//! The packer marks a task as the base on which later moments build, and stores the earlier moments as a fold of its
-//! checkpoint. A fold expires long before its checkpoint, but not while an alarm holds that checkpoint.
+//! The packer marks a task as the base for later points, and stores the earlier ones as a compaction in its checkpoint.
+//! That expires long before the checkpoint, but not while an alarm holds the checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub fn keep_moments(change: &mut StateChange<'_>, seconds: u32) -> ApplyResult {
 pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, step: &ContinuousStep) -> ApplyResult {
     leases::holds_pack(change, id, source)?;
     let checkpoint = change.state.checkpoints.get_mut(&id).ok_or(Refusal::Unknown("the checkpoint"))?;
-    // Of the synthetic checkpoints, only one of journals takes steps. It folds, and reads no source.
+    // Of the synthetic checkpoints, only one of journals takes steps. It compacts, and reads no source.
     let is_journal_compaction = checkpoint.is_of_journals() && !matches!(step, ContinuousStep::Read { .. });
     let takes_step = checkpoint.rewrite.is_none() || is_journal_compaction;
     if !checkpoint.is_running() || !takes_step {
@@ -57,7 +57,7 @@ pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, st
             if runs.iter().map(|run| run.spans.len().max(1)).sum::<usize>() > SPANS_MAX {
                 return Err(Refusal::Range("the number of gaps"));
             }
-            // A packer that resumes folds the same moments again.
+            // A resumed packer compacts the same points again.
             checkpoint.folds.retain(|fold| fold.source != source);
             checkpoint.folds.push(SourceCompaction { source, layers: vec![*layer], runs: runs.clone() });
         }
@@ -69,14 +69,14 @@ pub fn step(change: &mut StateChange<'_>, id: CheckpointId, source: SourceId, st
     Ok(())
 }
 
-/// Drops the folds that have lost their bases, or are older than the kept time plus the grace period. Their checkpoints
-/// may stay for years.
+/// Drops compactions that have lost their bases, or are older than the retention time plus the grace period. Their
+/// checkpoints may stay for years.
 pub(crate) fn expire(change: &mut StateChange<'_>) {
     let baseless = change.state.drop_baseless_compactions(&[]);
     change.rows.extend(baseless.into_iter().map(StateRow::Checkpoint));
     let credit_ms = change.state.credit_ms();
     let life_ms = (u64::from(change.state.moments_stay_s()) + u64::from(change.state.policy.grace_s)) * 1000;
-    // The folds that an alarm holds may have the last good version of a file.
+    // Compactions held by an alarm may have a file's last good version.
     let held = BTreeSet::from_iter(change.state.alarm_records().flat_map(|alarm| &alarm.held).copied());
     let has_expired_compactions = |checkpoint: &Checkpoint| {
         let has_compactions = checkpoint.is_complete() && !checkpoint.folds.is_empty();

@@ -1,8 +1,8 @@
-//! A device writes its newest moments to journals, outside the log. If the device dies, the others must find them.
+//! A node writes its newest recovery points to journals, outside the log. If it dies, the others must find them.
 //!
-//! So the zone keeps a record of each journal ([`crate::sources::journals`]), and any device can fold journals into a
+//! So the zone keeps a record of each journal ([`crate::sources::journals`]), and any node can compact journals into a
 //! checkpoint. That checkpoint is synthetic while it runs, and must never replace a later reading of its source. The
-//! records of a device that may still write are removed only by that device.
+//! records of a node that may still write are removed only by that node.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub fn change(change: &mut StateChange<'_>, request: &journals::JournalChange) -
     }
 }
 
-/// Makes a moment the source's content in a checkpoint of journals: the chain of its base, with one more layer.
+/// Makes a recovery point the source's content in a checkpoint of journals: its base's chain, plus one layer.
 fn take(
     change: &mut StateChange<'_>,
     id: CheckpointId,
@@ -56,7 +56,6 @@ fn take(
     Ok(())
 }
 
-/// Edits the zone's records of journals.
 fn edit(change: &mut StateChange<'_>, update: impl FnOnce(&mut ZoneJournals)) {
     if let Some(zone) = &mut change.state.zone {
         update(&mut zone.journals);
@@ -86,7 +85,7 @@ fn note(
             return Err(Refusal::Differs("the journal"));
         }
     }
-    // A device of the zone may be away, and still write on.
+    // A node of the zone may be offline and still writing.
     for journal in gone.iter().filter_map(|id| state.journal(*id)) {
         if journal.node != change.node && state.takes_records_of(journal.node) {
             return Err(Refusal::State("the node"));
@@ -115,12 +114,12 @@ fn note(
     Ok(())
 }
 
-/// Begins a checkpoint that takes over the moments in the journals of these sources.
+/// Begins a checkpoint that compacts the journals of these sources.
 fn fold(change: &mut StateChange<'_>, id: CheckpointId, sources: &[SourceId]) -> ApplyResult {
     let mut tasks = Vec::new();
     for source in change.state.sources.keys().filter(|source| sources.contains(source)) {
         let Some(mut task) = carried(change.state, *source) else { continue };
-        // The moments keep the place of their base among the readings, so that any later reading wins.
+        // Recovery points keep their base's position among the readings, so any later reading wins.
         task.side = Some(task.order());
         task.state = TaskState::Running;
         tasks.push(task);
@@ -152,12 +151,12 @@ pub(crate) fn finish(change: &mut StateChange<'_>, id: CheckpointId) {
     change.state.checkpoints.insert(id, checkpoint);
 }
 
-/// From now on, the journals of a device count only as far as their records go.
+/// From now on, the journals of a node count only as far as their records go.
 pub(crate) fn end(change: &mut StateChange<'_>, node: NodeId) {
     edit(change, |journals| journals.ended.extend([node]));
 }
 
-/// Lets the sender's journals count again, because its wipe was taken back.
+/// Lets the sender's journals count again, because its wipe was cancelled.
 pub(crate) fn resume(change: &mut StateChange<'_>) {
     let sender = change.node;
     edit(change, |journals| journals.ended.retain(|node| *node != sender));
@@ -172,7 +171,7 @@ pub(crate) fn forget_target(change: &mut StateChange<'_>, target: TargetId) {
     });
 }
 
-/// Forgets the devices that have left and have read no base that is kept. None of their moments can count.
+/// Forgets the nodes that have left and have read no base that is kept. None of their recovery points can count.
 pub(crate) fn expire(change: &mut StateChange<'_>) {
     let Some(known) = change.state.zone.as_ref().map(|zone| &zone.journals) else { return };
     let names_others =

@@ -1,9 +1,9 @@
-//! A mirror follows a source on another device, and can take its place ([`crate::sources::mirrors`]). Only one of a
+//! A mirror follows a source on another node, and can take its place ([`crate::sources::mirrors`]). Only one of a
 //! source's folders may be live at a time.
 //!
 //! This module changes the folders of a source, and moves the source between them. Each change is made on a clone of
 //! the source's record, so a refusal changes nothing. A move names the turn in which it was decided, and is refused in
-//! any other. So a live device that has answered a challenge is not replaced by a decision from before that.
+//! any other. So a live node that has answered a challenge is not replaced by a decision from before that.
 
 use std::collections::BTreeSet;
 
@@ -89,7 +89,7 @@ pub fn change(change: &mut StateChange<'_>, id: SourceId, request: &mirrors::Mir
     change.state.sources.insert(id, source);
     change.rows.insert(StateRow::Source(id));
     if !change.state.is_parallel() {
-        // A switch must not wait for another device's backup, and both folders may have one path.
+        // A switch must not wait for another node's backup, and both folders may have one path.
         parallel::separate(change)?;
     }
     Ok(())
@@ -125,7 +125,7 @@ fn check_failure(failure: Option<&Text>) -> ApplyResult {
     }
 }
 
-/// Makes the mirrors on one device live, all or none. Each source comes with the turn in which that was decided.
+/// Makes the mirrors on one node live, all or none. Each source comes with the turn in which that was decided.
 pub fn move_sources(
     change: &mut StateChange<'_>,
     sources: &[(SourceId, u64)],
@@ -155,7 +155,6 @@ pub fn move_sources(
     Ok(())
 }
 
-/// The record of a source after its move.
 fn moved(change: &StateChange<'_>, id: SourceId, turn: u64, to: NodeId, how: MoveReason) -> Result<Source, Refusal> {
     let old = change.state.sources.get(&id).ok_or(Refusal::Unknown("the source"))?;
     let from = old.live_device().ok_or(NO_FOLDER)?;
@@ -176,7 +175,7 @@ fn moved(change: &StateChange<'_>, id: SourceId, turn: u64, to: NodeId, how: Mov
     if change.state.blocker_of(&source).is_some() {
         return Err(Refusal::Exists("a source with this path"));
     }
-    // The folder is another one than when this device last read it.
+    // The folder differs from the one this node last read.
     source.grounds.remove(&to);
     let all = &mut *source.mirrors;
     for (node, holds) in [(from, change.state.newest_version(id)), (to, None)] {

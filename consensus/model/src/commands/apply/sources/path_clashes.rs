@@ -1,5 +1,5 @@
-//! Two devices may each have a source of the same path, with different files ([`crate::sources::path_clashes`]). This
-//! module keeps such sources apart, also after a device has left the zone or a source has moved.
+//! Two nodes may each have a source of the same path, with different files ([`crate::sources::path_clashes`]). This
+//! module keeps such sources apart, also after a node has left the zone or a source has moved.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub fn separate(change: &mut StateChange<'_>, former_nodes: &[(NodeId, String)])
     Ok(())
 }
 
-/// Keeps the name of a device that is not in the zone. Names that no source needs are dropped.
+/// Keeps the name of a node that is not in the zone. Names that no source needs are dropped.
 pub fn keep_name(change: &mut StateChange<'_>, device: NodeId, name: String) {
     let needed: BTreeSet<NodeId> = change.state.sources_ever().flat_map(|s| s.nodes.iter().copied()).collect();
     let Some(zone) = &mut change.state.zone else { return };
@@ -28,8 +28,8 @@ pub fn keep_name(change: &mut StateChange<'_>, device: NodeId, name: String) {
     }
 }
 
-/// Runs after a source changed. If it moved to a device that has a removed source at its place, older checkpoints hold
-/// both with different files. So the removed one counts as a device of its own from now on.
+/// Runs after a source changed. If it moved to a node that has a removed source at its path, older checkpoints hold
+/// both with different files. So the removed one counts as a separate node from now on.
 pub fn keep_apart(change: &mut StateChange<'_>, old: &Source, new: &Source) {
     if !change.state.separates_devices() {
         return;

@@ -1,5 +1,5 @@
-//! A drill starts the backup of a database or a machine, to prove that it works. This module records the result of each
-//! source's last drill, and whether the source's device makes drills by itself.
+//! A drill starts the backup of a database or a machine, to verify that it works. This module records the result of
+//! each source's last drill, and whether the source's node runs drills automatically.
 
 use zoneward_base::ids::SourceId;
 use zoneward_base::message::Text;

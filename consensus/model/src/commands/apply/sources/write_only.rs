@@ -14,12 +14,12 @@ use crate::limits::FORGET_KEYS_MAX;
 use crate::records::Copy;
 use crate::sources::write_only::{copies_of, may_forget};
 
-/// Raises the feature level, unless the zone has more devices than the proposer knew.
+/// Raises the feature level, unless the zone has more nodes than the proposer knew.
 pub fn raise_level(change: &mut StateChange<'_>, level: u32, devices: u32) -> ApplyResult {
     if level > crate::commands::LEVEL {
         return Err(Refusal::Range("the feature level"));
     }
-    // A device that came meanwhile may run an older release.
+    // A node that joined meanwhile may run an older release.
     if change.state.nodes.len() > devices as usize {
         return Err(Refusal::State("a zone with several nodes"));
     }
@@ -111,7 +111,7 @@ pub fn may_open(change: &StateChange<'_>, command: &Command) -> Result<Option<Di
         if sealed_dek.is_empty() {
             return Err(Refusal::Range("the copy's key"));
         }
-        // The proposer had not heard yet that the keys were deleted.
+        // The proposer did not know yet that the keys were deleted.
         if change.state.is_keyless(*sector) && has_copies(change, *sector) {
             return Err(Refusal::State("the sector's keys"));
         }

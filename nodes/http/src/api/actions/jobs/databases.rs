@@ -1,4 +1,4 @@
-//! The jobs that bring a stored database to life.
+//! The jobs that start or load a stored database.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ use crate::api::queries::setup::known_source;
 use crate::api::share::SourceShare;
 use crate::api::{Api, Problem};
 
-/// A private copy that nobody has ended is removed after this time: it is on a disk, unencrypted.
+/// A test instance that nobody has stopped is removed after this time: it is on a disk, unencrypted.
 const COPY_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 fn as_of(checkpoint: Option<&Checkpoint>, source: &Source) -> Option<String> {

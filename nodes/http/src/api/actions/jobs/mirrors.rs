@@ -1,4 +1,4 @@
-//! The jobs on this device's folder of a mirrored source. None sets a command, or takes a folder that holds files.
+//! The jobs on this node's folder of a mirrored source. None sets a command, or takes a folder that holds files.
 
 use std::collections::BTreeSet;
 

@@ -10,40 +10,40 @@ use zoneward_sectors::restore::RestoreReport;
 
 use crate::api::queries::alarms::{AlarmView, GoodView};
 
-/// The work of a job. It is done on the answering device. `on` is a checkpoint's number or id, or a time; without it
-/// the newest state is taken.
+/// The work of a job. It runs on the answering node. `on` is a checkpoint's number or id, or a time; without it the
+/// newest state is used.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "snake_case", deny_unknown_fields)]
 #[schema(as = NewJob)]
 pub enum JobAction {
     /// Starts the newest backup of a database or a machine, tests it, and removes it.
     Drill {},
-    /// Runs a private copy of a database server until the job is stopped, for a day at most. Then the copy is removed.
+    /// Runs a test instance of a database server until the job is stopped, for a day at most. Then it is removed.
     Start { on: Option<String> },
     /// Loads one table, one database or all into a server. A database that exists there is refused.
     Load {
         on: Option<String>,
         database: Option<String>,
         table: Option<String>,
-        /// The id of a source of this device; the job's own source if nothing is said.
+        /// The id of a source of this node; by default the job's own source.
         server: Option<String>,
         new_name: Option<String>,
     },
-    /// Gives each corrupted file its newest good version: in place, or in the new folder `to`. Once the source itself
-    /// has no corrupted file left, its alarm ends.
+    /// Restores the newest good version of each corrupted file: in place, or in the new folder `to`. Once the source
+    /// itself has no corrupted file left, its alarm ends.
     Undo { to: Option<String> },
     /// Makes a new or empty folder follow the source.
     AddMirror { to: String },
-    /// Ends this device's mirror. Its files stay.
+    /// Removes this node's mirror. Its files stay.
     RemoveMirror {},
-    /// Hands the live folder to its mirror on the device of this name.
+    /// Hands the live folder to its mirror on the node of this name.
     Switch {
         to: String,
         /// The ids of further sources that move in the same step.
         #[serde(default)]
         with: Vec<String>,
     },
-    /// Makes this device's mirror live. Without `apply`, the result only says which state it would have.
+    /// Makes this node's mirror live. Without `apply`, the result only says which state it would have.
     Takeover {
         #[serde(default)]
         with: Vec<String>,
@@ -52,11 +52,11 @@ pub enum JobAction {
         /// The number or id of the backup to take, such as `last_good.on` of the result.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         checkpoint: Option<String>,
-        /// The last moments are applied even if they look corrupted.
+        /// Applies the last recovery points even if they look corrupted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         newest: bool,
     },
-    /// Makes a folder that is apart a mirror. Without `apply`, the result only names the files that differ.
+    /// Makes a detached folder a mirror. Without `apply`, the result only names the files that differ.
     Rejoin {
         #[serde(default)]
         apply: bool,
@@ -67,7 +67,7 @@ pub enum JobAction {
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
     Running,
-    /// A private copy answers.
+    /// A test instance is running.
     Ready,
     Done,
     /// An undo has ended, and some files may still be corrupted. `warnings` say why.
@@ -136,8 +136,8 @@ pub struct JobResult {
     /// The time of the data that was taken. Of several sources: the oldest.
     #[schema(value_type = Option<String>, format = DateTime)]
     pub as_of: Option<String>,
-    /// `start`: the copy's socket. `load`: the new databases. `rejoin`: the first files that differ or were put aside.
-    /// Else the mirrors' folders.
+    /// `start`: the instance's socket. `load`: the new databases. `rejoin`: the first files that differ or were put
+    /// aside. Else the mirrors' folders.
     pub names: Vec<String>,
     /// `drill`: the tables or disks that were found. `rejoin`: the number of all those files.
     pub count: u64,

@@ -1,4 +1,4 @@
-//! The job that gives corrupted files their good versions.
+//! The job that restores good versions of corrupted files.
 
 use std::path::PathBuf;
 

@@ -34,7 +34,7 @@ pub fn safe_name(name: &[u8]) -> String {
     name
 }
 
-/// Whether Windows takes it for a device, with any ending.
+/// Whether Windows treats it as a device, with any extension.
 fn is_device(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or_default().trim_end().to_ascii_uppercase();
     match stem.strip_prefix("COM").or(stem.strip_prefix("LPT")) {
@@ -55,7 +55,7 @@ fn key(name: &str) -> u64 {
     hasher.finish()
 }
 
-/// A name with a number before its ending.
+/// A name with a number before its extension.
 fn numbered(name: &str, number: u64) -> String {
     let dot = name.rfind('.').filter(|at| *at > 0 && name.len() - at <= 16);
     let (stem, ending) = name.split_at(dot.unwrap_or(name.len()));
@@ -81,7 +81,7 @@ struct OpenFolder {
 pub struct ArchiveNames {
     /// The stored name of the archive's top folder.
     top: Vec<u8>,
-    /// The folders around the last entry, the outermost first.
+    /// The ancestors of the last entry, the outermost first.
     open: Vec<OpenFolder>,
     remembered: usize,
 }
@@ -97,7 +97,7 @@ impl ArchiveNames {
         }
     }
 
-    /// The folders around the next entry, the outermost first.
+    /// The ancestors of the next entry, the outermost first.
     pub fn folders_around(&mut self, path: &[u8]) -> Vec<ArchiveEntry> {
         self.close_folders_before(path);
         self.open.iter().map(|folder| folder.named.clone()).collect()

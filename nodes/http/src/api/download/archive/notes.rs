@@ -86,7 +86,7 @@ impl ArchiveNotes {
             let Some(task) = state.checkpoints.get(&on).and_then(|c| c.task(held.source)) else { continue };
             let inner = if is_inside { String::new() } else { show_path(below(folder, &held.name)) };
             self.add_unread(task, &source, &inner)?;
-            // No catalog has the names that a pattern has kept out.
+            // No catalog has the names that a pattern excluded.
             if is_inside
                 && task.stats.excluded > 0
                 && let Some(record) = state.source_ever(held.source)
@@ -109,7 +109,7 @@ impl ArchiveNotes {
                 && concerns(warning.english(), inner)
             {
                 let path = format!("{}/{path}", source.trim_end_matches('/'));
-                // A moment names its late files without a reason.
+                // A recovery point names its late files without a reason.
                 let why = match warning.argument("why") {
                     _ if why.is_empty() => t!("its last change was not stored"),
                     Some(why) => why.clone(),

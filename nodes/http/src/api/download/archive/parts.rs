@@ -1,7 +1,7 @@
-//! A download cannot go on where it broke, so a large folder comes in parts. Each is an archive of its own.
+//! A download cannot be resumed, so a large folder comes in parts. Each is an archive of its own.
 //!
-//! The entries are cut into parts in path order, by their sizes alone. So the node keeps nothing between two requests,
-//! and a part has the same files each time, as long as `on` names a state that cannot change.
+//! The entries are split into parts in path order, by their sizes alone. So the node keeps nothing between two
+//! requests, and a part has the same files each time, as long as `on` names a state that cannot change.
 
 use std::time::Duration;
 
@@ -57,7 +57,6 @@ pub fn is_file(meta: &Meta) -> bool {
     matches!(meta.kind, EntryKind::File | EntryKind::HardLink)
 }
 
-/// The value of the parameter `part_size`.
 pub fn part_size(asked: Option<u64>) -> Result<u64, Problem> {
     match asked.unwrap_or(PART_SIZE) {
         ..PART_SIZE_MIN => Err(Problem::value("part_size", "the part size must be at least 1 MiB")),
@@ -84,7 +83,7 @@ pub struct PartsView {
     pub of: String,
     /// Give this as `on` with each part: a checkpoint's number or a time. It is `latest` only for a single part.
     pub on: String,
-    /// The time of that checkpoint or moment.
+    /// The time of that checkpoint or recovery point.
     #[schema(format = DateTime)]
     pub at: String,
     pub part_size: u64,
@@ -99,7 +98,7 @@ pub struct PartsView {
 struct Counted {
     parts: Vec<PartView>,
     taken: Vec<TakenView>,
-    /// A time that gives this very state again, if it has moments.
+    /// A time that selects this exact state, if it has recovery points.
     fixed_ms: Option<u64>,
 }
 
@@ -119,7 +118,7 @@ pub async fn parts(
         run_job_at(reader, (FileJobLane::Size, timeout), state, (name.clone(), part_size), cut)
     };
     let mut counted = ask(when).await?;
-    // The newest moment may be another one by the time of the second part.
+    // The newest recovery point may change before the second part.
     if when == RestoreTime::Newest
         && let Ok(Ok(newest)) = &counted
         && newest.parts.len() > 1
@@ -181,7 +180,7 @@ fn cut(
     Ok(Ok(Counted { parts, taken, fixed_ms: fixed_time(view) }))
 }
 
-/// `None` also if the moments of two sources end at different times: one of them does not cover the later time.
+/// `None` also if the recovery points of two sources end at different times: one does not cover the later time.
 fn fixed_time(view: &ZoneAtTime) -> Option<u64> {
     view.moment_ms()?;
     let newest_ms = view.taken.iter().map(|taken| taken.at_ms).max()?;

@@ -1,10 +1,10 @@
 //! Writes an uncompressed ZIP file (PKWARE's APPNOTE, with ZIP64) to a stream that cannot seek.
 //!
-//! Libraries keep every name in memory until the end, and cannot take a file back whose content turns out to be
-//! unreadable. Here the central directory is a [`ArchiveSpool`], and a file is deferred until it is whole. One that is
-//! too large for that is sent while it is read. If it fails, the directory leaves it out.
+//! Libraries keep every name in memory until the end, and cannot retract a file whose content turns out to be
+//! unreadable. Here the central directory is a [`ArchiveSpool`], and a file is buffered until it is complete. One that
+//! is too large for that is streamed. If it fails, the directory leaves it out.
 //!
-//! Only [`ZipWriter::finish`] writes the directory, so a download that was cut never opens like a whole one.
+//! Only [`ZipWriter::finish`] writes the directory, so a truncated download never opens like a complete one.
 
 use std::io::{self, Write};
 
@@ -17,7 +17,7 @@ use super::spool::ArchiveSpool;
 
 /// Bytes of a name.
 pub const NAME_LEN_MAX: usize = u16::MAX as usize;
-/// Bytes of a file that are deferred. That is enough for most photos.
+/// Bytes of a file that are buffered. That is enough for most photos.
 const HELD_MAX: usize = 8 << 20;
 /// In a field of 32 bits, this says that ZIP64 has the value.
 const WIDE: u64 = 0xffff_ffff;
@@ -164,7 +164,7 @@ impl<W: Write> ZipFile<'_, W> {
         record.u32(crc).narrow(len).narrow(len).u16(self.header.name.len() as u16).u16(extra.0.len() as u16)
     }
 
-    /// Sends the local header, and the content that was deferred.
+    /// Sends the local header, and the buffered content.
     fn send_held(&mut self, crc: u32, len: u64) -> io::Result<()> {
         let mut extra = Record::default();
         if self.is_wide() {

@@ -31,14 +31,14 @@ pub struct AlarmedSource {
     pub id: String,
     pub name: String,
     pub alarm: Option<AlarmView>,
-    /// One of its alarms waits for an answer, which would speak of the backups up to `newest_seq`.
+    /// One of its alarms waits for an answer, which would cover the backups up to `newest_seq`.
     pub is_open: bool,
     pub newest_seq: u64,
     /// Its corrupted files can be told from the good ones.
     pub is_judged: bool,
     /// The console can load it into a server.
     pub is_database: bool,
-    /// The device on which the console can put all of it back, and whether that is another one.
+    /// The node on which the console can restore all of it in place, and whether that is another one.
     pub put_back_on: Option<String>,
     pub is_elsewhere: bool,
     pub rollback_command: Option<Text>,
@@ -91,7 +91,7 @@ pub struct RuinView {
     /// Set while the source is searched. All else is empty then.
     pub reading: Option<FileJobPending>,
     /// The folder on the answering node was judged as it is now, and can be repaired in place. If not, the newest
-    /// backup or moment was.
+    /// checkpoint or recovery point was.
     pub in_place: bool,
     /// The corrupted files that have a good version, on all pages.
     pub ruined_count: u64,
@@ -103,13 +103,13 @@ pub struct RuinView {
     /// A backup may have good versions of some of them, so an undo leaves the alarm open.
     #[serde(skip)]
     pub keeps_alarm: bool,
-    /// Files that were deleted since the last good backup. An undo does not bring them back.
+    /// Files that were deleted since the last good backup. An undo does not restore them.
     pub gone_count: u64,
     /// The cursor of the next page of both lists.
     pub next: Option<String>,
-    /// There were too many odd files. After an undo, the next ones are found.
+    /// There were too many suspect files. After an undo, the next ones are found.
     pub more: bool,
-    /// Why some backups or moments could not be searched.
+    /// Why some checkpoints or recovery points could not be searched.
     #[schema(value_type = Vec<String>)]
     pub doubts: Vec<Text>,
     /// A free name for a folder of the good versions.

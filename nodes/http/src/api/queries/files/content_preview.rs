@@ -1,4 +1,4 @@
-//! A look at one version of a file: a photo, or the beginning of a text.
+//! A preview of one version of a file: a photo, or the beginning of a text.
 
 use actix_web::web::Data;
 use zoneward_base::message::Text;

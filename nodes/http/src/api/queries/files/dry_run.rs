@@ -1,4 +1,4 @@
-//! The effect that a restore would have on each path, as `restore -n` tells it.
+//! The effect that a restore would have on each path, as `restore -n` reports it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,11 +48,11 @@ pub struct DryRunView {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(as = Fate)]
 pub struct FateView {
-    /// The stored name. For an entry that the checkpoint does not hold, its place on the node.
+    /// The stored name. For an entry that the checkpoint does not hold, its path on the node.
     pub path: String,
     /// `new`, `same`, `replaces`, `stays`, `goes` or `cannot`
     pub action: &'static str,
-    /// The place to which the present entry would be put aside.
+    /// The path to which the present entry would be moved aside.
     pub kept: Option<String>,
     /// The reason for `cannot`.
     #[schema(value_type = Option<String>)]

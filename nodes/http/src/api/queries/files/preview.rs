@@ -41,7 +41,7 @@ pub struct PreviewView {
     /// The time that was asked for.
     #[schema(format = DateTime)]
     pub at: Option<String>,
-    /// The newest moments were asked for.
+    /// The newest recovery points were requested.
     #[serde(skip)]
     pub is_newest: bool,
     /// With a time, or `latest` of a continuous source: the state of each source.
@@ -66,7 +66,7 @@ pub struct PreviewView {
     /// Sources among the paths of which the backup is only a part, with the files that it lacks.
     #[serde(skip)]
     pub parts: Vec<(String, u64)>,
-    /// The device on which the console can put the files back.
+    /// The node on which the console can restore the files in place.
     #[serde(skip)]
     pub put_back_on: Option<String>,
 }

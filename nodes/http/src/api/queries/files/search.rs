@@ -89,7 +89,7 @@ fn find(zone: &Zone, history: &History, q: Query) -> Result<FilesView, ZoneError
             true => FileView::of(&hit.name, hit.item.as_ref()),
             false => FileView::gone(history, on.checkpoint, &hit),
         };
-        // Only the history knows the checkpoint of the newest moment.
+        // Only the history knows the checkpoint of the newest recovery point.
         let stored = if is_there { q.on.checkpoint } else { hit.last.checkpoint };
         let held = held.entry(stored).or_insert_with(|| sources_of(zone, stored));
         let devices = devices(zone, held, |source| is_within(&hit.name, source));

@@ -28,7 +28,7 @@ use crate::api::{Api, Problem};
 pub struct VersionView {
     /// `null`: the path was gone.
     pub file: Option<FileView>,
-    /// Without `file`: its source was removed, or left it out. So it need not have been deleted.
+    /// Without `file`: its source was removed, or excluded it. So it may not have been deleted.
     pub left_out: bool,
     pub first: CheckpointLabel,
     pub last: CheckpointLabel,
@@ -46,14 +46,14 @@ pub struct VersionView {
     pub hindrance: Option<&'static str>,
     /// The targets that are `away`.
     pub targets: Vec<String>,
-    /// Set if a moment has it. `first` and `last` are the checkpoint that this builds on, and `kept` is `null`.
+    /// Set if a recovery point has it. `first` and `last` are the checkpoint that this builds on, and `kept` is `null`.
     pub moment: Option<SavedView>,
     /// The cursor of a page that begins after it.
     #[serde(skip)]
     pub cursor: String,
 }
 
-/// The moment of a version. The newest ones have an item each; older ones between two checkpoints share one.
+/// The recovery point of a version. The newest have an item each; older ones between two checkpoints share one.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 #[schema(as = FileMoment)]
 pub struct SavedView {
@@ -77,7 +77,7 @@ pub struct VersionsView {
     pub reading: Option<FileJobPending>,
     /// The versions on all pages, without the times in which the path was gone.
     pub versions: usize,
-    /// Checkpoints in which only the owner's key could tell.
+    /// Checkpoints that need the owner's key to be checked.
     pub closed: usize,
     pub items: Vec<VersionView>,
     pub next: Option<String>,
@@ -86,10 +86,10 @@ pub struct VersionsView {
     pub doubts: Vec<Text>,
     /// The sources that may have suspect files here.
     pub alarms: Vec<AlarmView>,
-    /// For how many seconds moments are kept, if the list includes them.
+    /// For how many seconds recovery points are kept, if the list includes them.
     #[serde(skip)]
     pub moments_kept_s: Option<u32>,
-    /// The device on which the console can put it back.
+    /// The node on which the console can restore it in place.
     #[serde(skip)]
     pub put_back_on: Option<String>,
 }
@@ -126,7 +126,7 @@ fn hindered(zone: &Zone) -> BTreeMap<SectorId, Hindrance> {
     all
 }
 
-/// A checkpoint's number, and the time of a moment after it.
+/// A checkpoint's number, and the time of a later recovery point.
 fn cursor_of(HistoryPosition { seq, at_ms }: HistoryPosition) -> String {
     if at_ms == 0 { seq.to_string() } else { format!("{seq}-{at_ms}") }
 }
@@ -172,7 +172,8 @@ pub async fn versions(
     }
 }
 
-/// Marks the versions that an alarm doubts. A file that went at such a time gets the alarm too: it may have a new name.
+/// Marks the versions that an alarm makes suspect. A file that vanished then gets the alarm too: it may have a new
+/// name.
 fn mark_suspect(api: &Api, share: &SourceShare, names: &[Vec<u8>], view: &mut VersionsView) {
     let state = api.node.cluster.view();
     if state.alarms().is_empty() {
@@ -259,7 +260,7 @@ fn view(zone: &Zone, history: &History, q: &Question, version: &PathVersion) -> 
     }
 }
 
-/// The worst hindrance among the sectors that a download of this version reads.
+/// The worst obstacle among the sectors that a download of this version reads.
 fn hindrance(zone: &Zone, history: &History, q: &Question, version: &PathVersion) -> Option<Hindrance> {
     if q.hindered.is_empty() {
         return None;
@@ -272,7 +273,7 @@ fn hindrance(zone: &Zone, history: &History, q: &Question, version: &PathVersion
     if are_all && item.content != 0 && needed.into_iter().all(|sector| of(sector) == Some(worst)) {
         return Some(worst.clone());
     }
-    // Only the catalog itself tells where the content lies. If it cannot be read, it is in such a sector too.
+    // Only the catalog says where the content is stored. If it cannot be read, it is in such a sector too.
     let Ok(entry) = history.entry(version.last.checkpoint, &q.name) else { return Some(worst.clone()) };
     entry?.extents.sectors().filter_map(|sector| zone.table().id(sector)).filter_map(of).min().cloned()
 }

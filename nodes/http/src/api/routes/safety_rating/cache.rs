@@ -1,10 +1,10 @@
-//! The last levels. Each page shows one, and computing them passes all backups of the zone (decision 0114).
+//! Caches the ratings. Each page shows one, and computing them scans all checkpoints (decision 0114).
 
 use parking_lot::{Mutex, MutexGuard};
 use zoneward_model::health::safety_rating::{Observations, SILENT_MS, SafetyRatings, levels};
 use zoneward_model::records::State;
 
-/// For how long each checkpoint makes the levels worth keeping, and the longest time, ms. Only ages grow meanwhile.
+/// Cache lifetime per checkpoint, and its maximum, ms. Only ages grow meanwhile.
 const EACH_MS: u64 = 20;
 const KEPT_MAX_MS: u64 = 60_000;
 
@@ -39,7 +39,7 @@ impl Kept {
         now_ms: u64,
         compute: impl FnOnce(&Observations) -> SafetyRatings,
     ) -> SafetyRatings {
-        // Of the times at which nodes were heard, only silence counts.
+        // Of the nodes' last contact times, only silence counts.
         let mut outline = seen.clone();
         for at in outline.cluster.iter_mut().flat_map(|cluster| cluster.heard_ms.values_mut()) {
             *at = u64::from(now_ms.saturating_sub(*at) < SILENT_MS);

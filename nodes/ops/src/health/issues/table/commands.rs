@@ -82,7 +82,7 @@ pub fn open_kit(path: &str) -> Vec<Text> {
     if !needs_sudo() {
         return vec![t!("xdg-open {}", typed(path))];
     }
-    // No plain `rm`: the file may be the only place where the words are.
+    // No plain `rm`: the file may be the only copy of the recovery words.
     vec![
         t!("sudo install -m 600 -o \"$USER\" {} ~/recovery-kit.html", typed(path)),
         "xdg-open ~/recovery-kit.html".into(),

@@ -105,7 +105,6 @@ pub fn down(node: &str, member_state: MemberState) -> Text {
     }
 }
 
-/// Names with their sizes.
 pub fn sizes(all: &[(String, u64)]) -> Text {
     Text::join(all.iter().map(|(name, len)| t!("{name} {}", bytes(*len))), ", ")
 }

@@ -1,7 +1,7 @@
-//! Bringing a row back may replace files, start programs, open a port, or run code from a backup. The person is asked
-//! only once, so that question must name all of it.
+//! Restoring a row may replace files, start programs, open a port, or run code from a backup. The user is asked only
+//! once, so that question must name all of it.
 //!
-//! This file writes one [`ConsentRequest`] for each row. A step must do nothing that its wish leaves out.
+//! This file writes one [`ConsentRequest`] for each row. A step must do nothing that its request omits.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
@@ -39,13 +39,13 @@ fn option_of(purpose: &str) -> String {
     }
 }
 
-/// Whether a lost device's console brings the port for phones along.
+/// Whether restoring a lost node's console opens the port for phones.
 pub(super) fn opens_port(private: &PrivateSettings) -> bool {
     private.console.as_ref().is_some_and(|console| console["lets_phones_in"] == true)
 }
 
-/// The other devices that have backed up a row's workload, and so may have put code into it. The state does not tell
-/// who made the newest backup.
+/// The other nodes that have backed up a row's workload, and so may have put code into it. The state does not say who
+/// made the newest backup.
 fn other_readers(records: &DeviceRecords, row: &PendingItem) -> Vec<String> {
     let LostItem::Content(id) = &row.item else { return Vec::new() };
     if !matches!(row.part, PendingItemKind::Project | PendingItemKind::Database | PendingItemKind::Machine) {

@@ -1,12 +1,12 @@
-//! Brings each kind of row back, after the person has agreed: folders, databases, Compose projects, machines, the store
-//! and mirrors.
+//! Restores each kind of row, after the user has agreed: folders, databases, Compose projects, machines, the store and
+//! mirrors.
 //!
 //! Order matters, because a program that starts without its data may do harm. So a project waits for the folders, and a
 //! mirrored program for folders, projects and databases. A database that runs in a project is loaded by that project's
 //! step.
 //!
-//! A step that fails leaves its row on the list, and can be taken again. A database with tables is replaced only
-//! inside a project that was just restored and has not been used, and only by a backup that is newer than its volume's.
+//! A step that fails leaves its row on the list, and can be retried. A database with tables is replaced only inside a
+//! project that was just restored and has not been used, and only by a backup that is newer than its volume's.
 
 mod store;
 
@@ -90,7 +90,7 @@ pub fn run(zone: &mut Zone, rest: &RemainingRows, heir: &dyn ReplacementUi) -> R
     Ok(steps.code)
 }
 
-/// Whether a row of one kind must wait while a row of another kind is not back.
+/// Whether a row of one kind must wait until a row of another kind is restored.
 fn must_wait(part: PendingItemKind, other: PendingItemKind) -> bool {
     match part {
         PendingItemKind::Project => other == PendingItemKind::Folder,
@@ -135,7 +135,7 @@ fn runs_in(zone: &Zone, database: &PendingItem, project: &PendingItem) -> bool {
     container_of(zone, database, project).is_some()
 }
 
-/// A project and the databases in its containers come back together, whichever was named.
+/// A project and the databases in its containers are restored together, whichever was named.
 pub(super) fn add_partners(zone: &Zone, named: &mut Vec<PendingItem>) {
     let all = Vec::from_iter(not_back_rows(zone).into_iter().filter(|row| is_for(zone, row)));
     // First the projects of the named databases, then the databases of all those projects.
@@ -181,7 +181,7 @@ pub(super) fn take_people(private: &PrivateSettings, heir: &dyn ReplacementUi) -
     Ok(())
 }
 
-/// The newest state of a source: a moment, or else the newest backup.
+/// The newest state of a source: a recovery point, or else the newest backup.
 struct Newest {
     view: Option<ZoneAtTime>,
     backup: CheckpointId,
@@ -212,7 +212,6 @@ impl Steps<'_> {
         Ok(value)
     }
 
-    /// Runs work with its progress shown.
     fn watched<T>(
         &self,
         row: &PendingItem,
@@ -261,7 +260,7 @@ impl Steps<'_> {
         Ok(())
     }
 
-    /// Allows the source of a row that is back, and takes the row off the list. Only now may a backup read the source.
+    /// Allows the source of a restored row, and takes the row off the list. Only now may a backup read the source.
     fn finish(&mut self, row: &PendingItem) -> Result<(), Failure> {
         if matches!(row.item, LostItem::Content(_) | LostItem::Consent(_)) && row.part != PendingItemKind::Bucket {
             self.allow(row)?;
@@ -278,7 +277,7 @@ impl Steps<'_> {
         Ok(())
     }
 
-    /// Allows a source as the person has seen it, if the lost device had allowed that.
+    /// Allows a source as the user has seen it, if the lost node had allowed that.
     fn allow(&mut self, row: &PendingItem) -> Result<(), Failure> {
         let source = source_of(self.zone, row)?;
         let records = DeviceRecords::read(self.zone.home.dir());
@@ -433,7 +432,7 @@ impl Steps<'_> {
         self.on_application(row, |application, _| Ok(application.start()?))
     }
 
-    /// Starts the container of a database alone. Its own backup takes the place of the volume's, unless that is newer.
+    /// Starts only the container of a database. Its own backup replaces the volume's, unless that is newer.
     fn inner_database(
         &mut self,
         project: &PendingItem,
@@ -492,14 +491,14 @@ impl Steps<'_> {
         Ok(())
     }
 
-    /// Gives this device a lost one's mirror, or the program of its live folder. `false` while the live device is not
-    /// back.
+    /// Gives this node a lost one's mirror, or the program of its live folder. `false` until the live node is
+    /// recovered.
     fn mirror(&mut self, row: &PendingItem) -> Result<bool, Failure> {
         let source = source_of(self.zone, row)?;
         let name = show_path(&row.name);
         let heir = self.heir;
         let state = self.zone.state();
-        // A source that has mirrors could not be given to that device's heir.
+        // A source that has mirrors could not be given to that node's successor.
         if let Some(live) = source.live_device()
             && !state.nodes.contains_key(&live)
             && source.mirrors.is_empty()

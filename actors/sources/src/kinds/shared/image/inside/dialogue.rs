@@ -1,4 +1,4 @@
-//! Questions to a program that answers one after another. The echo of a mark ends each answer.
+//! Requests to a program that answers them in order. The echo of a mark ends each answer.
 
 use std::io::Read;
 
@@ -8,7 +8,6 @@ use zoneward_zone::errors::WorkloadError;
 use super::Result;
 use crate::kinds::shared::tool::{ANSWER_LEN_MAX, Tool, cause, unexpected};
 
-/// Takes the pieces of an answer.
 pub type AnswerSink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
 pub struct Dialogue {
@@ -23,7 +22,7 @@ impl Dialogue {
         Self { name, tool, mark: format!("#{}\n", SourceId::random()) }
     }
 
-    /// Gives all output before the mark to `take`, and returns the complaints.
+    /// Gives all output before the mark to `take`, and returns the error output.
     pub fn receive(&mut self, take: AnswerSink<'_>) -> Result<String> {
         let mut buf = vec![0; 256 << 10];
         let mut held = 0;
@@ -37,7 +36,7 @@ impl Dialogue {
         Ok(self.tool.take_errors()?)
     }
 
-    /// Like [`Self::receive`], but a complaint is an error.
+    /// Like [`Self::receive`], but fails on any error output.
     pub fn receive_whole(&mut self, take: AnswerSink<'_>) -> Result<()> {
         match cause(&self.receive(take)?) {
             "" => Ok(()),

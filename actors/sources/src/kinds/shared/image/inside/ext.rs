@@ -14,10 +14,9 @@ use super::{FileSystem, ImageEntryHandle, NAMES_MAX, Result, meta_of, too_many_n
 use crate::kinds::shared::sandbox::Sandbox;
 use crate::kinds::shared::tool::{Tool, WaitLimits, unexpected};
 
-/// `e2fsck` ends so if it has changed something.
+/// The exit code of `e2fsck` if it has changed something.
 const HAS_REPAIRED: &str = "1";
 const ROOT: u64 = 2;
-/// The flag of an inode that fscrypt has encrypted.
 const ENCRYPTED: u32 = 0x800;
 /// The superblock's byte and bit for a journal that is not applied.
 const NEEDS_RECOVERY: (u64, u8) = (1024 + 0x60, 4);
@@ -116,7 +115,7 @@ impl FileSystem for Ext {
     }
 }
 
-/// Whether the names and contents below an inode are noise without a key.
+/// Whether the names and contents below an inode are unreadable without a key.
 fn is_encrypted(stat: &str) -> bool {
     let flags = stat.split_once(r"Flags: 0x").and_then(|(_, rest)| rest.split_whitespace().next());
     flags.and_then(|flags| u32::from_str_radix(flags, 16).ok()).is_some_and(|flags| flags & ENCRYPTED != 0)

@@ -28,7 +28,6 @@ fn libguestfs(name: &str, file: &Path) -> Result<Command> {
     Ok(call)
 }
 
-/// The devices of the volumes in a physical volume of LVM.
 pub fn logical_volumes(file: &Path, timeouts: &WaitLimits) -> Result<Vec<String>> {
     let all = Tool::run(libguestfs("guestfish", file)?.args(["run", ":", "lvs"]), timeouts)?.text()?;
     // Each costs a start of that machine.

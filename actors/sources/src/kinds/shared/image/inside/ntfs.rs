@@ -34,7 +34,7 @@ impl Ntfs {
             format!(r" -o {OPTIONS} {} {FOLDER} </dev/null || exit; printf '{}'", sandbox.disk().display(), shell.mark);
         let request =
             [format!(r"mkdir {FOLDER} && ").as_bytes(), &quoted(&path_of(NAME)?), rest.as_bytes(), b"\n"].concat();
-        // If the shell has not started, its end tells why.
+        // If the shell has not started, its exit shows why.
         let sent = shell.tool.send(request);
         shell.receive(&mut |_| Ok(()))?;
         sent?;
@@ -55,7 +55,7 @@ impl Ntfs {
 }
 
 impl Drop for Ntfs {
-    /// The first process of a namespace does not hear a request to end.
+    /// The first process of a namespace ignores a request to terminate.
     fn drop(&mut self) {
         dropped("terminate a program", self.0.tool.send("exit\n"));
     }

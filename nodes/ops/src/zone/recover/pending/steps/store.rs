@@ -14,7 +14,6 @@ use crate::bucket_store::{self, DiskRequest, NewDisk};
 use crate::errors::{Failure, table};
 use crate::text::units::show_path;
 
-/// The timeout for the store to start and to make a bucket.
 const STORE_WAIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
